@@ -25,7 +25,7 @@ RESTRICTED = [
         ["ClusterCore", "Jobs", "Replication", "Reconciler", "Verification", "Orphans", "Galera", "Agent"],
         "use the injected NodeClock",
     ),
-    (r"\b(?:as[?!]|is) (?:GaleraBackend|MariaDBBackend|Witness)\b", MODULES, "extend DatabaseBackend"),
+    (r"\b(?:as[?!]|is) (?:GaleraBackend|MariaDBBackend|WitnessBackend)\b", MODULES, "extend DatabaseBackend"),
 ]
 
 

@@ -1,7 +1,7 @@
 import ClusterCore
 
 /// The optional body of `POST /cluster/members/{id}/rebuild`.
-public struct RebuildRequest: Sendable, Hashable, Codable {
+public struct MemberRebuildRequest: Sendable, Hashable, Codable {
     /// The `node.id` of the donor. If omitted, the agent chooses one.
     public var from: String?
     /// The bandwidth limit for the copy, in megabytes per second on the wire.
@@ -25,14 +25,14 @@ public struct RoleChangeRequest: Sendable, Hashable, Codable {
     public init(role: Role) { self.role = role }
 }
 
-public struct CertificateRenewalRequest: Sendable, Hashable, Codable {
+public struct CertificateRenewalOptions: Sendable, Hashable, Codable {
     /// If true, the private key is replaced too, and the members reject all older certificates of this node.
     public var stolen: Bool?
 
     public init(stolen: Bool? = nil) { self.stolen = stolen }
 }
 
-public struct RenewedCertificate: Sendable, Hashable, Codable {
+public struct CertificateRenewalResult: Sendable, Hashable, Codable {
     public var notAfter: String
 
     public init(notAfter: String) { self.notAfter = notAfter }
@@ -40,14 +40,14 @@ public struct RenewedCertificate: Sendable, Hashable, Codable {
     private enum CodingKeys: String, CodingKey { case notAfter = "not_after" }
 }
 
-public struct PauseRequest: Sendable, Hashable, Codable {
+public struct AutoRepairPauseRequest: Sendable, Hashable, Codable {
     /// How long to suspend automatic repairs; 0 resumes them.
     public var seconds: Int
 
     public init(seconds: Int) { self.seconds = seconds }
 }
 
-public struct PauseResult: Sendable, Hashable, Codable {
+public struct AutoRepairPauseResult: Sendable, Hashable, Codable {
     /// When automatic repairs resume (RFC 3339, UTC); nil if they are not paused.
     @ExplicitJSONNull public var pausedUntil: String?
 
@@ -77,7 +77,7 @@ public struct BridgeRetryResult: Sendable, Hashable, Codable {
 }
 
 /// The body of `POST /cluster/members`.
-public struct MemberAddition: Sendable, Hashable, Codable {
+public struct AddMemberRequest: Sendable, Hashable, Codable {
     public var id: String
     /// The `host:port` of the new member's peer listener.
     public var address: String
@@ -90,7 +90,7 @@ public struct MemberAddition: Sendable, Hashable, Codable {
     public var number: NodeNumber?
 }
 
-public struct MembershipChange: Sendable, Hashable, Codable {
+public struct MembershipChangeResult: Sendable, Hashable, Codable {
     /// The member after the change, or before it if it was removed.
     public var member: Member
     public var lsn: LSN
@@ -149,7 +149,7 @@ public struct SwitchoverResult: Sendable, Hashable, Codable {
 
 public enum AdministrationError: Error, Sendable, Hashable {
     /// The request must be forwarded to the leader. The target is nil if there is no leader or its API is unknown.
-    case notLeader(ForwardTarget?)
+    case notLeader(LeaderAPITarget?)
     /// The request is invalid (HTTP 400).
     case invalid(reason: String)
     /// The named member or resource does not exist (HTTP 404).
@@ -172,7 +172,7 @@ public enum AdministrationError: Error, Sendable, Hashable {
 }
 
 /// The address and credentials for forwarding a request to the leader's API.
-public struct ForwardTarget: Sendable, Hashable {
+public struct LeaderAPITarget: Sendable, Hashable {
     /// The leader's API as `http://host:port`, without a trailing slash.
     public var baseURL: String
     /// The shared cluster secret, which authenticates a forwarded request to the leader.
@@ -188,13 +188,13 @@ public struct ForwardTarget: Sendable, Hashable {
 }
 
 /// Keeps the cluster secret out of logs and debug output.
-extension ForwardTarget: CustomStringConvertible, CustomReflectable {
+extension LeaderAPITarget: CustomStringConvertible, CustomReflectable {
     public var description: String { baseURL }
     public var customMirror: Mirror { Mirror(self, children: ["baseURL": baseURL]) }
 }
 
 /// The optional body of `POST /cluster/recover`.
-public struct RecoveryRequest: Sendable, Hashable, Codable {
+public struct QuorumRecoveryRequest: Sendable, Hashable, Codable {
     /// The `node.id` of every unreachable voter. The caller declares these hosts lost.
     public var lost: [String]?
     /// The surviving site, as an alternative to `lost`. The caller declares all unreachable hosts elsewhere lost.
@@ -215,7 +215,7 @@ public struct RecoveryRequest: Sendable, Hashable, Codable {
 }
 
 /// The consequences of recovering from quorum loss with this node's data.
-public struct RecoveryPlan: Sendable, Hashable, Codable {
+public struct QuorumRecoveryPlan: Sendable, Hashable, Codable {
     public struct AbsentMember: Sendable, Hashable, Codable {
         public var id: String
         public var role: Role

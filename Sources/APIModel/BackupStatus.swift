@@ -58,7 +58,7 @@ public struct RestoreAccountRequest: Sendable, Hashable, Codable {
 }
 
 /// A temporary database account for one restore. The restoring client drops it afterwards.
-public struct RestoreAccount: Sendable, Hashable, Codable {
+public struct TemporaryRestoreAccount: Sendable, Hashable, Codable {
     public var user: String
     public init(user: String) { self.user = user }
 }

@@ -24,7 +24,7 @@ public struct BridgeSiteStatus: Sendable, Hashable, Codable {
     @ExplicitJSONNull public var domain: UInt32?
     @ExplicitJSONNull public var clusterID: String?
     public var nodes: [GaleraNodeStatus]
-    @ExplicitJSONNull public var channel: BridgeChannelStatus?
+    @ExplicitJSONNull public var channel: BridgeReplicaChannelStatus?
     @ExplicitJSONNull public var capture: BridgeCaptureStatus?
     /// Why the bridge chose the Galera node marked `in_use`; omitted while it uses none.
     public var choice: String?
@@ -38,7 +38,8 @@ public struct BridgeSiteStatus: Sendable, Hashable, Codable {
 
     public init(
         member: String, site: String, state: String, trouble: String?, domain: UInt32?, clusterID: String?,
-        nodes: [GaleraNodeStatus], channel: BridgeChannelStatus?, capture: BridgeCaptureStatus?, choice: String? = nil,
+        nodes: [GaleraNodeStatus], channel: BridgeReplicaChannelStatus?, capture: BridgeCaptureStatus?,
+        choice: String? = nil,
         writable: Bool? = nil
     ) {
         self.member = member
@@ -101,7 +102,7 @@ public struct GaleraNodeStatus: Sendable, Hashable, Codable {
     }
 }
 
-public struct BridgeChannelStatus: Sendable, Hashable, Codable {
+public struct BridgeReplicaChannelStatus: Sendable, Hashable, Codable {
     public var endpoint: String
     public var running: Bool
     /// The replication channel's `Seconds_Behind_Master`.
@@ -170,7 +171,7 @@ public struct BridgeLinkStatus: Sendable, Hashable, Codable {
 }
 
 /// The response of `GET /bridge/reload`: the progress of reloading a bridge site from the other site's data.
-public struct SiteReloadStatus: Sendable, Hashable, Codable {
+public struct SiteDataReloadStatus: Sendable, Hashable, Codable {
     public enum State: String, Sendable, Hashable, Codable {
         /// No reload has run at this site since its agent started.
         case none
@@ -212,7 +213,7 @@ public struct SiteReloadStatus: Sendable, Hashable, Codable {
 }
 
 /// The optional body of `POST /bridge/reload`.
-public struct SiteReloadRequest: Sendable, Hashable, Codable {
+public struct SiteDataReloadRequest: Sendable, Hashable, Codable {
     /// Only checks whether the reload is possible.
     public var dryRun: Bool?
 

@@ -65,7 +65,7 @@ public struct MemberStatus: Sendable, Hashable, Codable {
     /// Milliseconds since the last message from the member; nil if there never was one.
     @ExplicitJSONNull public var lastContactMS: UInt64?
     /// Why the member's database is not active or accepts no data; omitted while it is healthy.
-    public var condition: MemberCondition?
+    public var condition: MemberHealthProblem?
     /// On a bridge, whether applications can currently write at the member's site.
     public var writable: Bool?
     /// The replication lag of a member at a standby site.
@@ -75,7 +75,7 @@ public struct MemberStatus: Sendable, Hashable, Codable {
     /// When the member's database was last rebuilt from a copy; omitted if that was before its agent started.
     public var copiedAt: String?
     /// The member's software versions; omitted if it runs an earlier release or has not reported yet.
-    public var software: MemberSoftware?
+    public var software: MemberSoftwareVersions?
 
     enum CodingKeys: String, CodingKey {
         case id, number, role, site, address, api, state, condition, rebuild, software, writable
@@ -103,7 +103,7 @@ public struct MemberStatus: Sendable, Hashable, Codable {
 }
 
 /// The agent and MariaDB versions on a member, from which `wolfscale upgrade` plans its steps.
-public struct MemberSoftware: Sendable, Hashable, Codable {
+public struct MemberSoftwareVersions: Sendable, Hashable, Codable {
     public var agent: String
     /// How the agent controls its database, as in `/status`: `managed`, `attached`, `galera` or `none`.
     public var mode: String
@@ -126,7 +126,7 @@ public struct MemberSoftware: Sendable, Hashable, Codable {
 }
 
 /// Why a member's database is not active, and what is being done about it.
-public struct MemberCondition: Sendable, Hashable, Codable {
+public struct MemberHealthProblem: Sendable, Hashable, Codable {
     /// When the condition began (RFC 3339, UTC).
     public var since: String
     /// What is wrong with the member, in one sentence.

@@ -13,9 +13,9 @@ public struct NodeStatus: Sendable, Hashable, Codable {
     /// Problems that need an operator's attention, one sentence each.
     public var warnings: [String]
     /// The most recent cluster events, newest first.
-    public var events: [EventRecord]
+    public var events: [ClusterEventRecord]
     /// Transactions found in this node's database but missing from the committed log.
-    public var orphans: [OrphanRecord]
+    public var orphans: [OrphanTransactionRecord]
     /// The replication links to the other members.
     public var links: [ReplicationLinkStatus]
     /// This node's catch-up progress; nil unless it is far behind the leader's log.
@@ -27,7 +27,7 @@ public struct NodeStatus: Sendable, Hashable, Codable {
     /// The backup status; nil if no member takes backups.
     @ExplicitJSONNull public var backup: BackupStatus?
     /// The result of the leader's last comparison of the members' data.
-    @ExplicitJSONNull public var verification: VerificationStatus?
+    @ExplicitJSONNull public var verification: DataVerificationStatus?
 
     enum CodingKeys: String, CodingKey {
         case node, cluster, raft, log, database, lag, version, warnings, events, orphans, links, tls, bridge, backup,
@@ -37,10 +37,10 @@ public struct NodeStatus: Sendable, Hashable, Codable {
 
     public init(
         node: Node, cluster: Cluster, raft: Raft, log: Log, database: Database, lag: Lag, version: String,
-        warnings: [String] = [], events: [EventRecord] = [], orphans: [OrphanRecord] = [],
+        warnings: [String] = [], events: [ClusterEventRecord] = [], orphans: [OrphanTransactionRecord] = [],
         links: [ReplicationLinkStatus] = [],
         catchUp: CatchUpProgress? = nil, tls: TLS? = nil, bridge: BridgeStatus? = nil, backup: BackupStatus? = nil,
-        verification: VerificationStatus? = nil
+        verification: DataVerificationStatus? = nil
     ) {
         self.node = node
         self.cluster = cluster

@@ -87,7 +87,7 @@ public struct DisplayedTransaction: Sendable, Hashable, Codable {
 }
 
 /// The response of `GET /orphans/{name}`: one page of an export's transactions.
-public struct OrphanPage: Sendable, Hashable, Codable {
+public struct OrphanTransactionPage: Sendable, Hashable, Codable {
     public var transactions: [DisplayedTransaction]
     /// The parameter `from` for the next page; nil on the last one.
     @ExplicitJSONNull public var next: Int?
@@ -99,7 +99,7 @@ public struct OrphanPage: Sendable, Hashable, Codable {
 }
 
 /// The body of `POST /orphans/{name}/apply` and `/discard`.
-public struct OrphanRequest: Sendable, Hashable, Codable {
+public struct OrphanResolutionRequest: Sendable, Hashable, Codable {
     public var dryRun: Bool?
 
     enum CodingKeys: String, CodingKey { case dryRun = "dry_run" }
@@ -108,7 +108,7 @@ public struct OrphanRequest: Sendable, Hashable, Codable {
 }
 
 /// The outcome of applying one orphaned transaction to the primary.
-public struct OrphanOutcome: Sendable, Hashable, Codable {
+public struct OrphanApplyOutcome: Sendable, Hashable, Codable {
     public enum Result: String, Sendable, Codable {
         case applied
         case alreadyApplied = "already_applied"
@@ -133,7 +133,7 @@ public struct OrphanOutcome: Sendable, Hashable, Codable {
 }
 
 /// The response of `POST /orphans/{name}/apply` and `/discard`. In a dry run it reports what would happen.
-public struct OrphanReport: Sendable, Hashable, Codable {
+public struct OrphanResolutionReport: Sendable, Hashable, Codable {
     public var name: String
     public var dryRun: Bool
     public var applied = 0
@@ -141,7 +141,7 @@ public struct OrphanReport: Sendable, Hashable, Codable {
     public var conflicts = 0
     public var unsupported = 0
     /// The first few transactions that conflict or are unsupported.
-    public var unapplied: [OrphanOutcome] = []
+    public var unapplied: [OrphanApplyOutcome] = []
     /// Whether the diverged site of a bridge rejoins; nil when no site waits for this export.
     @ExplicitJSONNull public var rejoins: Bool?
     /// Why the site cannot rejoin without `wolfscale bridge reload`.
@@ -161,7 +161,7 @@ public struct OrphanReport: Sendable, Hashable, Codable {
 }
 
 /// The response of `GET /bridge/conflict`: where the applier of a bridge's standby site stopped.
-public struct BridgeConflict: Sendable, Hashable, Codable {
+public struct BridgeApplyConflict: Sendable, Hashable, Codable {
     /// The Galera node with the replica channel.
     public var node: String
     /// MariaDB's error message, with row values unredacted.
@@ -169,9 +169,9 @@ public struct BridgeConflict: Sendable, Hashable, Codable {
     /// The first transaction that the site lacks.
     @ExplicitJSONNull public var transaction: DisplayedTransaction?
     /// The transaction's first row change that conflicts with the site's data.
-    @ExplicitJSONNull public var conflict: OrphanOutcome?
+    @ExplicitJSONNull public var conflict: OrphanApplyOutcome?
 
-    public init(node: String, error: String, transaction: DisplayedTransaction?, conflict: OrphanOutcome?) {
+    public init(node: String, error: String, transaction: DisplayedTransaction?, conflict: OrphanApplyOutcome?) {
         self.node = node
         self.error = error
         self.transaction = transaction

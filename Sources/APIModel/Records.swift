@@ -1,7 +1,7 @@
 import ClusterCore
 
 /// A cluster event and its cause, such as an election, a failover or a change of Galera node. `GET /events` lists them.
-public struct EventRecord: Sendable, Hashable, Codable {
+public struct ClusterEventRecord: Sendable, Hashable, Codable {
     /// When the event occurred (RFC 3339, UTC).
     public var time: String
     /// The event type, for filtering, such as `leader_elected`.
@@ -21,7 +21,7 @@ public struct EventRecord: Sendable, Hashable, Codable {
 }
 
 /// Transactions found in a database but missing from the committed log. They are exported, never dropped silently.
-public struct OrphanRecord: Sendable, Hashable, Codable {
+public struct OrphanTransactionRecord: Sendable, Hashable, Codable {
     /// The first and last GTID of the orphaned transactions, or the only one.
     public var gtids: String
     public var transactions: Int
@@ -45,13 +45,13 @@ public struct OrphanRecord: Sendable, Hashable, Codable {
 }
 
 /// Whether this node fulfils its role: a leader serves writes, a follower replicates, a witness stores the log.
-public enum Health: Sendable, Hashable {
+public enum HealthCheckResult: Sendable, Hashable {
     case ok
     case failing(reason: String)
 }
 
 /// One Galera node as the bridge sees it, for `GET /health/galera`.
-public struct EndpointHealth: Sendable, Hashable, Codable {
+public struct GaleraNodeHealthSummary: Sendable, Hashable, Codable {
     /// The Galera node's `host:port`.
     public var endpoint: String
     public var healthy: Bool

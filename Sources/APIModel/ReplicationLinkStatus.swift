@@ -93,7 +93,7 @@ public struct CatchUpProgress: Sendable, Hashable, Codable {
 }
 
 /// One member's commit and link counters. Members exchange them, so that each can show the whole cluster's traffic.
-public struct MemberTraffic: Sendable, Hashable, Codable {
+public struct MemberTrafficCounters: Sendable, Hashable, Codable {
     /// The counters of the link from this member to another.
     public struct Link: Sendable, Hashable, Codable {
         /// The other member's `node.id`.

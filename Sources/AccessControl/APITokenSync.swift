@@ -19,13 +19,13 @@ package final class APITokenSync: NodeComponent {
     private static let pollInterval = Duration.milliseconds(500)
 
     package let environment: NodeEnvironment
-    package nonisolated let directory: SharedTokenRegistry
+    package nonisolated let directory: LockedAPITokenRegistry
     private let file: APITokenFile
     private let network: PeerNetwork
     private var current: TokenFileSnapshot
     private var lastError: String?
     private var isBusy = false
-    private var schedules: [NodeNumber: TokenGossipBackoff] = [:]
+    private var schedules: [NodeNumber: APITokenSyncBackoff] = [:]
     /// Token lists from peers that arrived while the file was being read or written.
     private var queued: [NodeNumber: ByteBuffer] = [:]
 
@@ -36,7 +36,7 @@ package final class APITokenSync: NodeComponent {
         // Stat the file before reading it, so that the next poll detects a write in between.
         let stamp = file.stamp
         current = try TokenFileSnapshot(file.read(now: environment.clock.date), stamp)
-        directory = SharedTokenRegistry(current.book)
+        directory = LockedAPITokenRegistry(current.book)
     }
 
     package var fingerprint: String { current.fingerprint }
@@ -52,12 +52,12 @@ package final class APITokenSync: NodeComponent {
 
     /// The content of the token file, read and encoded off the node's event loop.
     private struct TokenFileSnapshot: Sendable {
-        var book: TokenRegistry
+        var book: APITokenRegistry
         var stamp: FileStatus?
         var fingerprint: String
         var payload: ByteBuffer?
 
-        init(_ book: TokenRegistry, _ stamp: FileStatus?) throws {
+        init(_ book: APITokenRegistry, _ stamp: FileStatus?) throws {
             self.book = book
             self.stamp = stamp
             fingerprint = book.fingerprint
@@ -76,7 +76,7 @@ package final class APITokenSync: NodeComponent {
     package func received(_ bytes: ByteBuffer, from peer: NodeNumber) {
         guard !isBusy else { return queued[peer] = bytes }
         run { [file, clock] in
-            let theirs = try TokenRegistry(Data(bytes.readableBytesView), now: clock.date)
+            let theirs = try APITokenRegistry(Data(bytes.readableBytesView), now: clock.date)
             let updated = try file.update(now: clock.date) { $0.merge(theirs.records, now: clock.date) }
             return try TokenFileSnapshot(updated.book, updated.stamp)
         }
@@ -85,7 +85,7 @@ package final class APITokenSync: NodeComponent {
     /// Sends our tokens to a peer whose report has a different fingerprint. Releases without tokens report nil.
     package func compareFingerprint(_ theirs: String?, from peer: NodeNumber, now: ClusterCore.Instant) {
         guard let theirs, theirs != fingerprint, let payload = current.payload else { return }
-        guard schedules[peer, default: TokenGossipBackoff()].claim(own: fingerprint, theirs: theirs, now: now) else {
+        guard schedules[peer, default: APITokenSyncBackoff()].claim(own: fingerprint, theirs: theirs, now: now) else {
             return
         }
         guard payload.readableBytes <= network.configuration.controlFrameBytesMax else {
@@ -94,7 +94,7 @@ package final class APITokenSync: NodeComponent {
         network.sendControl(payload, to: peer)
     }
 
-    nonisolated static func changes(from old: [TokenRecord], to new: [TokenRecord]) -> [String] {
+    nonisolated static func changes(from old: [APITokenRecord], to new: [APITokenRecord]) -> [String] {
         new.compactMap { record in
             let previous = old.first { $0.id == record.id }
             guard record.revoked == nil else {
@@ -144,7 +144,7 @@ package final class APITokenSync: NodeComponent {
 
 /// When to send the API tokens to a member whose list differs. A message is lost if that member restarts, so the first retry comes soon.
 /// Later ones back off, because a member that cannot write its file never catches up.
-struct TokenGossipBackoff {
+struct APITokenSyncBackoff {
     private static let delayMin = Duration.seconds(1)
     private static let delayMax = Duration.seconds(15)
 
@@ -178,11 +178,11 @@ package struct APITokenFile: Sendable {
     package init(dataDirectory: String) { folder = dataDirectory + "/api" }
 
     /// Reads the tokens. A missing file counts as an empty list.
-    package func read(now: Date = Date()) throws(AgentError) -> TokenRegistry {
-        guard let stamp = FileStatus(path) else { return TokenRegistry() }
+    package func read(now: Date = Date()) throws(AgentError) -> APITokenRegistry {
+        guard let stamp = FileStatus(path) else { return APITokenRegistry() }
         guard stamp.bytes <= Self.bytesMax else { throw AgentError("\(path) is larger than any list of tokens") }
         do {
-            return try TokenRegistry(try Data(contentsOf: URL(fileURLWithPath: path)), now: now)
+            return try APITokenRegistry(try Data(contentsOf: URL(fileURLWithPath: path)), now: now)
         } catch let error as DecodingError {
             throw AgentError(
                 "\(path) is not a list of tokens (\(error)); restore a copy of another member's, or remove it")
@@ -194,8 +194,8 @@ package struct APITokenFile: Sendable {
 
     /// Lets `body` change the tokens under the file lock, and writes them back if they changed.
     package func update<Value>(
-        now: Date = Date(), _ body: (inout TokenRegistry) throws -> Value
-    ) throws -> (value: Value, book: TokenRegistry, stamp: FileStatus?) {
+        now: Date = Date(), _ body: (inout APITokenRegistry) throws -> Value
+    ) throws -> (value: Value, book: APITokenRegistry, stamp: FileStatus?) {
         try DurableFile.makeDirectoryInheritingOwner(folder)
         let lock = try takeLock()
         defer { close(lock) }

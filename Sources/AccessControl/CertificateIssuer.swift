@@ -21,14 +21,14 @@ package struct CertificateIssuer: Sendable {
     /// - Parameter members: The current members' IDs. Only a token made for such an ID gets a certificate in its name.
     package func answer(_ enrolment: PeerRequest.Enrolment, members: Set<String>) async -> PeerAnswer {
         do {
-            let request = try CertificateRequest(pem: enrolment.request)
+            let request = try NodeCSR(pem: enrolment.request)
             let secret = enrolment.secret
             let answer = try await threads.runIfActive { try issue(request, secret, members: members) }
             if case .certificate = answer {
                 logger.notice("issued a certificate by token", metadata: ["id": "\(request.node)"])
             }
             return answer
-        } catch let error as SecurityError {
+        } catch let error as TLSCredentialError {
             return .refused(reason: error.description)
         } catch {
             logger.error("cannot issue a certificate", metadata: ["error": "\(error)"])
@@ -39,11 +39,11 @@ package struct CertificateIssuer: Sendable {
     /// Renews the certificate of `member`. The caller must have authenticated as that member.
     package func renew(_ member: String, _ text: String, isWanted: Bool) async -> PeerAnswer {
         do {
-            let request = try CertificateRequest(pem: text)
+            let request = try NodeCSR(pem: text)
             guard request.node == member else {
                 return .refused(reason: "\(member) asks for \(request.node)'s certificate")
             }
-            let issued = try await threads.runIfActive { () -> PeerAnswer.Issued? in
+            let issued = try await threads.runIfActive { () -> PeerAnswer.IssuedCertificate? in
                 FileManager.default.fileExists(atPath: files.caKey) ? try files.renew(request, isWanted: isWanted) : nil
             }
             // A refusal would be logged, and with an external CA all members ask each other repeatedly.
@@ -57,7 +57,7 @@ package struct CertificateIssuer: Sendable {
     }
 
     private func issue(
-        _ request: CertificateRequest, _ secret: [UInt8], members: Set<String>
+        _ request: NodeCSR, _ secret: [UInt8], members: Set<String>
     ) throws -> PeerAnswer {
         guard FileManager.default.fileExists(atPath: files.caKey) else {
             return .refused(
@@ -70,7 +70,7 @@ package struct CertificateIssuer: Sendable {
             secret: secret, node: request.node, key: key, isMember: members.contains(request.node), now: clock.date)
         if let refusal { return .refused(reason: refusal) }
         return .certificate(
-            PeerAnswer.Issued(certificate: try authority.issue(request), ca: try files.trustedAuthorities()))
+            PeerAnswer.IssuedCertificate(certificate: try authority.issue(request), ca: try files.trustedAuthorities()))
     }
 }
 
@@ -105,7 +105,7 @@ package struct JoinTokenStore: Sendable {
     package func add(_ token: JoinToken, expires: Date, node: String?, now: Date = Date()) throws {
         prune(now: now)
         guard names().count < Self.entriesMax else {
-            throw CommandFailure(
+            throw CLIError(
                 "\(Self.entriesMax) tokens wait in \(folder); wait until some expire, or remove them there")
         }
         try save(Entry(digest: token.digest, expires: expires, node: node), replacing: false)

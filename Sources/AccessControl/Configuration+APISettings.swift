@@ -10,17 +10,17 @@ extension Configuration {
     /// The static admin secret in `api.token_file`. Nil if the file holds a token from `wolfscale token create`, which
     /// keeps its own role.
     package func apiSecret() throws(ConfigurationError) -> String? {
-        try apiToken().flatMap { IssuedToken($0) == nil ? $0 : nil }
+        try apiToken().flatMap { IssuedAPIToken($0) == nil ? $0 : nil }
     }
 
     /// The CAs that this node trusts when it calls another member's API.
-    package var apiTrust: APITrust.Roots {
+    package var apiTrust: APITrustStore.Roots {
         if let ca = api.tlsCA { return .file(ca) }
         return api.tlsCertificate == nil && usesTLS ? .cluster(tlsFiles.ca) : .system
     }
 
     /// The CAs that CLI commands trust when they call the local agent.
-    package var localAPITrust: APITrust.Roots {
+    package var localAPITrust: APITrustStore.Roots {
         guard localAPI?.isLoopback == true, case .some(let own) = api.tlsCertificate else { return apiTrust }
         return .here(api.tlsCA ?? own)
     }
@@ -40,7 +40,7 @@ extension Configuration {
     /// only catches a hung server; the query's own timeout is shorter.
     package func querying(_ login: SQLConfiguration) -> SQLConfiguration {
         var login = login
-        login.packetBytesMax = QueryService.rowBytesMax
+        login.packetBytesMax = APIQueryDispatcher.rowBytesMax
         login.readTimeout = .milliseconds(Int64(api.queryTimeoutMs)) + .seconds(5)
         login.initStatements.append("SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ")
         return login

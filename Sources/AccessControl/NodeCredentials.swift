@@ -14,24 +14,26 @@ import WANLink
 package final class NodeCredentials: NodeComponent {
     package let environment: NodeEnvironment
     /// This node's certificate for peer links; nil if members talk without TLS.
-    package let certificates: MemberCertificate?
-    package nonisolated let tls: ServiceTLS
+    package let certificates: NodeCertificateManager?
+    package nonisolated let tls: ListenerCertificates
     private let network: PeerNetwork
-    private let removed: RemovedMembers
-    private let reloader: FileReloader
+    private let removed: MemberCertificateRevoker
+    private let reloader: CredentialFileReloader
     package nonisolated let apiTokens: APITokenSync
     /// Authenticates API requests that members forward to each other.
-    package nonisolated let passes: MemberAuthenticator
+    package nonisolated let passes: ForwardedRequestAuth
 
-    package init(_ environment: NodeEnvironment, network: PeerNetwork, removed: RemovedMembers, tls: ServiceTLS) throws
-    {
+    package init(
+        _ environment: NodeEnvironment, network: PeerNetwork, removed: MemberCertificateRevoker,
+        tls: ListenerCertificates
+    ) throws {
         self.network = network
         self.removed = removed
         self.tls = tls
         self.environment = environment
-        passes = MemberAuthenticator(own: environment.identity.number.rawValue)
-        certificates = MemberCertificate(environment, network: network)
-        reloader = FileReloader(clock: environment.clock, logger: environment.logger)
+        passes = ForwardedRequestAuth(own: environment.identity.number.rawValue)
+        certificates = NodeCertificateManager(environment, network: network)
+        reloader = CredentialFileReloader(clock: environment.clock, logger: environment.logger)
         apiTokens = try APITokenSync(environment, network: network)
     }
 
@@ -61,7 +63,7 @@ package final class NodeCredentials: NodeComponent {
         return ring
     }
 
-    package func renewCertificate(isStolen: Bool) async throws(AdministrationError) -> RenewedCertificate {
+    package func renewCertificate(isStolen: Bool) async throws(AdministrationError) -> CertificateRenewalResult {
         guard let certificates else {
             throw .refused(reason: "members talk without TLS here; see `wolfscale cert init`")
         }
@@ -71,7 +73,7 @@ package final class NodeCredentials: NodeComponent {
             learn(renewedKeys: [identity.nodeID: fresh.issuedAt])
             peers.sendReport()
         }
-        return RenewedCertificate(notAfter: fresh.notAfter.formatted(.iso8601))
+        return CertificateRenewalResult(notAfter: fresh.notAfter.formatted(.iso8601))
     }
 
     /// Records that members replaced their stolen keys, and closes links that use the older certificates.

@@ -76,28 +76,28 @@ package enum CertificateHosts {
 
 extension TLSFiles {
     /// Loads the CA, whose key must be on this machine.
-    package func loadAuthority() throws(CommandFailure) -> CertificateAuthority {
+    package func loadAuthority() throws(CLIError) -> CertificateAuthority {
         let key: String
         do { key = try String(contentsOfFile: caKey, encoding: .utf8) } catch {
-            throw CommandFailure(
+            throw CLIError(
                 "the CA's key \(caKey) cannot be read (\(error.localizedDescription)): run this on the node where "
                     + "`wolfscale cert init` was run, as the agent's user or root")
         }
         let certificates = try trustedAuthorities()
         do { return try CertificateAuthority(certificatePEM: certificates, keyPEM: key) } catch {
-            throw CommandFailure("\(caKey): \(error)")
+            throw CLIError("\(caKey): \(error)")
         }
     }
 
     /// The trusted CA certificates: the content of `ca.pem`.
-    package func trustedAuthorities() throws(CommandFailure) -> String {
+    package func trustedAuthorities() throws(CLIError) -> String {
         do { return try String(contentsOfFile: ca, encoding: .utf8) } catch {
-            throw CommandFailure("\(ca) cannot be read (\(error.localizedDescription))")
+            throw CLIError("\(ca) cannot be read (\(error.localizedDescription))")
         }
     }
 }
 
-package enum CertificateExpiry {
+package enum CertificateExpiryWarning {
     static let warningDays = 30
 
     /// The expiry warning for a member's certificate or CA, with the remedy; nil if none is due.

@@ -8,7 +8,7 @@ public enum OpenSSL {
 }
 
 /// A failure to parse, create or use a certificate or key.
-public struct CertificateFailure: Error, CustomStringConvertible {
+public struct CertificateError: Error, CustomStringConvertible {
     public var description: String
 
     /// - Parameter what: A short description of the failure, to which OpenSSL's reason is appended.
@@ -31,7 +31,7 @@ public struct Certificate: Sendable, Hashable {
     /// The common name, if there is exactly one.
     public let commonName: String?
     /// The subject alternative names; empty if they cannot be parsed, so that no name matches.
-    public let alternativeNames: [AlternativeName]
+    public let alternativeNames: [SubjectAltName]
     public let serial: [UInt8]
     public let notBefore: Date
     public let notAfter: Date
@@ -39,8 +39,8 @@ public struct Certificate: Sendable, Hashable {
     public let isAuthority: Bool
     public let publicKey: PublicKey
 
-    public init(der: [UInt8]) throws(CertificateFailure) {
-        guard let x509 = Self.parse(der) else { throw CertificateFailure("this is not a certificate") }
+    public init(der: [UInt8]) throws(CertificateError) {
+        guard let x509 = Self.parse(der) else { throw CertificateError("this is not a certificate") }
         defer { X509_free(x509) }
         self.init(x509)
     }
@@ -51,7 +51,7 @@ public struct Certificate: Sendable, Hashable {
         subject = DistinguishedName.text(X509_get_subject_name(x509))
         issuer = DistinguishedName.text(X509_get_issuer_name(x509))
         commonName = DistinguishedName.commonName(X509_get_subject_name(x509))
-        alternativeNames = AlternativeName.all(
+        alternativeNames = SubjectAltName.all(
             X509_get_ext_d2i(x509, NID_subject_alt_name, nil, nil).map { OpaquePointer($0) })
         let number = ASN1_INTEGER_to_BN(X509_get0_serialNumber(x509), nil)
         defer { BN_free(number) }
@@ -73,8 +73,8 @@ public struct Certificate: Sendable, Hashable {
     }
 
     /// Parses all certificates in a PEM text, skipping other content.
-    public static func all(inPEM text: String) throws(CertificateFailure) -> [Certificate] {
-        try MemoryBIO.read(text) { bio throws(CertificateFailure) in
+    public static func all(inPEM text: String) throws(CertificateError) -> [Certificate] {
+        try MemoryBIO.read(text) { bio throws(CertificateError) in
             var all: [Certificate] = []
             while let x509 = PEM_read_bio_X509(bio, nil, wolfscale_no_password, nil) {
                 defer { X509_free(x509) }
@@ -83,7 +83,7 @@ public struct Certificate: Sendable, Hashable {
             let code = ERR_peek_last_error()
             // PEM_R_NO_START_LINE only means that the end of the text was reached.
             guard code == 0 || ERR_GET_REASON(code) == PEM_R_NO_START_LINE else {
-                throw CertificateFailure("a certificate cannot be read")
+                throw CertificateError("a certificate cannot be read")
             }
             ERR_clear_error()
             return all
@@ -156,14 +156,14 @@ extension [Certificate] {
     }
 }
 
-public enum AlternativeName: Sendable, Hashable {
+public enum SubjectAltName: Sendable, Hashable {
     case dns(String)
     case uri(String)
     /// An IPv4 or IPv6 address, as 4 or 16 bytes.
     case address([UInt8])
 
     /// Converts and frees OpenSSL's `GENERAL_NAMES`. Unsupported name types are skipped.
-    static func all(_ names: OpaquePointer?) -> [AlternativeName] {
+    static func all(_ names: OpaquePointer?) -> [SubjectAltName] {
         guard let names else { return [] }
         defer { GENERAL_NAMES_free(names) }
         return (0..<max(0, wolfscale_count_names(names))).compactMap { index in
@@ -180,7 +180,7 @@ public enum AlternativeName: Sendable, Hashable {
     }
 
     /// Formats the names as a `subjectAltName` value in OpenSSL's configuration syntax.
-    static func configuration(_ names: [AlternativeName]) -> String {
+    static func configuration(_ names: [SubjectAltName]) -> String {
         names.map { name in
             switch name {
             case .dns(let host): "DNS:\(host)"

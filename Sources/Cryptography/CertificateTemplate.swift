@@ -6,7 +6,7 @@ public struct CertificateTemplate {
     public enum Purpose: Equatable {
         case authority
         /// A member's certificate, valid for TLS client and server authentication.
-        case node([AlternativeName])
+        case node([SubjectAltName])
         /// A certificate without extensions, which leaves its usage unspecified.
         case none
     }
@@ -31,8 +31,8 @@ public struct CertificateTemplate {
     /// - Parameter issuer: The issuing CA's certificate; nil for a self-signed certificate.
     public func signed(
         with key: PrivateKey, for publicKey: PublicKey, by issuer: Certificate? = nil
-    ) throws(CertificateFailure) -> Certificate {
-        guard let x509 = X509_new() else { throw CertificateFailure("the certificate cannot be made") }
+    ) throws(CertificateError) -> Certificate {
+        guard let x509 = X509_new() else { throw CertificateError("the certificate cannot be made") }
         defer { X509_free(x509) }
         var random = SystemRandomNumberGenerator()
         // A serial number must be positive, so its first byte is 1 to 127.
@@ -54,7 +54,7 @@ public struct CertificateTemplate {
                 guard let issuer else { return finish(x509, issuer: x509, key) }
                 return issuer.use { finish(x509, issuer: $0, key) }
             }
-        guard succeeded else { throw CertificateFailure("the certificate cannot be made") }
+        guard succeeded else { throw CertificateError("the certificate cannot be made") }
         return Certificate(x509)
     }
 
@@ -79,48 +79,48 @@ public struct CertificateTemplate {
             [
                 (NID_basic_constraints, "critical,CA:FALSE"), (NID_key_usage, "critical,digitalSignature"),
                 (NID_ext_key_usage, "serverAuth,clientAuth"),
-                (NID_subject_alt_name, AlternativeName.configuration(names)), (NID_subject_key_identifier, "hash"),
+                (NID_subject_alt_name, SubjectAltName.configuration(names)), (NID_subject_key_identifier, "hash"),
             ] + (isIssued ? [(NID_authority_key_identifier, "keyid")] : [])
         }
     }
 }
 
 /// A request in PKCS #10 format.
-public struct SigningRequest {
+public struct CertificateSigningRequest {
     public let commonName: String?
-    public let names: [AlternativeName]
+    public let names: [SubjectAltName]
     public let publicKey: PublicKey
     public let isSignedWithItsKey: Bool
 
     /// Creates a certificate signing request, signed with `key`, in PEM format.
     public static func make(
-        commonName: String, names: [AlternativeName], key: PrivateKey
-    ) throws(CertificateFailure) -> String {
+        commonName: String, names: [SubjectAltName], key: PrivateKey
+    ) throws(CertificateError) -> String {
         let request = X509_REQ_new()
         defer { X509_REQ_free(request) }
         let succeeded = key.use { key in
             X509_REQ_set_version(request, 0) == 1
                 && DistinguishedName.add(commonName, as: "CN", to: X509_REQ_get_subject_name(request))
                 && X509_REQ_set_pubkey(request, key) == 1
-                && (names.isEmpty || wolfscale_request_names(request, AlternativeName.configuration(names)) == 1)
+                && (names.isEmpty || wolfscale_request_names(request, SubjectAltName.configuration(names)) == 1)
                 && X509_REQ_sign(request, key, EVP_sha256()) > 0
         }
-        guard succeeded else { throw CertificateFailure("the signing request cannot be made") }
+        guard succeeded else { throw CertificateError("the signing request cannot be made") }
         return MemoryBIO.text { PEM_write_bio_X509_REQ($0, request) }
     }
 
-    public init(pem: String) throws(CertificateFailure) {
+    public init(pem: String) throws(CertificateError) {
         guard let request = MemoryBIO.read(pem, { PEM_read_bio_X509_REQ($0, nil, wolfscale_no_password, nil) }) else {
-            throw CertificateFailure("the signing request cannot be read")
+            throw CertificateError("the signing request cannot be read")
         }
         defer {
             X509_REQ_free(request)
             ERR_clear_error()
         }
         let key = X509_REQ_get0_pubkey(request)
-        guard let key else { throw CertificateFailure("the signing request has no key") }
+        guard let key else { throw CertificateError("the signing request has no key") }
         commonName = DistinguishedName.commonName(X509_REQ_get_subject_name(request))
-        names = AlternativeName.all(wolfscale_requested_names(request))
+        names = SubjectAltName.all(wolfscale_requested_names(request))
         publicKey = PublicKey(key)
         isSignedWithItsKey = X509_REQ_verify(request, key) == 1
     }

@@ -1,7 +1,7 @@
 import COpenSSL
 
 /// Cryptographic hash functions. Several input parts are hashed as their concatenation.
-public enum Digest {
+public enum CryptoHash {
     public static let sha256Bytes = 32
 
     public static func sha256(_ parts: [UInt8]...) -> [UInt8] { make(sha256Algorithm, parts.map { $0[...] }) }

@@ -43,10 +43,10 @@ public struct PrivateKey: Sendable {
     }
 
     /// Parses the first private key in a PEM text. Keys with a passphrase are not supported.
-    public init(pem: String) throws(CertificateFailure) {
+    public init(pem: String) throws(CertificateError) {
         guard let key = Self.parse(pem) else {
             let hasPassphrase = pem.firstRange(of: "ENCRYPTED") != nil
-            throw CertificateFailure(
+            throw CertificateError(
                 hasPassphrase
                     ? "the private key has a passphrase; remove it with `openssl pkey`"
                     : "the private key cannot be read")

@@ -9,14 +9,14 @@ struct ImportCutover {
         case waiting
         /// A snapshot of the source is open, and the cluster is catching up to exactly its position.
         case aligning(SQLSession)
-        case comparing(ImportComparison)
+        case comparing(ImportRowComparison)
         case compared
         /// The source takes no more writes, unless an account has special privileges.
         case fenced(since: ContinuousClock.Instant, writtenAt: ContinuousClock.Instant)
     }
 
     private var stage = Stage.waiting
-    private var record: ImportRecord
+    private var record: ImportJobRecord
     private var hasBegun = false
     private let settings: ImportWorker.Settings
     private let source: SQLSession
@@ -31,14 +31,14 @@ struct ImportCutover {
     private static let quietMin = Duration.milliseconds(500)
     private static let stillWrittenMax = Duration.seconds(3)
 
-    init(_ record: ImportRecord, settings: ImportWorker.Settings, source: SQLSession, progress: ImportProgress) {
+    init(_ record: ImportJobRecord, settings: ImportWorker.Settings, source: SQLSession, progress: ImportProgress) {
         self.record = record
         self.settings = settings
         self.source = source
         self.progress = progress
     }
 
-    var comparison: ImportComparison? { if case .comparing(let comparison) = stage { comparison } else { nil } }
+    var comparison: ImportRowComparison? { if case .comparing(let comparison) = stage { comparison } else { nil } }
     var isUrgent: Bool { if case .fenced = stage { true } else { false } }
     func isReached(_ position: GTIDPosition) -> Bool { target.map { position.covers($0) } ?? false }
 
@@ -57,10 +57,10 @@ struct ImportCutover {
                 return false
             }
             guard !isFarBehind else { return false }
-            let snapshot = try ImportSource.snapshot(settings.source)
-            target = try RowSnapshot.position(of: snapshot)
+            let snapshot = try ImportSourceServer.snapshot(settings.source)
+            target = try ConsistentReadSession.position(of: snapshot)
             guard target != nil else {
-                throw CopyError(
+                throw DataTransferError(
                     "the source reports no snapshot position. Use `wolfscale import finish --skip-comparison`")
             }
             stage = .aligning(snapshot)
@@ -72,8 +72,9 @@ struct ImportCutover {
                 (target, stage) = (nil, .waiting)
                 return false
             }
-            let comparison = ImportComparison(
-                source: snapshot, cluster: try ImportSource.snapshot(settings.cluster), scope: record.source.scope,
+            let comparison = ImportRowComparison(
+                source: snapshot, cluster: try ImportSourceServer.snapshot(settings.cluster),
+                scope: record.source.scope,
                 progress: progress)
             target = nil
             stage = .comparing(comparison)
@@ -81,7 +82,7 @@ struct ImportCutover {
             guard comparison.differences.isFinished() else { return false }
             let differences = try comparison.differences.join()
             guard differences.isEmpty else {
-                throw CopyError(
+                throw DataTransferError(
                     "the rows differ in \(differences.joined(separator: ", ")). Has somebody written to "
                         + "these tables in the cluster? Undo that, or use "
                         + "`wolfscale import finish --skip-comparison`")
@@ -91,21 +92,21 @@ struct ImportCutover {
             guard !isFarBehind else { return false }
             progress.update { $0.step = "closing the source" }
             record.hasClosedSource = true
-            record.hasStoppedEvents = try ImportSource.runsEvents(source)
+            record.hasStoppedEvents = try ImportSourceServer.runsEvents(source)
             try ImportStateTable.update(record, session)
-            do { try ImportSource.setReadOnly(true, settings.source) } catch {
-                throw CopyError("the source could not be closed: \(error)")
+            do { try ImportSourceServer.setReadOnly(true, settings.source) } catch {
+                throw DataTransferError("the source could not be closed: \(error)")
             }
             if record.hasStoppedEvents == true {
                 // Scheduled events of privileged accounts would keep writing despite `read_only`.
-                do { try ImportSource.setEvents(false, settings.source) } catch {
+                do { try ImportSourceServer.setEvents(false, settings.source) } catch {
                     progress.note("events still run at the source: \(error)")
                 }
             }
-            target = try ImportSource.position(source)
+            target = try ImportSourceServer.position(source)
             stage = .fenced(since: .now, writtenAt: .now)
         case .fenced(let since, let writtenAt):
-            let last = try ImportSource.position(source)
+            let last = try ImportSourceServer.position(source)
             guard last == target else {
                 guard .now - since < Self.stillWrittenMax else { throw try stillWritten() }
                 (target, stage) = (last, .fenced(since: since, writtenAt: .now))
@@ -113,14 +114,14 @@ struct ImportCutover {
             }
             guard isReached(position) else {
                 if .now - since < Self.fencedMax { return false }
-                throw CopyError(
+                throw DataTransferError(
                     "the last writes did not reach the cluster within 20 s, so the source is open again. Run "
                         + "`wolfscale import finish` again when fewer clients write")
             }
             guard .now - writtenAt > Self.quietMin else { return false }
             try SchemaObjectImporter(source: source, settings.administration, record.source.scope, progress)
                 .copyEvents()
-            let writers = try ImportSource.writersDespiteReadOnly(source)
+            let writers = try ImportSourceServer.writersDespiteReadOnly(source)
             if !writers.isEmpty {
                 progress.note("move these clients now, or their writes to the source are lost: \(writers)")
             }
@@ -132,9 +133,9 @@ struct ImportCutover {
         return false
     }
 
-    private func stillWritten() throws -> CopyError {
-        let writers = try ImportSource.writersDespiteReadOnly(source)
-        return CopyError(
+    private func stillWritten() throws -> DataTransferError {
+        let writers = try ImportSourceServer.writersDespiteReadOnly(source)
+        return DataTransferError(
             "some clients may write although the source is read-only\(writers.isEmpty ? "" : ": \(writers)"). "
                 + "Stop these clients, then run `wolfscale import finish` again. Until then, the source stays open")
     }
@@ -149,14 +150,14 @@ struct ImportCutover {
         (record.wantsFinish, record.failure) = (false, reason)
         try ImportStateTable.update(record, session)
         do { try reopen(session) } catch {
-            throw CopyError("\(reason). The source is still read-only: \(error)")
+            throw DataTransferError("\(reason). The source is still read-only: \(error)")
         }
     }
 
     /// Makes the source writable again, unless the cutover is still requested.
     mutating func reopen(_ session: SQLSession) throws {
         guard record.hasClosedSource, !record.wantsFinish else { return }
-        try ImportSource.reopen(record, settings.source)
+        try ImportSourceServer.reopen(record, settings.source)
         record.hasClosedSource = false
         try ImportStateTable.update(record, session)
     }
@@ -164,16 +165,18 @@ struct ImportCutover {
 }
 
 /// Compares the source's tables with the cluster's in the background, in two snapshots of the same source transaction.
-struct ImportComparison: Sendable {
+struct ImportRowComparison: Sendable {
     /// The comparing thread, whose result describes each table that differs.
     let differences: WorkerThread<[String]>
     private let sessions: [SQLSession]
 
-    init(source: SQLSession, cluster: SQLSession, scope: ImportScope, progress: ImportProgress) {
+    init(source: SQLSession, cluster: SQLSession, scope: ImportDatabaseFilter, progress: ImportProgress) {
         sessions = [source, cluster]
         differences = WorkerThread("import-comparison") {
             defer { for session in [source, cluster] { session.close() } }
-            let tables = try ComparedTable.find(needsKey: false, source).tables.filter { scope.includes($0.schema) }
+            let tables = try TableChecksumQueries.find(needsKey: false, source).tables.filter {
+                scope.includes($0.schema)
+            }
             return try tables.compactMap { table in
                 progress.update { ($0.step, $0.hasCompared) = ("comparing \(table.description)", true) }
                 let remote = WorkerThread("import-checksum") { try source.query(table.wholeChecksum).rows.first }

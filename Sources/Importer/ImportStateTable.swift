@@ -6,7 +6,7 @@ import MariaDBClient
 /// The replicated one-row table that holds an import's state, so that a new leader can resume it.
 enum ImportStateTable {
     struct State: Sendable, Equatable {
-        var record: ImportRecord
+        var record: ImportJobRecord
         /// The source's GTID position that the cluster has applied.
         var position = GTIDPosition()
         /// A DDL statement that was started, and may or may not have completed.
@@ -24,7 +24,7 @@ enum ImportStateTable {
         let query = "SELECT record, position, unfinished, copy_end, notes FROM \(name) WHERE id = 1"
         guard let row = try session.rowsIfTableExists(query)?.first, let text = row[0] else { return nil }
         do {
-            let record = try JSONDecoder().decode(ImportRecord.self, from: Data(text.utf8))
+            let record = try JSONDecoder().decode(ImportJobRecord.self, from: Data(text.utf8))
             var state = State(record: record)
             state.position = GTIDPosition(row[1] ?? "") ?? GTIDPosition()
             state.unfinished = GTID(row[2] ?? "")
@@ -36,14 +36,14 @@ enum ImportStateTable {
         }
     }
 
-    private static func text(_ record: ImportRecord) throws(SQLError) -> String {
+    private static func text(_ record: ImportJobRecord) throws(SQLError) -> String {
         do { return String(decoding: try JSONEncoder().encode(record), as: UTF8.self) } catch {
             throw SQLError(kind: .client, message: "\(error)")
         }
     }
 
     /// Updates the import's record without changing its position.
-    static func update(_ record: ImportRecord, _ session: SQLSession) throws(SQLError) {
+    static func update(_ record: ImportJobRecord, _ session: SQLSession) throws(SQLError) {
         _ = try session.execute("UPDATE \(name) SET record = ? WHERE id = 1", [.string(try text(record))])
     }
 
@@ -94,7 +94,7 @@ enum ImportStateTable {
 }
 
 /// The stored settings and phase of an import.
-struct ImportRecord: Codable, Sendable, Equatable {
+struct ImportJobRecord: Codable, Sendable, Equatable {
     enum Phase: String, Codable, Sendable {
         case copying, following, finished
     }
@@ -102,7 +102,7 @@ struct ImportRecord: Codable, Sendable, Equatable {
     var phase = Phase.copying
     /// The databases that the import creates, and drops if it is aborted.
     var databases: [String] = []
-    var source: ImportSource
+    var source: ImportSourceServer
     /// Whether `wolfscale import finish` has requested the cutover.
     var wantsFinish = false
     /// Whether the cutover skips the comparison of rows.

@@ -38,9 +38,11 @@ final class ImportSubprocesses: Sendable {
         try DurableFile.write(target, to: clusterOptions)
     }
 
-    private func start(_ arguments: [String], input: Descriptor? = nil, output: Descriptor? = nil) throws -> pid_t {
+    private func start(
+        _ arguments: [String], input: BlockingFileDescriptor? = nil, output: BlockingFileDescriptor? = nil
+    ) throws -> pid_t {
         guard let program = arguments.first.flatMap({ Self.find($0) }) else {
-            throw CopyError(
+            throw DataTransferError(
                 "\(arguments[0]) is missing on this host. Install the package mariadb-client on all members")
         }
         let child = try ChildProcess.spawn([program] + arguments.dropFirst(), log: log, input: input, output: output)
@@ -50,8 +52,8 @@ final class ImportSubprocesses: Sendable {
     }
 
     /// Starts a program, and returns the pipe from its standard output.
-    func startReading(_ arguments: [String]) throws -> (pid_t, Descriptor) {
-        let (output, writer) = try Descriptor.pipe()
+    func startReading(_ arguments: [String]) throws -> (pid_t, BlockingFileDescriptor) {
+        let (output, writer) = try BlockingFileDescriptor.pipe()
         defer { writer.close() }
         return (try start(arguments, output: writer), output)
     }
@@ -77,8 +79,8 @@ final class ImportSubprocesses: Sendable {
     // MARK: Dumps
 
     /// Starts a `mariadb` client on the cluster, and returns the pipe to its standard input.
-    func startClient() throws -> (pid_t, input: Descriptor) {
-        let (reader, input) = try Descriptor.pipe()
+    func startClient() throws -> (pid_t, input: BlockingFileDescriptor) {
+        let (reader, input) = try BlockingFileDescriptor.pipe()
         defer { reader.close() }
         do { return (try start(["mariadb", "--defaults-file=" + clusterOptions], input: reader), input) } catch {
             input.close()
@@ -102,7 +104,7 @@ final class ImportSubprocesses: Sendable {
 
     func finish(_ children: [pid_t]) throws {
         guard children.map({ wait(for: $0) }).allSatisfy({ $0 == 0 }) else {
-            throw CopyError("the copy failed: \(lastError)")
+            throw DataTransferError("the copy failed: \(lastError)")
         }
     }
 
@@ -112,15 +114,15 @@ final class ImportSubprocesses: Sendable {
     static func check() throws {
         let advice = "Install the package mariadb-client, release 10.11 or later, on all members"
         for name in ["mariadb", "mariadb-binlog", "mariadb-dump"] where find(name) == nil {
-            throw CopyError("\(name) is missing on the leader's host. \(advice)")
+            throw DataTransferError("\(name) is missing on the leader's host. \(advice)")
         }
         let text = try ChildProcess.capture([find("mariadb-dump") ?? "", "--version"], includesErrors: false).text
         guard let match = text.firstMatch(of: /([0-9]+)\.([0-9]+)\.[0-9]+-MariaDB/), let major = Int(match.1),
             let minor = Int(match.2), (major, minor) >= (10, 11)
         else {
-            throw CopyError("mariadb-dump on the leader's host is too old. \(advice)")
+            throw DataTransferError("mariadb-dump on the leader's host is too old. \(advice)")
         }
     }
 
-    private static func find(_ program: String) -> String? { ServerProgram.find(program, fallback: ["/usr/bin"]) }
+    private static func find(_ program: String) -> String? { MariaDBExecutable.find(program, fallback: ["/usr/bin"]) }
 }

@@ -30,7 +30,7 @@ final class ImportWorker: Sendable {
         var skipsComparison = false
         var programs: ImportSubprocesses?
         var session: SQLSession?
-        var comparison: ImportComparison?
+        var comparison: ImportRowComparison?
     }
     private let control = Mutex(SharedState())
 
@@ -40,7 +40,7 @@ final class ImportWorker: Sendable {
 
     init(_ settings: Settings) { self.settings = settings }
 
-    /// Requests the cutover. The caller has already stored the request in the ``ImportRecord``.
+    /// Requests the cutover. The caller has already stored the request in the ``ImportJobRecord``.
     func finish(skippingComparison: Bool) {
         control.withLock { ($0.wantsFinish, $0.skipsComparison) = (true, skippingComparison) }
     }
@@ -102,16 +102,16 @@ final class ImportWorker: Sendable {
         _ cutover: inout ImportCutover
     ) throws {
         let firstFile = try source.query("SHOW BINARY LOGS").rows.first?[0] ?? ""
-        let stream = try SourceBinlogStream(programs, from: state.position, firstFile: firstFile)
+        let stream = try ImportBinlogStream(programs, from: state.position, firstFile: firstFile)
         defer { stream.close() }
         var parser = BinlogTextParser()
         let administrator = try SQLSession(settings.administration)
         defer { administrator.close() }
-        var applier = SourceBinlogApplier(
+        var applier = ImportBinlogApplier(
             session, administrator, state.record.source.scope, from: state, progress,
             commitsSingly: settings.commitsSingly)
         var notes = state.notes
-        var lag = SourceLag()
+        var lag = ImportLagTracker()
         var polledAt = ContinuousClock.now - Self.pollInterval
         while true {
             if isCancelled { throw CancellationError() }
@@ -140,8 +140,10 @@ final class ImportWorker: Sendable {
         }
     }
 
-    private func updateProgress(_ source: SQLSession, _ applier: SourceBinlogApplier, _ lag: inout SourceLag) throws {
-        let there = try ImportSource.position(source)
+    private func updateProgress(_ source: SQLSession, _ applier: ImportBinlogApplier, _ lag: inout ImportLagTracker)
+        throws
+    {
+        let there = try ImportSourceServer.position(source)
         lag.note(there, applied: applier.position, at: .now)
         progress.update { state in
             state.position = applier.position
@@ -154,10 +156,10 @@ final class ImportWorker: Sendable {
 }
 
 /// The source's binary log, as `mariadb-binlog` prints it.
-private final class SourceBinlogStream {
+private final class ImportBinlogStream {
     private let programs: ImportSubprocesses
     private let child: pid_t
-    private let output: Descriptor
+    private let output: BlockingFileDescriptor
 
     init(_ programs: ImportSubprocesses, from position: GTIDPosition, firstFile: String) throws {
         self.programs = programs
@@ -180,9 +182,9 @@ private final class SourceBinlogStream {
         guard !bytes.isEmpty else {
             let reason = programs.lastError
             guard reason.contains("GTID state requested") || reason.contains("purged") else {
-                throw CopyError("the connection to the source ended: \(reason)")
+                throw DataTransferError("the connection to the source ended: \(reason)")
             }
-            throw CopyError(
+            throw DataTransferError(
                 "the source has deleted the log that is needed. Raise binlog_expire_logs_seconds there, run "
                     + "`wolfscale import abort`, and begin again")
         }
@@ -198,7 +200,7 @@ private final class SourceBinlogStream {
 }
 
 /// Measures the import's replication lag. Comparing positions is not enough: a busy source is always slightly ahead.
-struct SourceLag {
+struct ImportLagTracker {
     private static let seenMax = 1_000
     /// The polled source positions that the cluster has not applied yet, with the time of each poll.
     private var seen: [(position: GTIDPosition, at: ContinuousClock.Instant)] = []

@@ -11,7 +11,7 @@ import Probes
 /// started too late.
 struct InitialImportCopy {
     let settings: ImportWorker.Settings
-    let scope: ImportScope
+    let scope: ImportDatabaseFilter
     let programs: ImportSubprocesses
     let progress: ImportProgress
 
@@ -33,29 +33,30 @@ struct InitialImportCopy {
         progress.update { $0.totalBytes = tables.reduce(0) { $0 + $1.bytes } }
         state.position = try copy(tables, databases, session)
         guard try self.tables(session).map(\.identity) == tables.map(\.identity) else {
-            throw CopyError("tables were created, altered or dropped at the source during the copy; it begins again")
+            throw DataTransferError(
+                "tables were created, altered or dropped at the source during the copy; it begins again")
         }
         progress.update { $0.step = "copying triggers, routines, views and accounts" }
         try SchemaObjectImporter(source: session, settings.administration, scope, progress).copyAll()
-        state.copyEnd = try ImportSource.position(session)
+        state.copyEnd = try ImportSourceServer.position(session)
     }
 
     // MARK: Tables
 
-    private func tables(_ session: SQLSession) throws(SQLError) -> [CatalogTable] {
-        try CatalogTable.all(session).filter { scope.includes($0.schema) }
+    private func tables(_ session: SQLSession) throws(SQLError) -> [TableCatalogEntry] {
+        try TableCatalogEntry.all(session).filter { scope.includes($0.schema) }
     }
 
     /// Copies the rows of tables with FLOAT columns, which `mariadb-dump` would round to six digits.
-    func copyRows(of tables: [CatalogTable], from snapshot: SQLSession) throws {
+    func copyRows(of tables: [TableCatalogEntry], from snapshot: SQLSession) throws {
         var login = settings.cluster
         login.initStatements.append("SET SESSION autocommit = 1")
         // Cancelling an import does not interrupt this session, so retries would delay `import abort`.
-        let writer = try InsertSession(login, attemptsMax: 1)
+        let writer = try BulkInsertSession(login, attemptsMax: 1)
         defer { writer.close() }
         try snapshot.query("SET SESSION character_set_results = binary")
         for table in tables {
-            let reader = TableRowReader(schema: table.schema, name: table.name, isVersioned: false)
+            let reader = TableRowDumper(schema: table.schema, name: table.name, isVersioned: false)
             try reader.read(snapshot, into: table.quoted) { statement in
                 try writer.write(statement)
                 progress.update { $0.copiedBytes += UInt64(statement.count) }
@@ -66,8 +67,8 @@ struct InitialImportCopy {
     }
 
     /// Balances the tables over `count` streams: largest first, each to the stream with the fewest bytes.
-    static func divide(_ tables: [CatalogTable], into count: Int) -> [[CatalogTable]] {
-        var parts = [[CatalogTable]](repeating: [], count: count)
+    static func divide(_ tables: [TableCatalogEntry], into count: Int) -> [[TableCatalogEntry]] {
+        var parts = [[TableCatalogEntry]](repeating: [], count: count)
         var sums = [UInt64](repeating: 0, count: count)
         for table in tables.sorted(by: { ($1.bytes, $0.schema, $0.name) < ($0.bytes, $1.schema, $1.name) }) {
             let least = sums.indices.min { (sums[$0], $0) < (sums[$1], $1) } ?? 0
@@ -78,7 +79,9 @@ struct InitialImportCopy {
     }
 
     /// Copies the tables, and returns the source's GTID position at the snapshot.
-    private func copy(_ tables: [CatalogTable], _ databases: [String], _ session: SQLSession) throws -> GTIDPosition {
+    private func copy(_ tables: [TableCatalogEntry], _ databases: [String], _ session: SQLSession) throws
+        -> GTIDPosition
+    {
         // There is always a first stream, because it also creates the databases that have no tables.
         var parts = Self.divide(tables.filter { !$0.isView }, into: Self.streams)
         if parts.isEmpty { parts = [[]] }
@@ -86,7 +89,7 @@ struct InitialImportCopy {
         let keepsHistory = (ServerVersion(session.serverVersion)?.series).map { $0 >= .init(10, 11) } ?? false
         let query = "SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.COLUMNS WHERE DATA_TYPE = 'float'"
         let floatTables = Set(try session.query(query).rows)
-        func hasFloats(_ table: CatalogTable) -> Bool {
+        func hasFloats(_ table: TableCatalogEntry) -> Bool {
             !table.isView && floatTables.contains([table.schema, table.name])
         }
         let commands = try parts.enumerated().map { index, part -> [String] in
@@ -104,7 +107,7 @@ struct InitialImportCopy {
         defer { snapshot.close() }
         for dump in dumps { try dump.loading.join() }
         guard try dumps.allSatisfy({ try $0.header.join().offset == offset }) else {
-            throw CopyError("the source was too busy to begin all parts of the copy at once")
+            throw DataTransferError("the source was too busy to begin all parts of the copy at once")
         }
         try copyRows(of: tables.filter(hasFloats), from: snapshot)
         return position
@@ -114,23 +117,23 @@ struct InitialImportCopy {
     /// position.
     private func begin(
         _ commands: [[String]], _ session: SQLSession
-    ) throws -> (offset: String, GTIDPosition, snapshot: SQLSession, [DumpPipeline]) {
+    ) throws -> (offset: String, GTIDPosition, snapshot: SQLSession, [DumpLoadPipeline]) {
         progress.update { $0.step = "waiting for a lock at the source" }
         try session.query("SET SESSION lock_wait_timeout = \(Self.lockSeconds)")
         do throws(SQLError) { try session.query("FLUSH TABLES WITH READ LOCK") } catch {
-            throw CopyError("a long statement at the source keeps the copy from beginning: \(error.message)")
+            throw DataTransferError("a long statement at the source keeps the copy from beginning: \(error.message)")
         }
         defer {
             // If UNLOCK fails, closing the session releases the lock.
             do throws(SQLError) { try session.query("UNLOCK TABLES") } catch { session.close() }
         }
-        let position = try ImportSource.position(session)
+        let position = try ImportSourceServer.position(session)
         let row = try session.query("SHOW MASTER STATUS").rows.first ?? []
         guard row.count > 1, let file = row[0], let offset = row[1] else {
-            throw CopyError("the source does not report its binlog position")
+            throw DataTransferError("the source does not report its binlog position")
         }
-        let snapshot = try ImportSource.snapshot(settings.source)
-        let dumps = try commands.map { try DumpPipeline($0, programs, progress) }
+        let snapshot = try ImportSourceServer.snapshot(settings.source)
+        let dumps = try commands.map { try DumpLoadPipeline($0, programs, progress) }
         let deadline = ContinuousClock.now + .seconds(Self.lockSeconds)
         while !dumps.allSatisfy({ $0.header.isFinished() }), ContinuousClock.now < deadline { usleep(5_000) }
         progress.update { $0.step = "copying" }
@@ -139,7 +142,7 @@ struct InitialImportCopy {
 }
 
 /// Pipes the output of one `mariadb-dump` into a `mariadb` client that is connected to the cluster.
-private struct DumpPipeline {
+private struct DumpLoadPipeline {
     /// Reads the start of the dump, until that reports the binlog position of its snapshot as `file:offset`.
     let header: WorkerThread<(bytes: [UInt8], offset: String?)>
     /// Writes the whole dump to the cluster, once the header has been read.
@@ -173,7 +176,8 @@ private struct DumpPipeline {
                 }
             } catch {
                 for child in children { programs.end(child) }
-                throw error is Descriptor.Failure ? CopyError("the copy failed: \(programs.lastError)") : error
+                throw error is BlockingFileDescriptor.Failure
+                    ? DataTransferError("the copy failed: \(programs.lastError)") : error
             }
             try programs.finish(children)
         }
@@ -185,10 +189,13 @@ struct SchemaObjectImporter {
     let source: SQLSession
     /// A session with administrative privileges on the leader.
     let cluster: SQLSession
-    let scope: ImportScope
+    let scope: ImportDatabaseFilter
     let progress: ImportProgress
 
-    init(source: SQLSession, _ administration: SQLConfiguration, _ scope: ImportScope, _ progress: ImportProgress)
+    init(
+        source: SQLSession, _ administration: SQLConfiguration, _ scope: ImportDatabaseFilter,
+        _ progress: ImportProgress
+    )
         throws
     {
         (self.source, self.scope, self.progress) = (source, scope, progress)
@@ -199,7 +206,7 @@ struct SchemaObjectImporter {
     private var reader: SchemaObjectReader { SchemaObjectReader(source: source, includes: scope.includes, note: note) }
 
     func copyAll() throws(SQLError) {
-        var items: [DatabaseObject] = []
+        var items: [NonTableSchemaObject] = []
         if scope.databases == nil {
             items = try reader.accounts { statement, name throws(SQLError) in
                 if try existsDifferently(statement, name) {

@@ -23,7 +23,7 @@ struct ColumnDefinition {
     var quotedName: String { SQLSession.quoted(name) }
 
     /// How the binlog records this type; nil for a type that is not known here.
-    var loggedKind: LoggedColumn.Kind? {
+    var loggedKind: TableMapColumn.Kind? {
         switch dataType {
         case "tinyint", "smallint", "mediumint", "int", "bigint": .integer
         case "float": .float
@@ -49,7 +49,7 @@ struct ColumnDefinition {
 
     /// A condition that holds when the column equals `value` under its collation, as keys compare. It can use an index.
     /// The session's time zone must be UTC.
-    func equals(_ value: LoggedValue) -> String {
+    func equals(_ value: BinlogColumnValue) -> String {
         switch value {
         case .null, .omitted: "\(quotedName) IS NULL"
         case .integer, .decimal: "\(quotedName) = \(display(value))"
@@ -64,11 +64,11 @@ struct ColumnDefinition {
     }
 
     /// A condition that holds when the column has exactly `value`: case and trailing spaces count.
-    func isIdentical(to value: LoggedValue) -> String {
+    func isIdentical(to value: BinlogColumnValue) -> String {
         guard case .bytes(let logged) = value else { return equals(value) }
         let (column, bytes) = ("CAST(\(quotedName) AS BINARY)", padded(logged))
         return bytes.count <= Self.literalBytesMax
-            ? "\(column) = X'\(bytes.hex)'" : "SHA2(\(column), 256) = '\(Digest.sha256(bytes).hex)'"
+            ? "\(column) = X'\(bytes.hex)'" : "SHA2(\(column), 256) = '\(CryptoHash.sha256(bytes).hex)'"
     }
 
     /// Restores the trailing zeros that the binlog omits.
@@ -79,7 +79,7 @@ struct ColumnDefinition {
 
     // MARK: Displaying
 
-    func display(_ value: LoggedValue) -> String {
+    func display(_ value: BinlogColumnValue) -> String {
         switch value {
         case .null: "NULL"
         case .omitted: "?"

@@ -5,7 +5,7 @@ import NIOCore
 
 /// Applies orphans at the primary in their order, each as one transaction or not at all.
 struct OrphanApplier {
-    private var writer: RowChangeWriter
+    private var writer: CheckedRowChangeApplier
     /// The rows of transactions that were not applied, by hash, with the transaction's GTID. A later change to such a
     /// row could match its before-image by chance, and overwrite what the primary wrote.
     private var blockedRows: [Int: String] = [:]
@@ -15,17 +15,17 @@ struct OrphanApplier {
     /// changed under a snapshot.
     private static let transientErrors: Set<UInt32> = [1213, 1205, 1020]
 
-    init(isDryRun: Bool) { writer = RowChangeWriter(isDryRun: isDryRun) }
+    init(isDryRun: Bool) { writer = CheckedRowChangeApplier(isDryRun: isDryRun) }
 
-    mutating func apply(_ transactions: [ByteBuffer], _ session: SQLSession) throws(SQLError) -> [OrphanOutcome] {
+    mutating func apply(_ transactions: [ByteBuffer], _ session: SQLSession) throws(SQLError) -> [OrphanApplyOutcome] {
         try writer.prepare(session)
         if !writer.isDryRun, !transactions.isEmpty {
             try Self.requireWritable(session)
-            try OrphanLedger.applied.create(session)
+            try AppliedOrphansTable.applied.create(session)
         }
-        var outcomes: [OrphanOutcome] = []
+        var outcomes: [OrphanApplyOutcome] = []
         for events in transactions {
-            let transaction = LoggedTransaction(events)
+            let transaction = DecodedBinlogTransaction(events)
             let outcome = try applyWithRetries(transaction, session)
             if outcome.result == .conflict || outcome.result == .unsupported { try block(transaction, session) }
             outcomes.append(outcome)
@@ -34,8 +34,8 @@ struct OrphanApplier {
     }
 
     private mutating func applyWithRetries(
-        _ transaction: LoggedTransaction, _ session: SQLSession
-    ) throws(SQLError) -> OrphanOutcome {
+        _ transaction: DecodedBinlogTransaction, _ session: SQLSession
+    ) throws(SQLError) -> OrphanApplyOutcome {
         var attempts = 0
         while true {
             do throws(SQLError) { return try apply(transaction, session) } catch {
@@ -47,26 +47,29 @@ struct OrphanApplier {
     }
 
     private mutating func apply(
-        _ transaction: LoggedTransaction, _ session: SQLSession
-    ) throws(SQLError) -> OrphanOutcome {
+        _ transaction: DecodedBinlogTransaction, _ session: SQLSession
+    ) throws(SQLError) -> OrphanApplyOutcome {
         let (gtid, digest) = (transaction.name, transaction.digest)
-        guard try OrphanLedger.applied.find([digest], session).isEmpty else {
-            return OrphanOutcome(gtid: gtid, result: .alreadyApplied)
+        guard try AppliedOrphansTable.applied.find([digest], session).isEmpty else {
+            return OrphanApplyOutcome(gtid: gtid, result: .alreadyApplied)
         }
-        if let reason = transaction.obstacle { return OrphanOutcome(gtid: gtid, result: .unsupported, reason: reason) }
+        if let reason = transaction.obstacle {
+            return OrphanApplyOutcome(gtid: gtid, result: .unsupported, reason: reason)
+        }
         try writer.begin(session)
         // If another session applies the same orphan, this insert fails.
-        if !writer.isDryRun { try session.query(OrphanLedger.applied.insertion(digest: digest, gtid: gtid)) }
+        if !writer.isDryRun { try session.query(AppliedOrphansTable.applied.insertion(digest: digest, gtid: gtid)) }
         for change in transaction.applicationChanges {
             var refusal = try dependency(of: change, session)
             if refusal == nil { refusal = try writer.write(change, session) }
             guard let refusal else { continue }
             try writer.rollBack(session)
-            return OrphanOutcome(gtid: gtid, result: refusal.result, reason: refusal.reason, change: refusal.change)
+            return OrphanApplyOutcome(
+                gtid: gtid, result: refusal.result, reason: refusal.reason, change: refusal.change)
         }
         if !writer.isDryRun { try Self.requireWritable(session) }
         try writer.commit(session)
-        return OrphanOutcome(gtid: gtid, result: .applied)
+        return OrphanApplyOutcome(gtid: gtid, result: .applied)
     }
 
     /// Checks `read_only` explicitly, because the agent's privileged account bypasses it.
@@ -80,19 +83,19 @@ struct OrphanApplier {
 
     private mutating func dependency(
         of change: RowChange, _ session: SQLSession
-    ) throws(SQLError) -> RowChangeWriter.Refusal? {
+    ) throws(SQLError) -> CheckedRowChangeApplier.Refusal? {
         guard !blockedRows.isEmpty, let table = try definition(for: change, session) else { return nil }
         // Inserting a row without a key depends on nothing.
         let inserted = change.after.flatMap { table.keys(of: $0).isEmpty ? nil : $0 }
         guard let gtid = Self.hashes([change.before, inserted], table).compactMap({ blockedRows[$0] }).first else {
             return nil
         }
-        return RowChangeWriter.Refusal(
+        return CheckedRowChangeApplier.Refusal(
             result: .conflict, reason: "it changes the same row as \(gtid), which was not applied",
             change: DisplayedRowChange(change, table: table))
     }
 
-    private mutating func block(_ transaction: LoggedTransaction, _ session: SQLSession) throws(SQLError) {
+    private mutating func block(_ transaction: DecodedBinlogTransaction, _ session: SQLSession) throws(SQLError) {
         for change in transaction.applicationChanges {
             guard let table = try definition(for: change, session) else { continue }
             for hash in Self.hashes([change.before, change.after], table) where blockedRows[hash] == nil {
@@ -106,13 +109,13 @@ struct OrphanApplier {
         try writer.catalog.table(change.table.name, session).flatMap { $0.matches(change.table) ? $0 : nil }
     }
 
-    private static func hashes(_ rows: [[LoggedValue]?], _ table: TableDefinition) -> [Int] {
+    private static func hashes(_ rows: [[BinlogColumnValue]?], _ table: TableDefinition) -> [Int] {
         rows.compactMap { $0 }.map { table.hash(table.keys(of: $0).first ?? table.baseColumns, $0) }
     }
 }
 
 /// Reverses orphans on the database that wrote them: the last one first, and all of them or none.
-package enum OrphanUndo {
+package enum OrphanTransactionUndo {
     /// The size limit of an undo, which holds all orphans in memory and runs as one transaction.
     package static let bytesMax = 256 << 20
 
@@ -123,12 +126,12 @@ package enum OrphanUndo {
         -> String?
     {
         if transactions.isEmpty { return nil }
-        var writer = RowChangeWriter(isDryRun: isDryRun)
+        var writer = CheckedRowChangeApplier(isDryRun: isDryRun)
         try writer.prepare(session)
-        if !isDryRun { try OrphanLedger.undone.create(session) }
+        if !isDryRun { try AppliedOrphansTable.undone.create(session) }
         try writer.begin(session)
         for events in transactions.reversed() {
-            let transaction = LoggedTransaction(events)
+            let transaction = DecodedBinlogTransaction(events)
             if transaction.isBookkeeping { continue }
             if let reason = try undo(transaction, &writer, session) {
                 try writer.rollBack(session)
@@ -140,13 +143,17 @@ package enum OrphanUndo {
     }
 
     private static func undo(
-        _ transaction: LoggedTransaction, _ writer: inout RowChangeWriter, _ session: SQLSession
+        _ transaction: DecodedBinlogTransaction, _ writer: inout CheckedRowChangeApplier, _ session: SQLSession
     ) throws(SQLError) -> String? {
         if let reason = transaction.obstacle { return reason }
         let digest = transaction.digest
-        guard !transaction.changes.isEmpty, try OrphanLedger.undone.find([digest], session).isEmpty else { return nil }
+        guard !transaction.changes.isEmpty, try AppliedOrphansTable.undone.find([digest], session).isEmpty else {
+            return nil
+        }
         // The ledger row comes first, which also lets later exports recognize the undo as the agent's own transaction.
-        if !writer.isDryRun { try session.query(OrphanLedger.undone.insertion(digest: digest, gtid: transaction.name)) }
+        if !writer.isDryRun {
+            try session.query(AppliedOrphansTable.undone.insertion(digest: digest, gtid: transaction.name))
+        }
         for change in transaction.changes.reversed() {
             if let refusal = try writer.write(change.inverse, session) {
                 return refusal.result == .conflict

@@ -54,7 +54,7 @@ package struct OrphanExport: Sendable, Codable {
         // Decoding to SQL may fail, because a witness has no `mariadb-binlog`.
         if !writer.files.isEmpty {
             try? describe(writer.files, in: directory)
-            try OrphanFolder(directory: directory).seal(shared: GTIDState(), at: date)
+            try OrphanExportFolder(directory: directory).seal(shared: GTIDState(), at: date)
         }
         let listed = gtids.prefix(100).map(\.description).joined(separator: ",") + (gtids.count > 100 ? ",…" : "")
         return OrphanExport(
@@ -63,13 +63,13 @@ package struct OrphanExport: Sendable, Codable {
 
     /// Decodes binlog files into the two SQL files of an export.
     package static func describe(_ binlogs: [String], after position: String = "", in directory: String) throws {
-        let tool = try ServerProgram.require("mariadb-binlog")
+        let tool = try MariaDBExecutable.require("mariadb-binlog")
         // In GTID strict mode, `mariadb-binlog` fails if no transaction follows the start position.
         let start = position.isEmpty ? [] : ["--skip-gtid-strict-mode", "--start-position=\(position)"]
-        try ServerProgram.run(
+        try MariaDBExecutable.run(
             tool, ["--no-defaults", "--base64-output=decode-rows", "--verbose"] + start + binlogs,
             output: directory + "/orphans.sql")
-        try ServerProgram.run(tool, ["--no-defaults"] + start + binlogs, output: directory + "/orphans.replay.sql")
+        try MariaDBExecutable.run(tool, ["--no-defaults"] + start + binlogs, output: directory + "/orphans.replay.sql")
     }
 }
 
@@ -90,7 +90,7 @@ package final class OrphanBinlogDumper: @unchecked Sendable {  // all state is c
     /// - Parameter skipped: Transactions through this position are not written.
     /// - Returns: The paths of the files.
     package static func read(
-        _ configuration: BinlogSource.Configuration, skipping skipped: GTIDPosition = GTIDPosition(),
+        _ configuration: BinlogClient.Configuration, skipping skipped: GTIDPosition = GTIDPosition(),
         to directory: String
     ) async throws -> [String] {
         // The reader gets its own event loop, because it blocks on disk writes.
@@ -98,7 +98,7 @@ package final class OrphanBinlogDumper: @unchecked Sendable {  // all state is c
         let loop = group.next()
         let reader = OrphanBinlogDumper(directory: directory, skipped: skipped, ended: loop.makePromise())
         do {
-            let source = try await BinlogSource.connect(configuration, on: loop, delegate: reader).get()
+            let source = try await BinlogClient.connect(configuration, on: loop, delegate: reader).get()
             try await reader.ended.futureResult.get()
             let files = try await loop.submit {
                 source.close()
@@ -115,8 +115,8 @@ package final class OrphanBinlogDumper: @unchecked Sendable {  // all state is c
     }
 }
 
-extension OrphanBinlogDumper: BinlogSourceDelegate {
-    package func binlogSource(_ source: BinlogSource, captured transactions: [CapturedTransaction]) {
+extension OrphanBinlogDumper: BinlogClientDelegate {
+    package func binlogSource(_ source: BinlogClient, captured transactions: [CapturedTransaction]) {
         for transaction in transactions where transaction.events.readableBytes > 0 && !skipped.covers(transaction.gtid)
         {
             writer.append(transaction.events)
@@ -126,12 +126,12 @@ extension OrphanBinlogDumper: BinlogSourceDelegate {
         }
     }
 
-    package func binlogSourceAlive(_ source: BinlogSource) {
+    package func binlogSourceAlive(_ source: BinlogClient) {
         // A heartbeat means that the server has sent its whole binlog.
         if source.heartbeats > 0 { ended.succeed() }
     }
 
-    package func binlogSourceClosed(_ source: BinlogSource, error: BinlogSourceError?) {
+    package func binlogSourceClosed(_ source: BinlogClient, error: BinlogClientError?) {
         ended.fail(error ?? ServerControlError.wrongState("the connection for the export was closed"))
     }
 }
@@ -154,7 +154,7 @@ private struct BinlogFileWriter {
     mutating func flush() throws {
         if pending.isEmpty { return }
         let file = "\(directory)/binlog." + String(format: "%06ld", files.count + 1)
-        try DurableFile.write(Array(buffer: BinlogFile.bytes(of: pending)), to: file)
+        try DurableFile.write(Array(buffer: BinlogFileBuilder.bytes(of: pending)), to: file)
         files.append(file)
         (pending, pendingBytes) = ([], 0)
     }

@@ -5,7 +5,7 @@ package struct AgentError: Error, CustomStringConvertible {
 }
 
 /// The failure of a CLI command, as a message for the user. The command exits with status 1.
-package struct CommandFailure: Error, Equatable, CustomStringConvertible {
+package struct CLIError: Error, Equatable, CustomStringConvertible {
     package var description: String
     /// True if the request may have taken effect despite the error.
     package var isOutcomeUnknown: Bool
@@ -17,7 +17,7 @@ package struct CommandFailure: Error, Equatable, CustomStringConvertible {
 }
 
 /// The outcome of one check, such as those of `wolfscale validate`.
-package struct Check: Encodable, Equatable {
+package struct DiagnosticCheck: Encodable, Equatable {
     package enum Result: String, Encodable {
         case ok
         case warning

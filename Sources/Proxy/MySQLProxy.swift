@@ -13,11 +13,11 @@ import ServiceLifecycle
 /// It runs on its own event loops, and learns the cluster's state only through ``update(_:)``.
 public final class MySQLProxy: Service {
     private let configuration: ProxyConfiguration
-    private let workers: [ProxyWorker]
+    private let workers: [ProxyEventLoopState]
     private let group: any EventLoopGroup
-    private let accounts: AccountCache
+    private let accounts: ProxyAccountCache
     let shared: ProxySharedState
-    private let latestView = NIOLockedValueBox(ProxyView())
+    private let latestView = NIOLockedValueBox(ProxyClusterView())
     private let logger: Logger
     private let onListening: @Sendable (_ port: Int) async -> Void
 
@@ -26,11 +26,12 @@ public final class MySQLProxy: Service {
     ///   - onListening: called once, with the port that was bound.
     public init(
         _ configuration: ProxyConfiguration, accounts: any ProxyAccountSource,
-        dialler: any BackendDialler = DirectDialler(), finder: (any SessionFinder)? = nil, group: any EventLoopGroup,
+        dialler: any BackendDialler = DirectBackendDialler(), finder: (any KillTargetFinder)? = nil,
+        group: any EventLoopGroup,
         logger: Logger,
         onListening: @escaping @Sendable (_ port: Int) async -> Void = { _ in }
     ) {
-        let cache = AccountCache(accounts)
+        let cache = ProxyAccountCache(accounts)
         let shared = ProxySharedState(
             number: configuration.number, connectionsMax: configuration.connectionsMax, journal: configuration.journal,
             finder: finder)
@@ -41,28 +42,28 @@ public final class MySQLProxy: Service {
         self.logger = logger
         self.onListening = onListening
         workers = group.makeIterator().map { loop in
-            ProxyWorker(
+            ProxyEventLoopState(
                 eventLoop: loop, configuration: configuration, accounts: cache, dialler: dialler, shared: shared,
                 logger: logger)
         }
     }
 
     /// Publishes a new cluster view to all sessions.
-    public func update(_ view: ProxyView) {
+    public func update(_ view: ProxyClusterView) {
         latestView.withLockedValue { $0 = view }
         for worker in workers { worker.eventLoop.execute { worker.update(view) } }
     }
 
     /// Looks up a local session for a KILL that another member's proxy received.
-    public func find(_ question: KillTargetQuery) async -> SessionLocation? {
+    public func find(_ question: KillTargetLookup) async -> SessionBackendThread? {
         do {
             guard let found = try await shared.find(question.connection, on: group.next()).get() else { return nil }
             if question.endsClient { found.session.eventLoop.execute { found.session.expectKill() } }
-            return SessionLocation(thread: found.target.threadID, isAtLeader: !found.target.isReplica)
+            return SessionBackendThread(thread: found.target.threadID, isAtLeader: !found.target.isReplica)
         } catch { return nil }
     }
 
-    public var view: ProxyView { latestView.withLockedValue { $0 } }
+    public var view: ProxyClusterView { latestView.withLockedValue { $0 } }
 
     /// Extends the leader lease: for this long, no other leader can have been elected. Reads that must be up to date
     /// wait once it expires. Until the first call they never wait.

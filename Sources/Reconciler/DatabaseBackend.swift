@@ -28,7 +28,7 @@ package protocol DatabaseBackend: LogApplier {
     // MARK: Leadership
 
     var isPrimary: Bool { get }
-    func leadershipChanged(to view: LeadershipView)
+    func leadershipChanged(to view: LocalLeadershipState)
     /// Replicates state that only the leader has, before a planned switchover.
     func prepareHandover() async
     /// Stops writes, and then transfers leadership.
@@ -44,25 +44,25 @@ package protocol DatabaseBackend: LogApplier {
 
     // MARK: Status
 
-    var state: ServingState { get }
+    var state: DatabaseServingState { get }
     /// The age of the oldest transaction that the database has not applied; nil if unknown.
     var lagSeconds: Double? { get }
     var status: NodeStatus.Database { get }
-    var health: Health { get }
+    var health: HealthCheckResult { get }
     /// Nil while the database is healthy.
     var problem: MemberProblem? { get }
     var warnings: [String] { get }
-    var details: BackendDetails { get }
+    var details: BackendStatusDetails { get }
     /// The server variables that affect query results; nil until the database has been probed.
-    var resultSettings: QueryResultSettings? { get }
+    var resultSettings: ResultAffectingVariables? { get }
 
     // MARK: Other members
 
-    func fill(_ report: inout PeerReport)
+    func fill(_ report: inout PeerStatusReport)
     /// Answers a request about this node's database; nil if the backend does not support it.
     func answer(_ request: PeerRequest) async -> PeerAnswer?
     /// Starts sending a copy of the database to the member `id`.
-    func openCopy(for id: String) -> CopyStream
+    func openCopy(for id: String) -> DatabaseCopyResponse
     var tunnelTarget: TunnelTarget { get }
 
     // MARK: Clients
@@ -74,7 +74,7 @@ package protocol DatabaseBackend: LogApplier {
     /// Where this host's proxy may send reads; nil unless the database is a running replica.
     var readableAddress: (address: BackendAddress, secondsBehind: Int)? { get }
     /// The state that standalone proxies route by. Unlike ``state``, it ignores repairs in progress.
-    var routingState: ServingState { get }
+    var routingState: DatabaseServingState { get }
     /// Until when the proxy may send commands to the primary; nil if there is no such limit.
     var leaseExpiry: ClusterCore.Instant? { get }
     /// The GTID domains that arrive here asynchronously; nil if commits wait for a quorum.
@@ -86,10 +86,10 @@ package protocol DatabaseBackend: LogApplier {
     var orphans: OrphanExport? { get }
     /// A forced recovery is discarding the tail of this node's log, which is saved in `export`.
     func logAbandoned(_ export: OrphanExport)
-    var comparison: (any VerificationBackend)? { get }
-    var jobDatabase: (any JobDatabase)? { get }
-    var serverRepair: (any ServerRepair)? { get }
-    var siteRepair: (any SiteRepair)? { get }
+    var comparison: (any DataVerificationBackend)? { get }
+    var jobDatabase: (any BackupRestoreDatabase)? { get }
+    var serverRepair: (any ServerRepairOperations)? { get }
+    var siteRepair: (any SiteRepairOperations)? { get }
 }
 
 /// The fixed properties of a kind of backend on which shared code depends.
@@ -107,7 +107,7 @@ package struct BackendTraits: Sendable {
 }
 
 /// The parts of `/status` and `/metrics` that only some backends fill in.
-package struct BackendDetails: Sendable {
+package struct BackendStatusDetails: Sendable {
     /// Whether a commit has completed without its quorum.
     package var isGuaranteeBroken = false
     /// How long writes have waited for a global lock.
@@ -117,7 +117,7 @@ package struct BackendDetails: Sendable {
     /// Whether some writes of this site do not reach the other sites.
     package var missesWrites = false
     package var bridge: BridgeStatus?
-    package var endpoints: [EndpointHealth] = []
+    package var endpoints: [GaleraNodeHealthSummary] = []
 
     package init() {}
 }
@@ -161,35 +161,37 @@ extension DatabaseBackend {
     package var status: NodeStatus.Database {
         .init(mode: "none", state: state.rawValue, endpoint: nil, gtid: nil, writable: false)
     }
-    package var health: Health { .ok }
+    package var health: HealthCheckResult { .ok }
     package var problem: MemberProblem? { environment.logDisk.fault.map { MemberProblem(stall: $0, leads: false) } }
     package var warnings: [String] { [] }
-    package var details: BackendDetails { BackendDetails() }
-    package var resultSettings: QueryResultSettings? { nil }
+    package var details: BackendStatusDetails { BackendStatusDetails() }
+    package var resultSettings: ResultAffectingVariables? { nil }
 
-    package func fill(_ report: inout PeerReport) {}
+    package func fill(_ report: inout PeerStatusReport) {}
     package func answer(_ request: PeerRequest) async -> PeerAnswer? { nil }
-    package func openCopy(for id: String) -> CopyStream { .refused("\(identity.nodeID) has no database to copy") }
+    package func openCopy(for id: String) -> DatabaseCopyResponse {
+        .refused("\(identity.nodeID) has no database to copy")
+    }
     package var tunnelTarget: TunnelTarget { .refused("\(identity.nodeID) has no database of its own") }
 
     package var administration: SQLConfiguration? { nil }
     package var writableAddress: BackendAddress? { nil }
     package var readableAddress: (address: BackendAddress, secondsBehind: Int)? { nil }
-    package var routingState: ServingState { state }
+    package var routingState: DatabaseServingState { state }
     package var leaseExpiry: ClusterCore.Instant? { nil }
     package var remoteDomains: Set<UInt32>? { nil }
 
     package var orphans: OrphanExport? { nil }
     package func logAbandoned(_ export: OrphanExport) {}
-    package var comparison: (any VerificationBackend)? { nil }
-    package var jobDatabase: (any JobDatabase)? { nil }
-    package var serverRepair: (any ServerRepair)? { nil }
-    package var siteRepair: (any SiteRepair)? { nil }
+    package var comparison: (any DataVerificationBackend)? { nil }
+    package var jobDatabase: (any BackupRestoreDatabase)? { nil }
+    package var serverRepair: (any ServerRepairOperations)? { nil }
+    package var siteRepair: (any SiteRepairOperations)? { nil }
 }
 
 /// What backups, restores and imports need from the local database.
 @NodeLoop
-package protocol JobDatabase: AnyObject, Sendable {
+package protocol BackupRestoreDatabase: AnyObject, Sendable {
     var isPrimary: Bool { get }
     /// The agent's own login.
     var login: SQLConfiguration { get }
@@ -200,12 +202,12 @@ package protocol JobDatabase: AnyObject, Sendable {
     var versionText: String? { get }
     /// The scheduled events that an administrator has disabled, as `schema.name`; nil if unknown.
     var disabledEvents: [String]? { get }
-    func openBackupCopy(isSpooled: Bool) -> CopyStream
+    func openBackupCopy(isSpooled: Bool) -> DatabaseCopyResponse
 }
 
 /// The repair commands of a database whose process and files the agent controls.
 @NodeLoop
-package protocol ServerRepair: AnyObject, Sendable {
+package protocol ServerRepairOperations: AnyObject, Sendable {
     /// Shuts the server down cleanly and starts the installed release. Returns when the shutdown has begun.
     func restart() throws(AdministrationError)
     /// Accepts a database whose content is in doubt as complete.
@@ -217,26 +219,26 @@ package protocol ServerRepair: AnyObject, Sendable {
 
 /// The repair commands of a database that the agent reaches only by SQL.
 @NodeLoop
-package protocol SiteRepair: AnyObject, Sendable {
+package protocol SiteRepairOperations: AnyObject, Sendable {
     func retryBridge(acceptingOrphans: Bool) async throws(AdministrationError) -> BridgeRetryResult
-    func reloadSite(_ request: SiteReloadRequest) async throws(AdministrationError) -> SiteReloadStatus
-    var reloadStatus: SiteReloadStatus { get }
+    func reloadSite(_ request: SiteDataReloadRequest) async throws(AdministrationError) -> SiteDataReloadStatus
+    var reloadStatus: SiteDataReloadStatus { get }
     /// The transaction at which the applier has stopped; nil if it has not.
-    func conflict() async throws -> BridgeConflict?
+    func conflict() async throws -> BridgeApplyConflict?
 
     /// A login for reading table definitions, which is available before any node has been probed.
     var catalogLogin: SQLConfiguration? { get }
     var isDiverged: Bool { get }
     /// The current leader's report; nil until it has sent one.
-    var leaderReport: PeerReport? { get }
+    var leaderReport: PeerStatusReport? { get }
     /// Waits until the orphans of a diverged site are exported.
     func awaitExport() async throws
     /// Whether the site has diverged, and `folder` has all its orphans. Throws if a newer export supersedes `folder`.
-    func isWaiting(for folder: OrphanFolder) async throws -> Bool
+    func isWaiting(for folder: OrphanExportFolder) async throws -> Bool
     /// Undoes the orphans in `folder`, and lets the site follow the primary.
     ///
     /// - Returns: Why the site needs a reload instead; nil when it rejoins.
-    func rejoin(undoing folder: OrphanFolder, isDryRun: Bool) async throws -> String?
+    func rejoin(undoing folder: OrphanExportFolder, isDryRun: Bool) async throws -> String?
 }
 
 /// Runs `body`, and reports any failure that is not an ``AdministrationError`` as one that may be retried.

@@ -18,14 +18,14 @@ private struct SiteSwitchoverProgress {
 @NodeLoop
 package final class PrimarySiteMigration: NodeComponent {
     package let environment: NodeEnvironment
-    private let leadership: Leadership
+    private let leadership: LeadershipCoordinator
     private lazy var switching = jobs.makeJob("site switchover")
     private var progress = SiteSwitchoverProgress()
 
     private static let moveTimeout = Duration.seconds(60)
     private static let pendingChangeTimeout = Duration.seconds(10)
 
-    package init(_ leadership: Leadership) {
+    package init(_ leadership: LeadershipCoordinator) {
         environment = leadership.environment
         self.leadership = leadership
     }
@@ -36,7 +36,7 @@ package final class PrimarySiteMigration: NodeComponent {
             !cluster.isStopping,
             switching.isDue
         else { return }
-        switch VoterMigration.next(
+        switch VoterMigrationPlanner.next(
             cluster.membership, leader: identity.number, isReady: leadership.consensus.members.hasCaughtUp)
         {
         case nil: updateArbiter()

@@ -4,7 +4,7 @@ import Platform
 
 /// The side of a backend that its ``RoleReconciler`` drives.
 @NodeLoop
-package protocol RoleExecutor<Machine>: AnyObject, Sendable {
+package protocol RoleActionExecutor<Machine>: AnyObject, Sendable {
     associatedtype Machine: RoleMachine
 
     /// Called synchronously after each transition, before any of its effects is applied.
@@ -21,12 +21,12 @@ package protocol RoleExecutor<Machine>: AnyObject, Sendable {
     /// Called just before Raft learns that this node may no longer lead.
     func willBecomeIneligible()
     /// Lets the backend hide a change of leader from the state machine.
-    func effectiveLeadership(_ view: LeadershipView) -> LeadershipView
+    func effectiveLeadership(_ view: LocalLeadershipState) -> LocalLeadershipState
 }
 
-extension RoleExecutor {
+extension RoleActionExecutor {
     package func willBecomeIneligible() {}
-    package func effectiveLeadership(_ view: LeadershipView) -> LeadershipView { view }
+    package func effectiveLeadership(_ view: LocalLeadershipState) -> LocalLeadershipState { view }
 }
 
 /// What a ``RoleReconciler`` needs from consensus.
@@ -43,11 +43,11 @@ package protocol LeadershipControl: AnyObject, Sendable {
 package final class RoleReconciler<Machine: RoleMachine> {
     package private(set) var machine: Machine
     /// The backend that performs the actions. It owns this reconciler, and sets itself here before any event.
-    package weak var executor: (any RoleExecutor<Machine>)?
+    package weak var executor: (any RoleActionExecutor<Machine>)?
     private let leadership: any LeadershipControl
     private let logger: Logger
     private var action: Task<Void, Never>?
-    private var raftLeadership: LeadershipView?
+    private var raftLeadership: LocalLeadershipState?
     /// Whether the state machine considers the database fit to be the primary.
     private var canLead = false
 
@@ -69,7 +69,7 @@ package final class RoleReconciler<Machine: RoleMachine> {
     package func cancelAction() { action?.cancel() }
     package func waitForAction() async { await action?.value }
 
-    package func leadershipChanged(to view: LeadershipView) {
+    package func leadershipChanged(to view: LocalLeadershipState) {
         raftLeadership = view
         updateLeadership()
     }
@@ -106,7 +106,8 @@ package final class RoleReconciler<Machine: RoleMachine> {
         if let handOver = effects.handOver { executor.handOver(to: handOver.target) }
     }
 
-    private func begin(_ order: RoleActionRequest<Machine.Effects.Action>, on executor: any RoleExecutor<Machine>) {
+    private func begin(_ order: RoleActionRequest<Machine.Effects.Action>, on executor: any RoleActionExecutor<Machine>)
+    {
         cancelAction()
         logger.debug("database: \(order.action)", metadata: ["order": "\(order.id)"])
         action = Task {

@@ -26,12 +26,12 @@ public struct LogInspector {
     public init(directory: String, cipher: LogCipher? = nil) {
         var options = WALOptions()
         options.cipher = cipher
-        store = SegmentStore(disk: PosixDisk(), directory: directory, options: options)
+        store = SegmentStore(disk: PosixFileSystem(), directory: directory, options: options)
     }
 
     /// Reads every segment, verifying headers and payload checksums.
     /// - Parameter visit: called for each batch in order.
-    public func inspect(_ visit: (SegmentReport, Batch) -> Void = { _, _ in }) throws(WALError) -> [SegmentReport] {
+    public func inspect(_ visit: (SegmentReport, LogBatch) -> Void = { _, _ in }) throws(WALError) -> [SegmentReport] {
         try store.list().map { first throws(WALError) in try inspect(first, visit) }
     }
 
@@ -39,8 +39,8 @@ public struct LogInspector {
     public enum ScanDepth { case firstTransactions, newestSegment, allSegments }
 
     /// How many segments need each master key. Nil stands for transactions that are not encrypted.
-    public func keyUsage(_ depth: ScanDepth) throws(WALError) -> [KeyID?: Int] {
-        var usage: [KeyID?: Int] = [:]
+    public func keyUsage(_ depth: ScanDepth) throws(WALError) -> [MasterKeyID?: Int] {
+        var usage: [MasterKeyID?: Int] = [:]
         let firsts = try store.list()
         for first in firsts {
             let readsAll = depth == .allSegments || (depth == .newestSegment && first == firsts.last)
@@ -54,12 +54,12 @@ public struct LogInspector {
         return usage
     }
 
-    private func keys(of first: LSN, readsAll: Bool) throws(WALError) -> Set<KeyID?> {
+    private func keys(of first: LSN, readsAll: Bool) throws(WALError) -> Set<MasterKeyID?> {
         let file = try store.open(first)
         let size = try file.size()
         let start = SegmentHeader.headerBytes(firstBlock: try file.read(at: 0, length: SegmentHeader.blockBytes))
-        var scanner = BatchScanner(file, from: UInt64(start), to: size, windowBytes: 64 << 10, cipher: nil)
-        var keys: Set<KeyID?> = []
+        var scanner = SegmentBatchReader(file, from: UInt64(start), to: size, windowBytes: 64 << 10, cipher: nil)
+        var keys: Set<MasterKeyID?> = []
         while let batch = try scanner.nextWithRows() {
             if batch.header.encryption == .segmentKey { return keys.union([batch.keyID]) }
             guard readsAll else { break }
@@ -68,7 +68,7 @@ public struct LogInspector {
         return keys
     }
 
-    private func inspect(_ first: LSN, _ visit: (SegmentReport, Batch) -> Void) throws(WALError) -> SegmentReport {
+    private func inspect(_ first: LSN, _ visit: (SegmentReport, LogBatch) -> Void) throws(WALError) -> SegmentReport {
         let file = try store.open(first)
         let size = try file.size()
         var segment = SegmentReport(path: store.path(first), first: first, fileBytes: size)
@@ -81,10 +81,10 @@ public struct LogInspector {
     }
 
     private func scan(
-        _ file: any DiskFile, from start: UInt64, size: UInt64, _ segment: inout SegmentReport,
-        _ visit: (SegmentReport, Batch) -> Void
+        _ file: any WALFileHandle, from start: UInt64, size: UInt64, _ segment: inout SegmentReport,
+        _ visit: (SegmentReport, LogBatch) -> Void
     ) {
-        var scanner = BatchScanner(
+        var scanner = SegmentBatchReader(
             file, from: start, to: size, windowBytes: Self.windowBytes, cipher: store.options.cipher)
         do throws(WALError) {
             while let batch = try scanner.next() {
@@ -106,7 +106,7 @@ public struct LogInspector {
         }
     }
 
-    private func endsHere(_ file: any DiskFile, at offset: UInt64, size: UInt64) -> Bool {
+    private func endsHere(_ file: any WALFileHandle, at offset: UInt64, size: UInt64) -> Bool {
         do throws(WALError) {
             let start = try file.read(at: offset, length: min(8, Int(size - offset)))
             return start.readableBytesView.prefix(4) != [0x57, 0x53, 0x42, 0x31]

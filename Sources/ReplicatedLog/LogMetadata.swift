@@ -24,7 +24,7 @@ public struct MemberIdentity: Hashable, Sendable, Codable {
 /// The state that a log persists besides its entries. Without it a node cannot know how it voted, and is treated as
 /// having lost its log.
 public struct LogMetadata: Hashable, Sendable, Codable {
-    public var log: LogID
+    public var log: LogIncarnationID
     public var identity: MemberIdentity
     /// Raft's current term and vote.
     public var hardState: HardState
@@ -33,10 +33,11 @@ public struct LogMetadata: Hashable, Sendable, Codable {
     /// The newest membership received from other members, which may be ahead of the local log.
     public var told: MembershipRecord?
     /// The baseline being installed. If set, opening the log discards its segments and restarts at this baseline.
-    public var installing: Baseline?
+    public var installing: RaftSnapshotMetadata?
 
     public init(
-        log: LogID, identity: MemberIdentity, hardState: HardState = HardState(), membership: MembershipRecord? = nil,
+        log: LogIncarnationID, identity: MemberIdentity, hardState: HardState = HardState(),
+        membership: MembershipRecord? = nil,
         told: MembershipRecord? = nil
     ) {
         self.log = log
@@ -50,16 +51,16 @@ public struct LogMetadata: Hashable, Sendable, Codable {
 /// The file that holds ``LogMetadata``, next to the segments. It is replaced as a whole, so a crash leaves the old or the new one.
 ///
 /// One line with the format and the CRC-32C of the rest, then JSON.
-package struct MetadataFile: Sendable {
+package struct RaftMetadataFile: Sendable {
     package static let name = "metadata"
     private static let unfinished = ".new"
     private static let format = "wolfscale-log-1"
     private static let bytesMax = 16 << 20
 
-    let disk: any Disk
+    let disk: any WALFileSystem
     let directory: String
 
-    package init(disk: any Disk, directory: String) {
+    package init(disk: any WALFileSystem, directory: String) {
         self.disk = disk
         self.directory = directory
     }
@@ -120,7 +121,7 @@ struct CommitIndexFile: Sendable {
     static let name = "committed"
     private static let bytes = 12
 
-    let disk: any Disk
+    let disk: any WALFileSystem
     let directory: String
 
     private var path: String { directory + "/" + Self.name }
@@ -150,12 +151,12 @@ struct CommitIndexFile: Sendable {
 
 /// A pending write of the log's metadata, its committed mark, or both. The caller of ``ReplicatedLog`` runs it on
 /// another thread, so that a hung disk never blocks the event loop.
-public struct MetadataWrite: Sendable {
+public struct RaftMetadataWrite: Sendable {
     /// Orders metadata writes: a later write has a higher version.
     let version: UInt64
     let metadata: LogMetadata?
     let committed: LSN?
-    let files: MetadataFiles
+    let files: RaftMetadataWriter
 
     /// Blocks until the metadata is on disk.
     public func run() -> Result<Void, WALError> {
@@ -169,12 +170,12 @@ public struct MetadataWrite: Sendable {
 }
 
 /// Serialises writes from any thread to the metadata and commit index files, and skips outdated ones.
-final class MetadataFiles: Sendable {
-    let metadata: MetadataFile
+final class RaftMetadataWriter: Sendable {
+    let metadata: RaftMetadataFile
     let mark: CommitIndexFile
     private let written = Mutex<UInt64>(0)
 
-    init(metadata: MetadataFile, mark: CommitIndexFile) {
+    init(metadata: RaftMetadataFile, mark: CommitIndexFile) {
         self.metadata = metadata
         self.mark = mark
     }

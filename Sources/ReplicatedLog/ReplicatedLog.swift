@@ -21,16 +21,16 @@ public final class ReplicatedLog {
     /// Called once, when the first disk write fails.
     public var onFailure: ((WALError) -> Void)?
     /// Called with the first LSN to be truncated after a forced recovery elsewhere
-    /// (``RaftEvent/forceMembership(_:bytes:)``). These entries may have been acknowledged to clients. If it throws,
+    /// (``RaftInput/forceMembership(_:bytes:)``). These entries may have been acknowledged to clients. If it throws,
     /// the log stops and keeps them.
     public var onAbandoned: ((LSN) throws(WALError) -> Void)?
 
-    private let files: MetadataFiles
+    private let files: RaftMetadataWriter
     private let codec: CompressionCodec
     private var marked: LSN
-    /// What the next ``MetadataWrite`` must contain.
+    /// What the next ``RaftMetadataWrite`` must contain.
     private var unwritten: (metadata: Bool, committed: LSN?) = (false, nil)
-    /// The version of the latest ``MetadataWrite``.
+    /// The version of the latest ``RaftMetadataWrite``.
     private var version: UInt64 = 0
     private var isWriting = false
     /// The version of the write that makes the term and the vote durable; nil when they are.
@@ -44,7 +44,7 @@ public final class ReplicatedLog {
 
     /// The results of a Raft step that the caller must act on. Everything they depend on is already durable.
     public struct Output: Sendable {
-        public var messages: [OutboundMessage] = []
+        public var messages: [OutboundRaftMessage] = []
         /// Peers for which ``nextAppend(to:bytesMax:)`` may have something.
         public var pump: [NodeNumber] = []
         /// The new commit index, if it advanced.
@@ -55,7 +55,7 @@ public final class ReplicatedLog {
     }
 
     /// - Parameter codec: The compression for entries that this node proposes.
-    public init(_ stored: StoredLog, timing: RaftConfiguration, codec: CompressionCodec, now: Instant)
+    public init(_ stored: OpenedRaftLog, timing: RaftConfiguration, codec: CompressionCodec, now: Instant)
         throws(WALError)
     {
         var timing = timing
@@ -65,7 +65,7 @@ public final class ReplicatedLog {
             memberships: stored.memberships, committed: stored.committed, now: now)
         entries = stored.entries
         metadata = stored.metadata
-        files = MetadataFiles(metadata: stored.file, mark: stored.mark)
+        files = RaftMetadataWriter(metadata: stored.file, mark: stored.mark)
         marked = stored.committed
         self.codec = codec
     }
@@ -87,14 +87,14 @@ public final class ReplicatedLog {
 
     // MARK: Events and messages
 
-    public func handle(_ event: RaftEvent, now: Instant) -> Output {
+    public func handle(_ event: RaftInput, now: Instant) -> Output {
         guard failure == nil else { return Output() }
         return execute(raft.handle(event, now: now), arriving: [])
     }
 
     /// Handles a Raft message from a peer. `batches` is the payload of an append.
     public func receive(
-        _ message: RaftMessage, batches: [Batch] = [], from peer: NodeNumber, now: Instant
+        _ message: RaftMessage, batches: [LogBatch] = [], from peer: NodeNumber, now: Instant
     ) throws(WALError) -> Output {
         guard failure == nil else { return Output() }
         guard case .append(var append) = message else {
@@ -110,7 +110,7 @@ public final class ReplicatedLog {
     }
 
     /// Handles the log writer's report of a completed or failed sync.
-    public func durable(_ notice: DurableNotice, now: Instant) -> Output {
+    public func durable(_ notice: WALSyncNotice, now: Instant) -> Output {
         switch notice.result {
         case .failure(let error):
             close(error)
@@ -118,7 +118,7 @@ public final class ReplicatedLog {
         case .success(let lsn):
             // A notice from an earlier generation may refer to truncated entries.
             guard notice.generation == entries.generation, let term = raft.log.term(at: lsn) else { return Output() }
-            return handle(.durable(LogPosition(lsn: lsn, term: term)), now: now)
+            return handle(.durable(RaftLogPosition(lsn: lsn, term: term)), now: now)
         }
     }
 
@@ -129,7 +129,7 @@ public final class ReplicatedLog {
     /// ``WALError/queueFull(queuedBytes:limit:)`` while the disk lags too far.
     ///
     /// - Returns: The LSN of the first entry.
-    public func propose(_ new: [Entry]) throws -> LSN {
+    public func propose(_ new: [RaftLogEntry]) throws -> LSN {
         if let failure { throw WALError.failed(cause: failure) }
         guard raft.role == .leader else { throw ProposeError.notLeader(hint: raft.leader) }
         // Encode first, so that entries that cannot form a batch never reach Raft's log.
@@ -137,7 +137,8 @@ public final class ReplicatedLog {
         try entries.checkRoom(for: batch)
         let descriptor = try raft.propose(count: new.count, bytes: batch.bytes.readableBytes)
         precondition(
-            descriptor.end == LogPosition(lsn: batch.last, term: batch.term), "\(descriptor) is not \(batch.header)")
+            descriptor.end == RaftLogPosition(lsn: batch.last, term: batch.term), "\(descriptor) is not \(batch.header)"
+        )
         do throws(WALError) { try entries.append(batch, wakes: false) } catch {
             close(error)
             throw error
@@ -148,7 +149,7 @@ public final class ReplicatedLog {
     /// The change takes effect immediately, and is final once ``Raft/membershipLSN`` is committed.
     public func propose(_ membership: Membership, now: Instant) throws -> Output {
         if let failure { throw WALError.failed(cause: failure) }
-        let bytes = try Entry(membership: membership).body.readableBytes
+        let bytes = try RaftLogEntry(membership: membership).body.readableBytes
         return execute(try raft.propose(membership, bytes: bytes, now: now), arriving: [])
     }
 
@@ -159,8 +160,8 @@ public final class ReplicatedLog {
         return JoinDecision.decide(joining, into: raft.membership) { raft.isSilent($0, now) }
     }
 
-    private func encode(_ new: [Entry], first: LSN, codec: CompressionCodec) throws(WALError) -> Batch {
-        try Batch.encode(new, first: first, term: raft.term, codec: codec, appendedMs: entries.nextAppendedMs())
+    private func encode(_ new: [RaftLogEntry], first: LSN, codec: CompressionCodec) throws(WALError) -> LogBatch {
+        try LogBatch.encode(new, first: first, term: raft.term, codec: codec, appendedMs: entries.nextAppendedMs())
     }
 
     // MARK: Baselines
@@ -169,13 +170,13 @@ public final class ReplicatedLog {
     /// baseline's entry, later entries are kept. A crash leaves either the old log or the new one.
     ///
     /// - Parameter term: The term in which the donor knew the baseline to be committed.
-    public func install(_ baseline: Baseline, asOf term: Term, now: Instant) -> Output {
+    public func install(_ baseline: RaftSnapshotMetadata, asOf term: Term, now: Instant) -> Output {
         guard failure == nil else { return Output() }
-        let event = RaftEvent.provisioned(through: baseline.position, baseline.membership, asOf: term)
+        let event = RaftInput.provisioned(through: baseline.position, baseline.membership, asOf: term)
         return execute(raft.handle(event, now: now), arriving: [], baseline: baseline)
     }
 
-    private func restart(at baseline: Baseline) throws(WALError) {
+    private func restart(at baseline: RaftSnapshotMetadata) throws(WALError) {
         version += 1
         unwritten.committed = nil
         try files.write(version) { () throws(WALError) in
@@ -225,14 +226,14 @@ public final class ReplicatedLog {
     public var hasUnwrittenMetadata: Bool { unwritten.metadata || isWriting }
 
     /// Nil if no metadata write is needed or one is in flight. Check after each call to another method.
-    public func nextMetadataWrite() -> MetadataWrite? {
+    public func nextMetadataWrite() -> RaftMetadataWrite? {
         guard failure == nil, !isWriting, unwritten.metadata || unwritten.committed != nil else { return nil }
         isWriting = true
         return takeUnwritten()
     }
 
-    /// Handles the result of ``MetadataWrite/run()`` and returns the messages that waited for it.
-    public func written(_ write: MetadataWrite, _ result: Result<Void, WALError>) -> Output {
+    /// Handles the result of ``RaftMetadataWrite/run()`` and returns the messages that waited for it.
+    public func written(_ write: RaftMetadataWrite, _ result: Result<Void, WALError>) -> Output {
         isWriting = false
         if case .failure(let error) = result { close(error) }
         guard failure == nil, let voteVersion, write.version >= voteVersion, write.metadata != nil else {
@@ -250,10 +251,10 @@ public final class ReplicatedLog {
         if failure == nil, case .failure(let error) = takeUnwritten().run() { close(error) }
     }
 
-    private func takeUnwritten() -> MetadataWrite {
+    private func takeUnwritten() -> RaftMetadataWrite {
         version += 1
         defer { unwritten = (false, nil) }
-        return MetadataWrite(
+        return RaftMetadataWrite(
             version: version, metadata: unwritten.metadata ? metadata : nil, committed: unwritten.committed,
             files: files)
     }
@@ -263,7 +264,8 @@ public final class ReplicatedLog {
     // MARK: Raft effects
 
     /// Executes Raft's effects in the required order: term and vote, then log changes, then messages.
-    private func execute(_ effects: RaftEffects, arriving: [Batch], baseline: Baseline? = nil) -> Output {
+    private func execute(_ effects: RaftEffects, arriving: [LogBatch], baseline: RaftSnapshotMetadata? = nil) -> Output
+    {
         do throws(WALError) {
             if let state = effects.hardState {
                 metadata.hardState = state
@@ -285,7 +287,9 @@ public final class ReplicatedLog {
                 try entries.append(batch, wakes: false)
             }
             if let own = effects.append {
-                let entry = try own.membership.map { membership throws(WALError) in try Entry(membership: membership) }
+                let entry = try own.membership.map { membership throws(WALError) in
+                    try RaftLogEntry(membership: membership)
+                }
                 try entries.append(try encode([entry ?? .noOp], first: own.first, codec: .none), wakes: false)
             }
         } catch {
@@ -310,10 +314,10 @@ public final class ReplicatedLog {
 /// Replication to peers is pulled: the caller asks for the next append whenever a peer's link has capacity.
 extension ReplicatedLog {
     public enum NextAppend {
-        case send(AppendRequest, [Batch])
+        case send(AppendEntriesPlan, [LogBatch])
         /// The batches are not cached. Read them with the blocking ``Log/read(from:bytesMax:)``, and check
         /// ``isWanted(_:by:)`` before sending.
-        case read(AppendRequest)
+        case read(AppendEntriesPlan)
     }
 
     /// The next append for `peer`; nil if it is up to date or a reply is outstanding. Call ``sent(_:_:to:)`` after
@@ -328,21 +332,21 @@ extension ReplicatedLog {
     }
 
     /// Whether `request` is still the next append for `peer`: the term or next index can change during a disk read.
-    public func isWanted(_ request: AppendRequest, by peer: NodeNumber) -> Bool {
+    public func isWanted(_ request: AppendEntriesPlan, by peer: NodeNumber) -> Bool {
         guard failure == nil, isVoteDurable, let now = raft.nextAppend(to: peer) else { return false }
         return now.prev == request.prev && now.term == request.term && now.mayCarryEntries
     }
 
     /// Records that an append was sent. Returns false if the request was stale; the caller should then stop sending.
     @discardableResult
-    public func sent(_ request: AppendRequest, _ batches: [Batch], to peer: NodeNumber) -> Bool {
+    public func sent(_ request: AppendEntriesPlan, _ batches: [LogBatch], to peer: NodeNumber) -> Bool {
         raft.sent(request, to: peer, through: batches.last?.last ?? request.prev.lsn)
     }
 }
 
-extension AppendRequest {
+extension AppendEntriesPlan {
     /// The subset of `batches`, which follow ``prev``, that this append may include.
-    public func carried(of batches: [Batch]) -> [Batch] {
+    public func carried(of batches: [LogBatch]) -> [LogBatch] {
         forwardsThrough == nil ? batches : batches.filter { mayCarry($0.last) }
     }
 }

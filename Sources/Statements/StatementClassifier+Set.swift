@@ -1,17 +1,17 @@
 extension StatementClassifier {
     /// Classifies `SET …` by the variables that it assigns, and extracts the proxy's own `@wolfscale_…` settings.
-    mutating func setStatement() -> StatementSummary {
-        var summary = StatementSummary(verb: .set, route: .anywhere)
+    mutating func setStatement() -> StatementClassification {
+        var summary = StatementClassification(verb: .set, route: .anywhere)
         var isFirst = true
         var onlyOurs = true
-        var awaited: WritableKeyPath<StatementSummary, String?>?
+        var awaited: WritableKeyPath<StatementClassification, String?>?
         var depth = 0
         while let (token, keyword) = advance() {
             switch token.kind {
             case .word where isFirst && keyword == .transaction: summary.effects.insert(.nextTransaction)
             case .word where isFirst && keyword == .statement: return statementWithSettings()
             case .word where isFirst && keyword == .password:
-                return rest(StatementSummary(verb: .atomicWrite, route: .leader, effects: .writes))
+                return rest(StatementClassification(verb: .atomicWrite, route: .leader, effects: .writes))
             case .word where isFirst && (keyword == .role || keyword == .default || matches(token, "PATH")):
                 summary.effects.formUnion([.leaderOnly, .unreplayable])
             case .word where last?.keyword == .session && matches(token, "AUTHORIZATION"):
@@ -54,7 +54,7 @@ extension StatementClassifier {
             isFirst = false
         }
         if onlyOurs, summary.consistency != nil || summary.after != nil { summary.verb = .proxySetting }
-        let atLeader: StatementEffects = [
+        let atLeader: StatementSessionEffects = [
             .writes, .userVariables, .nextTransaction, .opaque, .unreplayable, .unreported, .tracking,
         ]
         if !summary.effects.isDisjoint(with: atLeader) { summary.route = .leader }
@@ -62,12 +62,12 @@ extension StatementClassifier {
     }
 
     private func matches(_ token: SQLToken, _ word: StaticString) -> Bool {
-        KeywordKey(bytes[token.range]) == KeywordKey(word)
+        SQLKeywordHashKey(bytes[token.range]) == SQLKeywordHashKey(word)
     }
 
     /// Classifies `SET STATEMENT name = value, … FOR …`, which is routed like the statement after FOR.
-    private mutating func statementWithSettings() -> StatementSummary {
-        var settings = StatementSummary(verb: .other, route: .replica)
+    private mutating func statementWithSettings() -> StatementClassification {
+        var settings = StatementClassification(verb: .other, route: .replica)
         var previousWord = ""
         while let (token, keyword) = advance() {
             if keyword == .for {
@@ -94,29 +94,29 @@ extension StatementClassifier {
             if !isPlain { settings.route = .leader }
             note(token, keyword, &settings)
         }
-        return StatementSummary(verb: .other, route: .leader, effects: [.opaque, .writes])
+        return StatementClassification(verb: .other, route: .leader, effects: [.opaque, .writes])
     }
 
     /// Whether this is `SET @@name = …`, which the server does not report, unlike `SET name` and `SET @@session.name`.
     private func isUntracked(_ token: SQLToken) -> Bool {
         let name = bytes[token.range].dropFirst(2)
         // Autocommit is known anyway, from the status flags of each response.
-        return !name.contains(UInt8(ascii: ".")) && Keyword.of(name) != .autocommit
+        return !name.contains(UInt8(ascii: ".")) && SQLKeyword.of(name) != .autocommit
     }
 
     /// Records the effects of assigning a system variable, as in `@@session.timestamp = …`.
-    private func noteAssigned(_ token: SQLToken, _ summary: inout StatementSummary) {
+    private func noteAssigned(_ token: SQLToken, _ summary: inout StatementClassification) {
         switch keywordOfVariable(token) {
         case .timestamp, .randomSeed: summary.effects.formUnion([.leaderOnly, .unreplayable])
         case .sessionTrack: summary.effects.insert(.tracking)
         default: break
         }
         let name = bytes[token.range].dropFirst(2)
-        if name.count > 6, Keyword.of(name.prefix(6)) == .global { summary.effects.insert(.writes) }
+        if name.count > 6, SQLKeyword.of(name.prefix(6)) == .global { summary.effects.insert(.writes) }
     }
 
     private static func ownVariable(_ name: Slice<UnsafeRawBufferPointer>) -> WritableKeyPath<
-        StatementSummary, String?
+        StatementClassification, String?
     >? {
         switch String(decoding: name, as: UTF8.self).lowercased() {
         case "@wolfscale_consistency": \.consistency
@@ -133,7 +133,7 @@ extension StatementClassifier {
 /// Extracts the lower-case names of the session system variables that a `SET` assigns.
 ///
 /// Only needed for the rare statements whose effect the server does not report.
-public enum AssignedVariables {
+public enum SetVariableNameParser {
     /// - Returns: The assigned variables; nil unless `text` is a single `SET`. For `SET STATEMENT … FOR …`, these are
     ///   the temporary assignments before FOR.
     public static func names(in text: UnsafeRawBufferPointer, dialect: SQLDialect = []) -> Set<String>? {

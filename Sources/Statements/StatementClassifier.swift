@@ -5,23 +5,23 @@ public struct StatementClassifier {
     private var scanner: SQLLexer
     let bytes: UnsafeRawBufferPointer
     /// The previous token, to recognise `name(` as a function call.
-    var last: (kind: SQLToken.Kind, keyword: Keyword?)?
+    var last: (kind: SQLToken.Kind, keyword: SQLKeyword?)?
 
-    public static func summarize(_ bytes: UnsafeRawBufferPointer, dialect: SQLDialect) -> StatementSummary {
+    public static func summarize(_ bytes: UnsafeRawBufferPointer, dialect: SQLDialect) -> StatementClassification {
         var classifier = StatementClassifier(bytes, dialect: dialect)
         return classifier.run()
     }
 
     /// Whether the schema's tables differ from server to server, as in `information_schema`.
-    public static func isSystemSchema(_ name: String) -> Bool { Keyword.of(name.utf8) == .systemSchema }
+    public static func isSystemSchema(_ name: String) -> Bool { SQLKeyword.of(name.utf8) == .systemSchema }
 
     private init(_ bytes: UnsafeRawBufferPointer, dialect: SQLDialect) {
         self.bytes = bytes
         scanner = SQLLexer(bytes, dialect: dialect)
     }
 
-    private mutating func run() -> StatementSummary {
-        guard var summary = statement() else { return StatementSummary(verb: .other, route: .leader) }
+    private mutating func run() -> StatementClassification {
+        guard var summary = statement() else { return StatementClassification(verb: .other, route: .leader) }
         while endedBySemicolon, let another = statement() {
             summary.isSingle = false
             summary.route = max(summary.route, another.route)
@@ -42,7 +42,7 @@ public struct StatementClassifier {
     private var endedBySemicolon = false
 
     /// The next token of this statement; nil at its end.
-    mutating func advance() -> (token: SQLToken, keyword: Keyword?)? {
+    mutating func advance() -> (token: SQLToken, keyword: SQLKeyword?)? {
         guard let token = scanner.next() else {
             endedBySemicolon = false
             return nil
@@ -51,65 +51,67 @@ public struct StatementClassifier {
             endedBySemicolon = true
             return nil
         }
-        let keyword = token.kind == .word ? Keyword.of(bytes[token.range]) : nil
+        let keyword = token.kind == .word ? SQLKeyword.of(bytes[token.range]) : nil
         return (token, keyword)
     }
 
-    mutating func statement() -> StatementSummary? {
+    mutating func statement() -> StatementClassification? {
         last = nil
         var first = advance()
         while first == nil, endedBySemicolon { first = advance() }
         while case .symbol(UInt8(ascii: "("))? = first?.token.kind { first = advance() }
         guard let first else { return nil }
         guard first.token.kind == .word, let keyword = first.keyword else {
-            return rest(StatementSummary(verb: .other, route: .leader, effects: [.opaque, .writes]))
+            return rest(StatementClassification(verb: .other, route: .leader, effects: [.opaque, .writes]))
         }
         switch keyword {
         case .select, .with, .values: return query()
         case .set: return setStatement()
         case .show: return show()
-        case .describe, .explain: return rest(StatementSummary(verb: .show, route: .leader))
-        case .use, .help: return rest(StatementSummary(verb: .other, route: .anywhere))
-        case .begin: return rest(StatementSummary(verb: .begin, route: .leader, effects: .endsTransaction))
+        case .describe, .explain: return rest(StatementClassification(verb: .show, route: .leader))
+        case .use, .help: return rest(StatementClassification(verb: .other, route: .anywhere))
+        case .begin: return rest(StatementClassification(verb: .begin, route: .leader, effects: .endsTransaction))
         case .start: return start()
-        case .commit: return rest(StatementSummary(verb: .commit, route: .leader))
-        case .rollback: return rest(StatementSummary(verb: .rollback, route: .leader))
-        case .savepoint, .release: return rest(StatementSummary(verb: .other, route: .leader))
+        case .commit: return rest(StatementClassification(verb: .commit, route: .leader))
+        case .rollback: return rest(StatementClassification(verb: .rollback, route: .leader))
+        case .savepoint, .release: return rest(StatementClassification(verb: .other, route: .leader))
         case .insert, .update, .delete, .replace:
-            return rest(StatementSummary(verb: .atomicWrite, route: .leader, effects: .writes))
+            return rest(StatementClassification(verb: .atomicWrite, route: .leader, effects: .writes))
         case .truncate, .pureFunction:
-            return rest(StatementSummary(verb: .atomicWrite, route: .leader, effects: [.writes, .endsTransaction]))
+            return rest(
+                StatementClassification(verb: .atomicWrite, route: .leader, effects: [.writes, .endsTransaction]))
         case .create, .alter, .drop, .rename: return ddlStatement()
         case .kill: return kill(after: first.token.range.upperBound)
         case .do: return expressions()
         case .call:
-            var summary = StatementSummary(verb: .other, route: .leader, effects: [.opaque, .writes])
+            var summary = StatementClassification(verb: .other, route: .leader, effects: [.opaque, .writes])
             summary.mayCreateTemporaryTables = true
             return rest(summary)
         // The server does not report the locks and temporary tables that an EXECUTE creates.
         case .execute:
-            return rest(StatementSummary(verb: .other, route: .leader, effects: [.opaque, .writes, .serverState]))
+            return rest(
+                StatementClassification(verb: .other, route: .leader, effects: [.opaque, .writes, .serverState]))
         case .lock:
             return rest(
-                StatementSummary(
+                StatementClassification(
                     verb: .other, route: .leader, effects: [.tableLocks, .endsTransaction, .writes]))
         case .flush: return flush()
-        case .unlock: return rest(StatementSummary(verb: .unlockTables, route: .leader))
+        case .unlock: return rest(StatementClassification(verb: .unlockTables, route: .leader))
         case .prepare, .handler, .xa:
-            return rest(StatementSummary(verb: .other, route: .leader, effects: [.serverState, .writes]))
-        case .deallocate: return rest(StatementSummary(verb: .other, route: .leader))
-        default: return rest(StatementSummary(verb: .other, route: .leader, effects: [.opaque, .writes]))
+            return rest(StatementClassification(verb: .other, route: .leader, effects: [.serverState, .writes]))
+        case .deallocate: return rest(StatementClassification(verb: .other, route: .leader))
+        default: return rest(StatementClassification(verb: .other, route: .leader, effects: [.opaque, .writes]))
         }
     }
 
     /// Consumes the rest of the statement, adding the effects that can occur in any kind of statement.
-    mutating func rest(_ start: StatementSummary) -> StatementSummary {
+    mutating func rest(_ start: StatementClassification) -> StatementClassification {
         var summary = start
         while let (token, keyword) = advance() { note(token, keyword, &summary) }
         return summary
     }
 
-    mutating func note(_ token: SQLToken, _ keyword: Keyword?, _ summary: inout StatementSummary) {
+    mutating func note(_ token: SQLToken, _ keyword: SQLKeyword?, _ summary: inout StatementClassification) {
         switch token.kind {
         case .userVariable: summary.effects.insert(.userVariables)
         case .executableComment, .broken: summary.effects.insert(.opaque)
@@ -126,8 +128,8 @@ public struct StatementClassifier {
 
     // MARK: Reads
 
-    private mutating func query() -> StatementSummary {
-        var summary = StatementSummary(verb: .select, route: .replica)
+    private mutating func query() -> StatementClassification {
+        var summary = StatementClassification(verb: .select, route: .replica)
         while let (token, keyword) = advance() {
             if Self.forbidsReplica(token, keyword, after: last) { summary.route = max(summary.route, .leader) }
             switch token.kind {
@@ -141,7 +143,7 @@ public struct StatementClassifier {
                 if last?.keyword == .foundRows { summary.asksFoundRows = true }
             // As with SHOW, system schemas should describe the server on which the client writes.
             case .word where keyword == .systemSchema: summary.route = max(summary.route, .anywhere)
-            case .quotedName where Keyword.of(bytes[token.range].dropFirst().dropLast()) == .systemSchema:
+            case .quotedName where SQLKeyword.of(bytes[token.range].dropFirst().dropLast()) == .systemSchema:
                 summary.route = max(summary.route, .anywhere)
             default: break
             }
@@ -154,7 +156,7 @@ public struct StatementClassifier {
     }
 
     private static func forbidsReplica(
-        _ token: SQLToken, _ keyword: Keyword?, after last: (kind: SQLToken.Kind, keyword: Keyword?)?
+        _ token: SQLToken, _ keyword: SQLKeyword?, after last: (kind: SQLToken.Kind, keyword: SQLKeyword?)?
     ) -> Bool {
         switch token.kind {
         case .userVariable, .executableComment, .broken: return true
@@ -185,14 +187,14 @@ public struct StatementClassifier {
         }
     }
 
-    func keywordOfVariable(_ token: SQLToken) -> Keyword? {
+    func keywordOfVariable(_ token: SQLToken) -> SQLKeyword? {
         let name = bytes[token.range].dropFirst(2)
-        return Keyword.of(name.lastIndex(of: UInt8(ascii: ".")).map { name[($0 + 1)...] } ?? name)
+        return SQLKeyword.of(name.lastIndex(of: UInt8(ascii: ".")).map { name[($0 + 1)...] } ?? name)
     }
 
     /// Classifies `DO …`, which only has effects through the functions that it calls.
-    private mutating func expressions() -> StatementSummary {
-        var summary = StatementSummary(verb: .other, route: .leader)
+    private mutating func expressions() -> StatementClassification {
+        var summary = StatementClassification(verb: .other, route: .leader)
         while let (token, keyword) = advance() {
             if token.kind == .symbol(UInt8(ascii: "(")), routeOfCall() == .leader {
                 summary.effects.insert(.opaque)
@@ -202,8 +204,8 @@ public struct StatementClassifier {
         return summary
     }
 
-    private mutating func show() -> StatementSummary {
-        var summary = StatementSummary(verb: .show, route: .anywhere)
+    private mutating func show() -> StatementClassification {
+        var summary = StatementClassification(verb: .show, route: .anywhere)
         while let (token, keyword) = advance() {
             if keyword == .warnings || keyword == .errors { summary.route = .asBefore }
             note(token, keyword, &summary)
@@ -213,13 +215,13 @@ public struct StatementClassifier {
 
     // MARK: Transactions and the session
 
-    private mutating func start() -> StatementSummary {
-        guard let second = advance() else { return StatementSummary(verb: .other, route: .leader) }
+    private mutating func start() -> StatementClassification {
+        guard let second = advance() else { return StatementClassification(verb: .other, route: .leader) }
         guard second.keyword == .transaction else {
-            return rest(StatementSummary(verb: .other, route: .leader, effects: [.opaque, .writes]))
+            return rest(StatementClassification(verb: .other, route: .leader, effects: [.opaque, .writes]))
         }
-        var summary = StatementSummary(verb: .begin, route: .leader)
-        var before: Keyword?
+        var summary = StatementClassification(verb: .begin, route: .leader)
+        var before: SQLKeyword?
         while let (token, keyword) = advance() {
             if before == .read, keyword == .only { summary.verb = .beginReadOnly }
             before = keyword
@@ -230,8 +232,8 @@ public struct StatementClassifier {
         return summary
     }
 
-    private mutating func ddlStatement() -> StatementSummary {
-        var summary = StatementSummary(verb: .atomicWrite, route: .leader, effects: .writes)
+    private mutating func ddlStatement() -> StatementClassification {
+        var summary = StatementClassification(verb: .atomicWrite, route: .leader, effects: .writes)
         while let (token, keyword) = advance() {
             if keyword == .temporary { summary.effects.insert(.temporaryTable) }
             note(token, keyword, &summary)
@@ -241,8 +243,8 @@ public struct StatementClassifier {
     }
 
     /// Classifies FLUSH. `WITH READ LOCK` and `FOR EXPORT` hold table locks until UNLOCK TABLES.
-    private mutating func flush() -> StatementSummary {
-        var summary = StatementSummary(verb: .other, route: .leader, effects: [.opaque, .writes])
+    private mutating func flush() -> StatementClassification {
+        var summary = StatementClassification(verb: .other, route: .leader, effects: [.opaque, .writes])
         while let (token, keyword) = advance() {
             if keyword == .lock || keyword == .for { summary.effects.insert(.tableLocks) }
             note(token, keyword, &summary)
@@ -251,8 +253,8 @@ public struct StatementClassifier {
     }
 
     /// `KILL [HARD | SOFT] [CONNECTION | QUERY [ID]] number`
-    private mutating func kill(after end: Int) -> StatementSummary {
-        var summary = StatementSummary(verb: .other, route: .leader)
+    private mutating func kill(after end: Int) -> StatementClassification {
+        var summary = StatementClassification(verb: .other, route: .leader)
         summary.softRange = end..<end
         var isQuery = false
         while let (token, keyword) = advance() {

@@ -10,10 +10,10 @@ public final class ServerCertificate: Sendable {
         /// The SHA-256 of the listener's certificate.
         public let fingerprint: [UInt8]
 
-        fileprivate init(_ identity: TLSIdentity) throws(CertificateFailure) {
+        fileprivate init(_ identity: TLSIdentity) throws(CertificateError) {
             context = try TLSContext(identity, trusting: .anybody, from: .v12)
             chain = [identity.certificate] + identity.issuers
-            fingerprint = Digest.sha256(identity.certificate.der)
+            fingerprint = CryptoHash.sha256(identity.certificate.der)
         }
     }
 
@@ -22,12 +22,12 @@ public final class ServerCertificate: Sendable {
     private let loaded: Mutex<LoadedCertificate>
 
     /// Reads the certificate and key from PEM files, blocking the thread.
-    public init(certificate: String, privateKey: String) throws(CertificateFailure) {
+    public init(certificate: String, privateKey: String) throws(CertificateError) {
         loaded = Mutex(try LoadedCertificate(TLSIdentity(certificateFile: certificate, keyFile: privateKey)))
         files = (certificate, privateKey)
     }
 
-    public init(certificatePEM: String, keyPEM: String) throws(CertificateFailure) {
+    public init(certificatePEM: String, keyPEM: String) throws(CertificateError) {
         loaded = Mutex(
             try LoadedCertificate(TLSIdentity(chain: Certificate.all(inPEM: certificatePEM), keyPEM: keyPEM)))
         files = nil
@@ -36,7 +36,7 @@ public final class ServerCertificate: Sendable {
     public var current: LoadedCertificate { loaded.withLock { $0 } }
 
     /// Reads the files again; blocks. If they cannot be used, the old certificate stays.
-    public func reload() throws(CertificateFailure) {
+    public func reload() throws(CertificateError) {
         guard let files else { return }
         let fresh = try LoadedCertificate(TLSIdentity(certificateFile: files.certificate, keyFile: files.privateKey))
         loaded.withLock { $0 = fresh }

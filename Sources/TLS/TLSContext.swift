@@ -24,8 +24,8 @@ public final class TLSContext: @unchecked Sendable {  // OpenSSL lets threads sh
     public let trust: Trust
 
     /// - Parameter identity: The certificate and key to present; nil for a client without one.
-    public init(_ identity: TLSIdentity?, trusting trust: Trust, from version: Version) throws(CertificateFailure) {
-        guard let handle = SSL_CTX_new(TLS_method()) else { throw CertificateFailure("TLS cannot be set up") }
+    public init(_ identity: TLSIdentity?, trusting trust: Trust, from version: Version) throws(CertificateError) {
+        guard let handle = SSL_CTX_new(TLS_method()) else { throw CertificateError("TLS cannot be set up") }
         self.handle = handle
         self.trust = trust
         // Debian's default security level, 2, rejects 1024-bit RSA keys, and level 1 still rejects SHA-1, even in our
@@ -35,7 +35,7 @@ public final class TLSContext: @unchecked Sendable {  // OpenSSL lets threads sh
         guard wolfscale_configure_tls(handle, version == .v13 ? TLS1_3_VERSION : TLS1_2_VERSION) == 1,
             SSL_CTX_set_cipher_list(handle, Self.tls12Ciphers) == 1,
             SSL_CTX_set_ciphersuites(handle, Self.tls13Ciphers) == 1
-        else { throw CertificateFailure("TLS cannot be set up") }
+        else { throw CertificateError("TLS cannot be set up") }
         if let identity { try present(identity) }
         try verifyPeers()
     }
@@ -47,15 +47,15 @@ public final class TLSContext: @unchecked Sendable {  // OpenSSL lets threads sh
         "ECDHE+AES128+AESGCM:ECDHE+AESGCM:ECDHE+CHACHA20:ECDHE+AES:kRSA+AESGCM:kRSA+AES:!AESCCM:!aNULL:!PSK"
     private static let tls13Ciphers = "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256"
 
-    private func present(_ identity: TLSIdentity) throws(CertificateFailure) {
+    private func present(_ identity: TLSIdentity) throws(CertificateError) {
         guard identity.certificate.use({ SSL_CTX_use_certificate(handle, $0) }) == 1,
             identity.issuers.allSatisfy({ $0.use { wolfscale_add_to_chain(handle, $0) } == 1 })
-        else { throw CertificateFailure("the certificate cannot be used") }
+        else { throw CertificateError("the certificate cannot be used") }
         guard identity.key.use({ SSL_CTX_use_PrivateKey(handle, $0) }) == 1, SSL_CTX_check_private_key(handle) == 1
-        else { throw CertificateFailure("the key does not belong to the certificate") }
+        else { throw CertificateError("the key does not belong to the certificate") }
     }
 
-    private func verifyPeers() throws(CertificateFailure) {
+    private func verifyPeers() throws(CertificateError) {
         var mode = SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT
         switch trust {
         case .anybody: return
@@ -80,15 +80,15 @@ public struct TLSIdentity: Sendable {
     var key: PrivateKey
 
     /// - Parameter chain: the certificate and its issuers, in any order.
-    public init(chain: [Certificate], keyPEM: String) throws(CertificateFailure) {
+    public init(chain: [Certificate], keyPEM: String) throws(CertificateError) {
         key = try PrivateKey(pem: keyPEM)
         let chain = chain.ordered(for: key.publicKey)
-        guard let first = chain.first else { throw CertificateFailure("there is no certificate (BEGIN CERTIFICATE)") }
+        guard let first = chain.first else { throw CertificateError("there is no certificate (BEGIN CERTIFICATE)") }
         (certificate, issuers) = (first, Array(chain.dropFirst()))
     }
 
     /// Reads the certificate chain and key from PEM files, blocking the thread.
-    public init(certificateFile: String, keyFile: String) throws(CertificateFailure) {
+    public init(certificateFile: String, keyFile: String) throws(CertificateError) {
         try self.init(chain: try Certificate.all(inFile: certificateFile), keyPEM: try text(of: keyFile))
     }
 }
@@ -100,40 +100,40 @@ public enum TrustedCAs: Sendable {
     /// The CAs in a PEM file, or in a directory prepared by `openssl rehash`.
     case path(String)
 
-    fileprivate func load(into context: OpaquePointer) throws(CertificateFailure) {
+    fileprivate func load(into context: OpaquePointer) throws(CertificateError) {
         switch self {
         case .only(let certificates):
             let store = SSL_CTX_get_cert_store(context)
             guard certificates.allSatisfy({ $0.use { X509_STORE_add_cert(store, $0) } == 1 }) else {
-                throw CertificateFailure("an authority's certificate cannot be used")
+                throw CertificateError("an authority's certificate cannot be used")
             }
         case .system(let others):
             guard SSL_CTX_set_default_verify_paths(context) == 1 else {
-                throw CertificateFailure("the system's authorities cannot be read")
+                throw CertificateError("the system's authorities cannot be read")
             }
             try Self.only(others).load(into: context)
         case .path(let path):
             var isFolder: ObjCBool = false
             _ = FileManager.default.fileExists(atPath: path, isDirectory: &isFolder)
             let load = isFolder.boolValue ? SSL_CTX_load_verify_dir : SSL_CTX_load_verify_file
-            guard load(context, path) == 1 else { throw CertificateFailure("\(path) cannot be read as certificates") }
+            guard load(context, path) == 1 else { throw CertificateError("\(path) cannot be read as certificates") }
         }
     }
 }
 
 extension Certificate {
     /// Reads all certificates in a PEM file, blocking the thread. Throws if there are none.
-    public static func all(inFile path: String) throws(CertificateFailure) -> [Certificate] {
+    public static func all(inFile path: String) throws(CertificateError) -> [Certificate] {
         let certificates = try all(inPEM: text(of: path))
         guard !certificates.isEmpty else {
-            throw CertificateFailure("\(path) holds no certificate (BEGIN CERTIFICATE); \(conversionAdvice)")
+            throw CertificateError("\(path) holds no certificate (BEGIN CERTIFICATE); \(conversionAdvice)")
         }
         return certificates
     }
 }
 
-private func text(of path: String) throws(CertificateFailure) -> String {
+private func text(of path: String) throws(CertificateError) -> String {
     do { return String(decoding: try Data(contentsOf: URL(filePath: path)), as: UTF8.self) } catch {
-        throw CertificateFailure("\(path) cannot be read (\(error.localizedDescription))")
+        throw CertificateError("\(path) cannot be read (\(error.localizedDescription))")
     }
 }

@@ -7,7 +7,7 @@ import MariaDBClient
 /// `GRANT` and `REVOKE` cannot do this: revoking a privilege that the leader lacks fails there, and is not logged.
 package struct SystemTable: Sendable {
     let name: String
-    /// An SQL expression for the object that a row belongs to, named as in ``ServerDefinitions``.
+    /// An SQL expression for the object that a row belongs to, named as in ``SchemaAndGrantDefinitions``.
     let owner: String
     let key: [String]
     let others: [String]
@@ -24,7 +24,7 @@ package struct SystemTable: Sendable {
         SystemTable(name: "global_priv", owner: accountOwner, key: ["Host", "User"], others: ["Priv"]),
         SystemTable(
             name: "db", owner: accountOwner, key: ["Host", "Db", "User"],
-            others: DefinitionQueries.databaseRights.map { "\($0.key)_priv" }),
+            others: SchemaDefinitionQueries.databaseRights.map { "\($0.key)_priv" }),
         SystemTable(
             name: "tables_priv", owner: accountOwner, key: ["Host", "Db", "User", "Table_name"],
             others: ["Grantor", "Timestamp", "Table_priv", "Column_priv"]),

@@ -69,7 +69,7 @@ import Testing
         try withFolder { folder in
             var configuration = Configuration()
             configuration.api.tokenFile = folder + "/token"
-            let token = IssuedToken()
+            let token = IssuedAPIToken()
             try (token.text + "\n").write(toFile: folder + "/token", atomically: true, encoding: .utf8)
             #expect(try configuration.apiToken() == token.text)
             #expect(try configuration.apiSecret() == nil)

@@ -7,7 +7,7 @@ import Testing
 
 @Suite struct TokenChangesTests {
     @Test func newAndRevokedTokensAreNamedWithTheirRole() throws {
-        var book = TokenRegistry()
+        var book = APITokenRegistry()
         let now = Date()
         _ = try book.create(name: "ops", role: .admin, expires: nil, now: now)
         let first = book.records
@@ -18,7 +18,7 @@ import Testing
     }
 
     @Test func aLostListIsSentAgainAfterASecondAndThenLessOften() {
-        var schedule = TokenGossipBackoff()
+        var schedule = APITokenSyncBackoff()
         func sends(_ own: String, during seconds: Range<Int>) -> [Int] {
             seconds.filter { schedule.claim(own: own, theirs: "old", now: Instant.zero + .seconds($0)) }
         }

@@ -11,7 +11,7 @@ import Testing
     /// Opens the bucket as a member with the keys `own`, beside one with `other`.
     @discardableResult
     private func claim(_ own: [MasterKey], other: [MasterKey]?) throws -> BackupCatalog {
-        var catalog = try BackupCatalog(S3Store(client: bucket.client()), keys: own)
+        var catalog = try BackupCatalog(S3BackupStore(client: bucket.client()), keys: own)
         let policy = BackupKeyPolicy(own: own, others: ["db2": other?.map { "\($0.id)" }])
         try catalog.claim(for: .init(id: "a", name: "shop"), policy: policy)
         return catalog
@@ -31,14 +31,14 @@ import Testing
 
     @Test func aNewDestinationIsEncryptedAtOnceAndRefusesPlainObjects() throws {
         #expect(try claim([new], other: []).currentKey == new.id)
-        try EncryptingBackupStore(store: S3Store(client: bucket.client())).put("forged", [1])
+        try EncryptingBackupStore(store: S3BackupStore(client: bucket.client())).put("forged", [1])
         #expect(throws: BackupError.self) { try claim([new], other: [new]).store.get("forged") }
     }
 
     @Test func objectsHaveTheirOwnKeysUnlessAnEarlierReleaseMustReadThem() throws {
-        let raw = S3Store(client: try bucket.client())
+        let raw = S3BackupStore(client: try bucket.client())
         try claim([old], other: nil).store.put("a", [1])
-        let format1 = SealingKey(Digest.sha256(Array("old".utf8)))
+        let format1 = AESGCMKey(CryptoHash.sha256(Array("old".utf8)))
         #expect(try format1.open(raw.get("a").dropFirst(10), at: Array("a".utf8)) == [1])
         let catalog = try claim([old], other: [old])
         for name in ["b", "c"] { try catalog.store.put(name, [1]) }

@@ -32,7 +32,7 @@ import WANLink
             let status = try #require(host.coordinator.status)
             #expect(host.database.attempts == 2 && status.failure == nil && status.restorableSince != nil)
             let catalog = try host.service.configuration.openBackups()
-            #expect(try RestorePoint.find(.latest, in: catalog).copy.id == status.lastCopy)
+            #expect(try BackupRestorePlan.find(.latest, in: catalog).copy.id == status.lastCopy)
         }
     }
 
@@ -126,7 +126,7 @@ import WANLink
     }
 }
 
-@NodeLoop private final class FakeJobDatabase: JobDatabase {
+@NodeLoop private final class FakeJobDatabase: BackupRestoreDatabase {
     let isPrimary = true
     let isFitForBackup = true
     let login = SQLConfiguration(address: .unix("/nonexistent"), user: "", password: "")
@@ -135,21 +135,21 @@ import WANLink
     let disabledEvents: [String]? = []
     /// The error with which copies end.
     var failure: String?
-    private var sockets: [Descriptor] = []
+    private var sockets: [BlockingFileDescriptor] = []
 
     deinit { for socket in sockets { socket.close() } }
 
     var attempts: Int { sockets.count }
 
-    func openBackupCopy(isSpooled: Bool) -> CopyStream {
-        let messages: [CopyMessage] = [
-            .begin(CopyHeader(dataBytes: 3, version: "11.4.5")), .data([1, 2, 3]),
-            failure.map { .failed(reason: $0) } ?? .end(CopyTrailer(wasPrimary: true)),
+    func openBackupCopy(isSpooled: Bool) -> DatabaseCopyResponse {
+        let messages: [PhysicalCopyMessage] = [
+            .begin(PhysicalCopyHeader(dataBytes: 3, version: "11.4.5")), .data([1, 2, 3]),
+            failure.map { .failed(reason: $0) } ?? .end(PhysicalCopyTrailer(wasPrimary: true)),
         ]
         do {
-            let (donor, receiver) = try Descriptor.socketPair()
+            let (donor, receiver) = try BlockingFileDescriptor.socketPair()
             sockets.append(donor)
-            for message in messages { try donor.write(CopyCodec.encode(message)) }
+            for message in messages { try donor.write(PhysicalCopyCodec.encode(message)) }
             return .socket(receiver.number)
         } catch { return .refused("\(error)") }
     }

@@ -11,12 +11,12 @@ import Testing
 
 @Suite struct BackupTests {
     @Test func theLogGoesOnWithoutAGapFromTheOldestCopy() {
-        func piece(_ first: UInt64, _ last: UInt64) -> ArchivedLogPiece {
-            ArchivedLogPiece(era: 1, first: LSN(first), last: LSN(last))
+        func piece(_ first: UInt64, _ last: UInt64) -> ArchivedLogRange {
+            ArchivedLogRange(era: 1, first: LSN(first), last: LSN(last))
         }
         let pieces = [piece(11, 20), piece(31, 40)]
         func next(_ copies: [UInt64], log: UInt64) -> UInt64? {
-            ArchivedLogPiece.continuation(of: pieces, from: copies.map { LSN($0) }, log: LSN(log))?.rawValue
+            ArchivedLogRange.continuation(of: pieces, from: copies.map { LSN($0) }, log: LSN(log))?.rawValue
         }
         #expect(next([10, 25], log: 1) == 20, "a new copy begins behind what is stored")
         #expect(next([10, 30], log: 22) == 40, "what is missing after the first copy was purged")
@@ -44,26 +44,26 @@ import Testing
 
     @Test func theLogReachesToTheFirstGap() {
         let pieces = [(1, 5), (11, 20), (4, 10), (22, 30)].map {
-            ArchivedLogPiece(era: 0, first: LSN(UInt64($0.0)), last: LSN(UInt64($0.1)))
+            ArchivedLogRange(era: 0, first: LSN(UInt64($0.0)), last: LSN(UInt64($0.1)))
         }
-        #expect(ArchivedLogPiece.end(of: pieces, from: LSN(0)) == LSN(20))
-        #expect(ArchivedLogPiece.end(of: pieces, from: LSN(21)) == LSN(30))
-        #expect(ArchivedLogPiece.end(of: [], from: LSN(7)) == LSN(7))
-        for piece in pieces { #expect(ArchivedLogPiece(name: piece.name) == piece) }
-        #expect(ArchivedLogPiece(name: "log/1-2") == nil && ArchivedLogPiece(name: "log/0-9-3") == nil)
+        #expect(ArchivedLogRange.end(of: pieces, from: LSN(0)) == LSN(20))
+        #expect(ArchivedLogRange.end(of: pieces, from: LSN(21)) == LSN(30))
+        #expect(ArchivedLogRange.end(of: [], from: LSN(7)) == LSN(7))
+        for piece in pieces { #expect(ArchivedLogRange(name: piece.name) == piece) }
+        #expect(ArchivedLogRange(name: "log/1-2") == nil && ArchivedLogRange(name: "log/0-9-3") == nil)
     }
 
     @Test func aMomentOfAbsenceChangesNobodysTurn() {
         func number(_ value: UInt16) -> NodeNumber { NodeNumber(rawValue: value)! }
-        let leader = BackupAssignment.Candidate(number: number(1), isPrimary: true)
-        let follower = BackupAssignment.Candidate(number: number(2), isPrimary: false)
-        #expect(BackupAssignment.choose([leader, follower], current: nil) == number(2))
-        #expect(BackupAssignment.choose([leader], current: number(2)) == number(2))
-        #expect(BackupAssignment.choose([leader], current: nil) == number(1))
-        #expect(BackupAssignment.choose([leader, follower], current: number(1)) == number(2))
-        let keyless = BackupAssignment.Candidate(number: number(2), isPrimary: false, hasKey: false)
-        #expect(BackupAssignment.choose([leader, keyless], current: number(2)) == number(1))
-        #expect(BackupAssignment.choose([], current: nil) == nil)
+        let leader = BackupMemberSelector.Candidate(number: number(1), isPrimary: true)
+        let follower = BackupMemberSelector.Candidate(number: number(2), isPrimary: false)
+        #expect(BackupMemberSelector.choose([leader, follower], current: nil) == number(2))
+        #expect(BackupMemberSelector.choose([leader], current: number(2)) == number(2))
+        #expect(BackupMemberSelector.choose([leader], current: nil) == number(1))
+        #expect(BackupMemberSelector.choose([leader, follower], current: number(1)) == number(2))
+        let keyless = BackupMemberSelector.Candidate(number: number(2), isPrimary: false, hasKey: false)
+        #expect(BackupMemberSelector.choose([leader, keyless], current: number(2)) == number(1))
+        #expect(BackupMemberSelector.choose([], current: nil) == nil)
     }
 
     private func withStore(_ body: (FolderBackupStore) throws -> Void) throws {
@@ -99,9 +99,11 @@ import Testing
     @Test func twoClustersDoNotShareAStore() throws {
         try withStore { folder in
             var catalog = try BackupCatalog(folder)
-            try catalog.claim(for: BackupCatalog.Owner(id: "a", name: "shop"))
-            try catalog.claim(for: BackupCatalog.Owner(id: "a", name: "shop"))
-            #expect(throws: BackupError.self) { try catalog.claim(for: BackupCatalog.Owner(id: "b", name: "shop")) }
+            try catalog.claim(for: BackupCatalog.OwningCluster(id: "a", name: "shop"))
+            try catalog.claim(for: BackupCatalog.OwningCluster(id: "a", name: "shop"))
+            #expect(throws: BackupError.self) {
+                try catalog.claim(for: BackupCatalog.OwningCluster(id: "b", name: "shop"))
+            }
         }
     }
 
@@ -113,14 +115,14 @@ import Testing
         func open() throws -> BackupCatalog {
             try BackupCatalog(FolderBackupStore(folder, marker: BackupCatalog.ownerName))
         }
-        let owner = BackupCatalog.Owner(id: "a", name: "shop")
+        let owner = BackupCatalog.OwningCluster(id: "a", name: "shop")
         #expect(throws: BackupError.self) { try open() }
         #expect(!files.fileExists(atPath: folder))
 
         try files.createDirectory(atPath: folder, withIntermediateDirectories: true)
         var catalog = try open()
         try catalog.claim(for: owner)
-        let piece = ArchivedLogPiece(era: 0, first: LSN(1), last: LSN(2))
+        let piece = ArchivedLogRange(era: 0, first: LSN(1), last: LSN(2))
         try catalog.put(piece, [1])
         try files.moveItem(atPath: folder, toPath: folder + ".away")
         try files.createDirectory(atPath: folder, withIntermediateDirectories: true)
@@ -148,7 +150,7 @@ import Testing
         func delete(_ name: String) throws { objects.withLock { $0[name] = nil } }
     }
 
-    private final class Stream: ByteSource {
+    private final class Stream: BlockingByteReader {
         private var bytes: ArraySlice<UInt8>
 
         init(_ bytes: [UInt8]) { self.bytes = bytes[...] }
@@ -162,9 +164,9 @@ import Testing
     @Test func anOutageOfTheStoreDoesNotEndACopy() throws {
         // Pieces are compressed.
         let piece = (0..<1 << 20).map { _ in UInt8.random(in: 0 ... .max) }
-        var bytes = try CopyCodec.encode(.begin(CopyHeader(dataBytes: 5, version: "")))
-        for _ in 0..<40 { bytes += try CopyCodec.encode(.data(piece)) }
-        bytes += try CopyCodec.encode(.end(CopyTrailer(wasPrimary: false)))
+        var bytes = try PhysicalCopyCodec.encode(.begin(PhysicalCopyHeader(dataBytes: 5, version: "")))
+        for _ in 0..<40 { bytes += try PhysicalCopyCodec.encode(.data(piece)) }
+        bytes += try PhysicalCopyCodec.encode(.end(PhysicalCopyTrailer(wasPrimary: false)))
         let store = FlakyStore()
         func receive(_ retry: BackupStoreRetry) throws -> StoredBaseBackup.Size {
             try StoredBaseBackup(store: store, folder: "copy/").receive(from: Stream(bytes), retry: retry) { _ in }
@@ -219,8 +221,8 @@ import Testing
                 var content = StoredBaseBackup.Size()
                 content.parts = 1
                 try catalog.finish(
-                    BackupRecord(
-                        id: id, position: LogPosition(lsn: LSN(1), term: Term(1)), state: GTIDState(), end: LSN(2),
+                    BaseBackupMetadata(
+                        id: id, position: RaftLogPosition(lsn: LSN(1), term: Term(1)), state: GTIDState(), end: LSN(2),
                         endState: GTIDState(), finishedAt: try time("2026-01-02T03:00:00Z"),
                         dataBytes: content.dataBytes, storedBytes: content.storedBytes, parts: content.parts,
                         version: "",
@@ -234,7 +236,7 @@ import Testing
             #expect(try catalog.inventory().copies.count == 2)
             // Without its log, the other one is no backup.
             #expect(throws: BackupError.self) { try catalog.delete("20260102-000000", evenTheLast: false) }
-            try catalog.put(ArchivedLogPiece(era: 0, first: LSN(2), last: LSN(2)), [])
+            try catalog.put(ArchivedLogRange(era: 0, first: LSN(2), last: LSN(2)), [])
             try catalog.delete("20260102-000000", evenTheLast: false)
             #expect(throws: BackupError.self) { try catalog.delete("20260101-000000", evenTheLast: false) }
             try catalog.delete("20260101-000000", evenTheLast: true)

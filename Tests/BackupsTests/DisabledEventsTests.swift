@@ -5,7 +5,7 @@ import Testing
 
 @Suite struct DisabledEventsTests {
     @Test func aRestoreGetsWhatWasSwitchedOffThen() {
-        var events = DisabledEventHistory()
+        var events = DisabledSQLEventHistory()
         events.record(.init(era: 0, after: LSN(10), names: []))
         events.record(.init(era: 0, after: LSN(50), names: ["shop.purge"]))
         events.record(.init(era: 1, after: LSN(40), names: ["shop.mail"]))

@@ -18,30 +18,31 @@ import Testing
         try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
         defer { try? FileManager.default.removeItem(atPath: folder) }
         var catalog = try BackupCatalog(FolderBackupStore(folder))
-        try catalog.claim(for: BackupCatalog.Owner(id: "a", name: "shop"))
+        try catalog.claim(for: BackupCatalog.OwningCluster(id: "a", name: "shop"))
         try body(catalog)
     }
 
     private func store(_ range: ClosedRange<UInt64>, in catalog: BackupCatalog) throws {
         var bytes: [UInt8] = []
         for lsn in range {
-            let entry = Entry.transaction(
-                GTID(domain: 0, server: 1, sequence: lsn), source: SourcePosition(file: "binlog.000001", offset: lsn),
+            let entry = RaftLogEntry.transaction(
+                GTID(domain: 0, server: 1, sequence: lsn),
+                source: SourceBinlogPosition(file: "binlog.000001", offset: lsn),
                 events: ByteBuffer(string: "events"))
-            let batch = try Batch.encode(
+            let batch = try LogBatch.encode(
                 [entry], first: LSN(lsn), term: Term(1), codec: .none,
                 appendedMs: UInt64(time(Double(lsn) * 10).timeIntervalSince1970 * 1_000))
             bytes += Array(batch.bytes.readableBytesView)
         }
-        try catalog.put(ArchivedLogPiece(era: 0, first: LSN(range.lowerBound), last: LSN(range.upperBound)), bytes)
+        try catalog.put(ArchivedLogRange(era: 0, first: LSN(range.lowerBound), last: LSN(range.upperBound)), bytes)
     }
 
     /// A copy that was begun at entry `position`, and may hold what came until `end`.
     private func store(copy position: UInt64, _ end: UInt64, in catalog: BackupCatalog) throws {
         func state(_ lsn: UInt64) -> GTIDState { GTIDState([GTID(domain: 0, server: 1, sequence: lsn)]) }
-        let record = BackupRecord(
-            id: BackupRecord.id(at: time(Double(position) * 10)),
-            position: LogPosition(lsn: LSN(position), term: Term(1)),
+        let record = BaseBackupMetadata(
+            id: BaseBackupMetadata.id(at: time(Double(position) * 10)),
+            position: RaftLogPosition(lsn: LSN(position), term: Term(1)),
             state: state(position), end: LSN(end), endState: state(end), finishedAt: time(Double(end) * 10 + 5),
             endTime: time(Double(end) * 10), dataBytes: 0, storedBytes: 0, parts: 0, version: "", node: "db1")
         try catalog.finish(record)
@@ -54,7 +55,7 @@ import Testing
             try store(copy: 15, 15, in: catalog)
             try store(13...30, in: catalog)
             func point(_ seconds: Double) throws -> (UInt64, UInt64) {
-                let point = try RestorePoint.find(.time(time(seconds)), in: catalog)
+                let point = try BackupRestorePlan.find(.time(time(seconds)), in: catalog)
                 return (point.copy.position.lsn.rawValue, point.end.rawValue)
             }
             for lsn in UInt64(5)...30 {
@@ -63,12 +64,12 @@ import Testing
                     #expect(try point(Double(lsn) * 10 + wait) == (copy, lsn))
                 }
                 let gtid = GTID(domain: 0, server: 1, sequence: lsn)
-                let found = try RestorePoint.find(.gtid(gtid), in: catalog)
+                let found = try BackupRestorePlan.find(.gtid(gtid), in: catalog)
                 #expect(found.end == LSN(lsn) && found.copy.position.lsn.rawValue == copy && found.gtid == gtid)
             }
-            #expect(try RestorePoint.find(.latest, in: catalog).end == LSN(30))
+            #expect(try BackupRestorePlan.find(.latest, in: catalog).end == LSN(30))
             // Before the end of the first copy, and after the last write.
-            for seconds in [49.0, 301] { #expect(throws: RestorePoint.NotRestorable.self) { try point(seconds) } }
+            for seconds in [49.0, 301] { #expect(throws: BackupRestorePlan.NotRestorable.self) { try point(seconds) } }
             // While nobody writes, the member that makes the backups says so.
             try catalog.put(ArchivedLogEnd(era: 0, lsn: LSN(30), time: time(400)))
             #expect(try point(399) == (15, 30))
@@ -84,17 +85,17 @@ import Testing
             let intervals = try RestorableInterval.all(catalog.inventory(), in: catalog)
             #expect(intervals.map(\.since) == [time(30), time(220)])
             #expect(intervals.map(\.until) == [time(120), time(300)])
-            let error = #expect(throws: RestorePoint.NotRestorable.self) {
-                try RestorePoint.find(.time(time(150)), in: catalog)
+            let error = #expect(throws: BackupRestorePlan.NotRestorable.self) {
+                try BackupRestorePlan.find(.time(time(150)), in: catalog)
             }
             #expect(error?.isNewer == false)
             for near in [120.0, 220] {
                 #expect(error?.description.contains(RestoreTimeFormat.show(time(near))) == true, "\(error as Any)")
             }
-            #expect(throws: RestorePoint.NotRestorable.self) {
-                try RestorePoint.find(.gtid(GTID(domain: 0, server: 1, sequence: 15)), in: catalog)
+            #expect(throws: BackupRestorePlan.NotRestorable.self) {
+                try BackupRestorePlan.find(.gtid(GTID(domain: 0, server: 1, sequence: 15)), in: catalog)
             }
-            #expect(try RestorePoint.find(.time(time(90)), in: catalog).end == LSN(9))
+            #expect(try BackupRestorePlan.find(.time(time(90)), in: catalog).end == LSN(9))
         }
     }
 
@@ -103,9 +104,11 @@ import Testing
             try store(copy: 3, 3, in: catalog)
             try store(4...12, in: catalog)
             try catalog.put(ArchivedLogEnd(era: 0, lsn: LSN(20), time: time(200)))
-            let error = #expect(throws: RestorePoint.NotRestorable.self) { try RestorePoint.find(.latest, in: catalog) }
+            let error = #expect(throws: BackupRestorePlan.NotRestorable.self) {
+                try BackupRestorePlan.find(.latest, in: catalog)
+            }
             #expect(error?.description.contains("--allow-incomplete") == true)
-            #expect(try RestorePoint.find(.latestAvailable, in: catalog).end == LSN(12))
+            #expect(try BackupRestorePlan.find(.latestAvailable, in: catalog).end == LSN(12))
         }
     }
 
@@ -122,7 +125,7 @@ import Testing
         #expect(try read("2026-07-17T14:05:00Z") == "2026-07-17T14:05:00Z")
         // Still to come, an hour that the clocks skip, and nonsense.
         for text in ["17:01", "2026-03-29 02:30", "25:00", "2026-02-30 10:00", "14", "yesterday", ""] {
-            #expect(throws: CommandFailure.self) { try read(text) }
+            #expect(throws: CLIError.self) { try read(text) }
         }
         #expect(RestoreTimeFormat.show(now, zone: zone).hasSuffix("(2026-07-17T15:00:00Z)"))
         #expect(RestoreTimeFormat.show(now, zone: .gmt) == "2026-07-17T15:00:00Z")

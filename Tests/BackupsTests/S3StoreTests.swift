@@ -6,12 +6,12 @@ import Testing
 
 /// What buckets answer besides success. Signatures are checked by the tests with real servers.
 @Suite struct S3StoreTests {
-    private func withBucket(_ answers: [(status: Int, text: String)], _ body: (S3Store) throws -> Void) throws {
+    private func withBucket(_ answers: [(status: Int, text: String)], _ body: (S3BackupStore) throws -> Void) throws {
         let left = Mutex(answers)
         let server = try StubHTTPServer { _ in left.withLock { $0.isEmpty ? (403, "") : $0.removeFirst() } }
         defer { withExtendedLifetime(server) {} }
         try body(
-            S3Store(
+            S3BackupStore(
                 client: S3Client(
                     "s3://bucket?endpoint=\(server.address)",
                     environment: ["AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret"])))

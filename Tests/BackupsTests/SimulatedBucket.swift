@@ -39,14 +39,14 @@ final class SimulatedBucket: @unchecked Sendable {
         versions[key, default: []].append((clock, content))
     }
 
-    private func receive(_ call: HTTPCall) -> HTTPCall.Response {
+    private func receive(_ call: BlockingHTTPRequest) -> BlockingHTTPRequest.Response {
         faults.requestsLeft -= 1
         if faults.requestsLeft >= 0 { return answer(call) }
         if faults.requestsLeft == -1, Bool.random(using: &random) { _ = answer(call) }
         return error(400, "Interrupted")
     }
 
-    private func answer(_ call: HTTPCall) -> HTTPCall.Response {
+    private func answer(_ call: BlockingHTTPRequest) -> BlockingHTTPRequest.Response {
         let url = URLComponents(string: call.url)
         let query = Dictionary(uniqueKeysWithValues: (url?.queryItems ?? []).map { ($0.name, $0.value ?? "") })
         let key = String(url?.path.dropFirst("/bucket/".count) ?? "")
@@ -54,16 +54,17 @@ final class SimulatedBucket: @unchecked Sendable {
         case "DELETE" where faults.refusesDeletes: return error(403, "AccessDenied")
         case "PUT", "DELETE":
             store(key, call.body)
-            return HTTPCall.Response(status: 200)
-        case _ where key.isEmpty: return HTTPCall.Response(status: 200, body: Array(list(query).utf8))
+            return BlockingHTTPRequest.Response(status: 200)
+        case _ where key.isEmpty: return BlockingHTTPRequest.Response(status: 200, body: Array(list(query).utf8))
         default:
             let version = versions[key]?.last { query["versionId"] ?? "\($0.number)" == "\($0.number)" }
-            return version?.content.map { HTTPCall.Response(status: 200, body: $0) } ?? error(404, "NoSuchKey")
+            return version?.content.map { BlockingHTTPRequest.Response(status: 200, body: $0) }
+                ?? error(404, "NoSuchKey")
         }
     }
 
-    private func error(_ status: Int, _ code: String) -> HTTPCall.Response {
-        HTTPCall.Response(status: status, body: Array("<Error><Code>\(code)</Code></Error>".utf8))
+    private func error(_ status: Int, _ code: String) -> BlockingHTTPRequest.Response {
+        BlockingHTTPRequest.Response(status: status, body: Array("<Error><Code>\(code)</Code></Error>".utf8))
     }
 
     private func list(_ query: [String: String]) -> String {

@@ -17,7 +17,7 @@ import Testing
             try? history.step()
             history.injectFaults()
             // A restore may fail under faults, but must not succeed with less.
-            let point = try? RestorePoint.find(.latest, in: history.open())
+            let point = try? BackupRestorePlan.find(.latest, in: history.open())
             history.bucket.faults = .init()
             if let point { try history.verify(point, in: history.open()) }
             try history.verifyEverything()
@@ -36,7 +36,7 @@ import Testing
         try catalog.store.delete(catalog.copy(ids[1]).name(1))
 
         try catalog.prune(keep: 1, current: ids[1])
-        let point = try RestorePoint.find(.latest, in: catalog)
+        let point = try BackupRestorePlan.find(.latest, in: catalog)
         #expect(point.copy.id == ids[0])
         try history.verify(point, in: catalog)
     }
@@ -58,7 +58,7 @@ private struct BackupHistory {
         try copy(into: claim())
     }
 
-    func open() throws -> BackupCatalog { try BackupCatalog(S3Store(client: bucket.client()), keys: keys) }
+    func open() throws -> BackupCatalog { try BackupCatalog(S3BackupStore(client: bucket.client()), keys: keys) }
 
     private func claim() throws -> BackupCatalog {
         var catalog = try open()
@@ -91,19 +91,21 @@ private struct BackupHistory {
 
     private func put(_ range: ClosedRange<UInt64>, in catalog: BackupCatalog) throws {
         let batches = try range.map { lsn in
-            let entry = Entry.transaction(
+            let entry = RaftLogEntry.transaction(
                 GTID(domain: 0, server: 1, sequence: lsn), source: nil, events: ByteBuffer(string: "row"))
-            return try Batch.encode([entry], first: LSN(lsn), term: Term(1), codec: .none, appendedMs: lsn * 1_000)
+            return try LogBatch.encode([entry], first: LSN(lsn), term: Term(1), codec: .none, appendedMs: lsn * 1_000)
         }
         try catalog.put(
-            ArchivedLogPiece(era: 0, first: LSN(range.lowerBound), last: LSN(range.upperBound)),
+            ArchivedLogRange(era: 0, first: LSN(range.lowerBound), last: LSN(range.upperBound)),
             batches.flatMap(\.bytes.readableBytesView))
     }
 
     /// The same steps as in `Backups`. Some members' clocks are an hour ahead.
     private mutating func copy(into catalog: BackupCatalog) throws {
         seconds += 1
-        let (id, start) = (BackupRecord.id(at: Date(timeIntervalSince1970: seconds + (chance(15) ? 3_600 : 0))), stored)
+        let (id, start) = (
+            BaseBackupMetadata.id(at: Date(timeIntervalSince1970: seconds + (chance(15) ? 3_600 : 0))), stored
+        )
         try? catalog.prune(keep: keep, current: id)
         var content = StoredBaseBackup.Size()
         content.parts = Int.random(in: 1...3, using: &random)
@@ -111,8 +113,8 @@ private struct BackupHistory {
         try storeLog(in: catalog)
         let end = Date(timeIntervalSince1970: Double(stored))
         try catalog.finish(
-            BackupRecord(
-                id: id, position: LogPosition(lsn: LSN(start), term: Term(1)), state: GTIDState(), end: LSN(stored),
+            BaseBackupMetadata(
+                id: id, position: RaftLogPosition(lsn: LSN(start), term: Term(1)), state: GTIDState(), end: LSN(stored),
                 endState: GTIDState(), finishedAt: end, endTime: end, dataBytes: content.dataBytes,
                 storedBytes: content.storedBytes, parts: content.parts, version: "", node: "db1"))
         finishedCopies += 1
@@ -120,7 +122,7 @@ private struct BackupHistory {
     }
 
     /// Reads everything that a restore of `point` reads.
-    func verify(_ point: RestorePoint, in catalog: BackupCatalog, reaches goal: UInt64? = nil) throws {
+    func verify(_ point: BackupRestorePlan, in catalog: BackupCatalog, reaches goal: UInt64? = nil) throws {
         let start = point.copy.position.lsn.rawValue
         for part in 1...point.copy.parts {
             try #require(catalog.store.get(catalog.copy(point.copy.id).name(part)) == Array("\(start)".utf8))
@@ -134,9 +136,9 @@ private struct BackupHistory {
         let catalog = try open()
         let inventory = try catalog.inventory()
         try #require(inventory.chains.flatMap(\.copies).count >= min(keep, finishedCopies))
-        try verify(RestorePoint.find(.latest, in: catalog), in: catalog)
+        try verify(BackupRestorePlan.find(.latest, in: catalog), in: catalog)
         for interval in try RestorableInterval.all(inventory, in: catalog) {
-            let point = try RestorePoint.find(.time(interval.since), in: catalog)
+            let point = try BackupRestorePlan.find(.time(interval.since), in: catalog)
             try verify(point, in: catalog, reaches: UInt64(interval.since.timeIntervalSince1970))
         }
     }
@@ -154,13 +156,13 @@ private struct BackupHistory {
     mutating func verifyRecoveryAfterAnAttack() throws {
         let before = bucket.now
         for key in bucket.keys where key.contains("/") && chance(30) { bucket.store(key, nil) }
-        if let point = try? RestorePoint.find(.latest, in: open()) { try verify(point, in: open()) }
+        if let point = try? BackupRestorePlan.find(.latest, in: open()) { try verify(point, in: open()) }
         bucket.faults = .init(pageSize: 20, hasEmptyPages: true)
         let names = bucket.keys
         for (content, cutoff) in [(nil, Date.distantFuture), ([UInt8(0)], before)] {
             for key in names { bucket.store(key, content) }
-            let versions = try BackupCatalog(S3VersionStore(client: bucket.client(), cutoff: cutoff), keys: keys)
-            try verify(RestorePoint.find(.latest, in: versions), in: versions)
+            let versions = try BackupCatalog(S3PointInTimeView(client: bucket.client(), cutoff: cutoff), keys: keys)
+            try verify(BackupRestorePlan.find(.latest, in: versions), in: versions)
         }
     }
 }

@@ -25,26 +25,26 @@ import Testing
         #expect(try new([orders], "orders_1405") == "shop.orders_1405")
         #expect(try new([orders], "old.orders_1405") == "old.orders_1405")
         #expect(try new([orders, items], "old") == "old.orders")
-        #expect(throws: CommandFailure.self) { try new([orders, items], "old.orders") }
-        #expect(throws: CommandFailure.self) { try new([orders], "a.b.c") }
-        #expect(throws: CommandFailure.self) { try new([orders], String(repeating: "x", count: 65)) }
-        #expect(throws: CommandFailure.self) { try TableRestoreRequest(.schema("shop"), as: "") }
+        #expect(throws: CLIError.self) { try new([orders, items], "old.orders") }
+        #expect(throws: CLIError.self) { try new([orders], "a.b.c") }
+        #expect(throws: CLIError.self) { try new([orders], String(repeating: "x", count: 65)) }
+        #expect(throws: CLIError.self) { try TableRestoreRequest(.schema("shop"), as: "") }
         #expect(try TableRestoreRequest(.schema("shop"), as: "shop_1405").newName(of: orders).schema == "shop_1405")
         let long = TableName(schema: "shop", name: String(repeating: "x", count: 64))
         #expect(TableRestoreRequest.unfinishedName(of: long).name.count == 64)
     }
 
-    private func copy(_ id: String, _ position: UInt64, _ end: UInt64, era: UInt64 = 0) -> BackupRecord {
-        BackupRecord(
-            id: id, position: LogPosition(lsn: LSN(position), term: Term(era << 20 + 1)), state: GTIDState(),
+    private func copy(_ id: String, _ position: UInt64, _ end: UInt64, era: UInt64 = 0) -> BaseBackupMetadata {
+        BaseBackupMetadata(
+            id: id, position: RaftLogPosition(lsn: LSN(position), term: Term(era << 20 + 1)), state: GTIDState(),
             end: LSN(end), endState: GTIDState(), finishedAt: Date(timeIntervalSince1970: 100), dataBytes: 0,
             storedBytes: 0, parts: 0,
             version: "", node: "")
     }
 
     @Test func theLogConnectsCopies() {
-        func piece(_ first: UInt64, _ last: UInt64, era: UInt64 = 0) -> ArchivedLogPiece {
-            ArchivedLogPiece(era: era, first: LSN(first), last: LSN(last))
+        func piece(_ first: UInt64, _ last: UInt64, era: UInt64 = 0) -> ArchivedLogRange {
+            ArchivedLogRange(era: era, first: LSN(first), last: LSN(last))
         }
         let chains = BackupChain.find(
             [copy("a", 0, 5), copy("b", 8, 9), copy("c", 30, 31), copy("d", 35, 60), copy("e", 40, 40, era: 1)],

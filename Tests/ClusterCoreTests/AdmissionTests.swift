@@ -2,7 +2,7 @@ import ClusterCore
 import Testing
 
 @Suite("Letting nodes in") struct AdmissionTests {
-    private let logs = (1...9).map { LogID(UInt64($0)) }
+    private let logs = (1...9).map { LogIncarnationID(UInt64($0)) }
 
     private func applicant(_ id: UInt16, log: Int, _ role: Role = .voter, address: String? = nil) -> Member {
         Member(id: "n\(id)", number: node(1), role: role, address: address ?? "host\(id):7654", log: logs[log])

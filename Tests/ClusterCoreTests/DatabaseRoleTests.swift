@@ -5,7 +5,7 @@ import Testing
 @Suite struct DatabaseRoleTests {
     /// A database role with the orders that it has given, so that outcomes can be reported by action.
     struct Script {
-        var role = DatabaseRole()
+        var role = DatabaseRoleMachine()
         private(set) var last = DatabaseEffects()
         private(set) var orders: [DatabaseAction] = []
         private(set) var current: RoleActionRequest<DatabaseAction>?
@@ -13,8 +13,8 @@ import Testing
 
         init() { take(role.begin()) }
 
-        mutating func on(_ event: DatabaseEvent) { take(role.handle(event)) }
-        mutating func finish(_ outcome: DatabaseOutcome = .done) {
+        mutating func on(_ event: DatabaseRoleInput) { take(role.handle(event)) }
+        mutating func finish(_ outcome: DatabaseActionResult = .done) {
             guard let current else { return }
             self.current = nil
             on(.finished(current.id, outcome))
@@ -29,10 +29,10 @@ import Testing
             }
         }
 
-        static func leader(_ term: UInt64, noOp: UInt64, settled: Bool = true) -> DatabaseEvent {
+        static func leader(_ term: UInt64, noOp: UInt64, settled: Bool = true) -> DatabaseRoleInput {
             .leadership(.leader(term: Term(term), noOp: LSN(noOp), settled: settled))
         }
-        static func follower(_ term: UInt64, settled: Bool = true) -> DatabaseEvent {
+        static func follower(_ term: UInt64, settled: Bool = true) -> DatabaseRoleInput {
             .leadership(.follower(term: Term(term), settled: settled))
         }
 

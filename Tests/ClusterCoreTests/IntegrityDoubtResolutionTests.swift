@@ -2,8 +2,8 @@ import ClusterCore
 import Testing
 
 @Suite struct IntegrityDoubtResolutionTests {
-    private func resolve(_ doubts: IntegrityDoubt?..., offline: Set<UInt16> = []) -> IntegrityDoubtResolution {
-        IntegrityDoubtResolution(
+    private func resolve(_ doubts: DataIntegrityRisk?..., offline: Set<UInt16> = []) -> SuspectDatabasePolicy {
+        SuspectDatabasePolicy(
             zip(UInt16(1)..., doubts).map {
                 .init(number: NodeNumber($0), doubt: $1, applied: LSN(UInt64($0)), isOnline: !offline.contains($0))
             })

@@ -34,7 +34,7 @@ import Testing
                 #expect(voters(membership, at: home) + third > majority, "a broken line would stop the old site")
             }
             if hasMoved, voters(membership, at: site) + third <= majority { stepsBetween += 1 }
-            switch VoterMigration.next(membership, leader: leader, isReady: { _ in true }) {
+            switch VoterMigrationPlanner.next(membership, leader: leader, isReady: { _ in true }) {
             case .change(let member):
                 let changed = membership.setting(member)
                 #expect(changed.isOneStep(from: membership) && changed != membership)
@@ -69,16 +69,17 @@ import Testing
     @Test func whoeverIsNotReadyGetsItsVoteLater() {
         var membership = cluster(east: 3, west: 3, witness: false).moving(to: "west")
         let leader = NodeNumber(1)
-        #expect(VoterMigration.next(membership, leader: leader, isReady: { _ in false }) == nil)
+        #expect(VoterMigrationPlanner.next(membership, leader: leader, isReady: { _ in false }) == nil)
         guard
-            case .change(let first)? = VoterMigration.next(
+            case .change(let first)? = VoterMigrationPlanner.next(
                 membership, leader: leader, isReady: { $0.number == NodeNumber(5) })
         else { return #expect(Bool(false), "one is ready") }
         #expect(first.id == "west-5" && first.role == .voter)
         membership = membership.setting(first)
         // A single host there must not become the only one that confirms writes.
         var steps = 0
-        while case .change(let member)? = VoterMigration.next(membership, leader: first.number, isReady: { _ in false })
+        while case .change(let member)? = VoterMigrationPlanner.next(
+            membership, leader: first.number, isReady: { _ in false })
         {
             membership = membership.setting(member)
             steps += 1
@@ -88,7 +89,7 @@ import Testing
 
     @Test func withoutASiteNothingMoves() {
         let membership = cluster(east: 3, west: 3, witness: false)
-        #expect(VoterMigration.next(membership, leader: NodeNumber(1), isReady: { _ in true }) == nil)
+        #expect(VoterMigrationPlanner.next(membership, leader: NodeNumber(1), isReady: { _ in true }) == nil)
         #expect(!membership.isStandbySite("west") && membership.moving(to: "east").isStandbySite("west"))
     }
 

@@ -4,7 +4,7 @@ import Testing
 
 @Suite struct ConfigurationEnvironmentTests {
     @Test func everyKeyCanBeOverridden() throws {
-        for setting in Setting.all where setting.key != "node.id" {
+        for setting in SettingDefinition.all where setting.key != "node.id" {
             let (text, expected) = try sample(setting)
             var configuration = Configuration()
             let value = try #require(setting.parse(text), "\(setting.variable)=\(text)")
@@ -14,7 +14,7 @@ import Testing
         }
     }
 
-    private func sample(_ setting: Setting) throws -> (String, SettingValue) {
+    private func sample(_ setting: SettingDefinition) throws -> (String, SettingValue) {
         switch setting.kind {
         case .text, .secret: ("x y", .text("x y"))
         case .path: ("/a/b", .text("/a/b"))

@@ -17,7 +17,7 @@ import Testing
                 return line.hasPrefix("#") ? nil : String(line)
             }
             let key = line.dropFirst(2).prefix { $0 != " " }
-            return Setting.all.contains { $0.name == key } ? String(line.dropFirst(2)) : nil
+            return SettingDefinition.all.contains { $0.name == key } ? String(line.dropFirst(2)) : nil
         }
         // The endpoint's example lines follow [galera] and are no keys of that section.
         let text = uncommented.filter { !$0.hasPrefix("host = \"galera1\"") }
@@ -27,7 +27,7 @@ import Testing
         configuration.given = ["node.id"]
         let minimal = try ConfigurationReader.read(text: ConfigurationReaderTests.minimal)
         #expect(configuration == minimal)
-        let withDefaults = Setting.all.filter { $0.defaultValue != nil }.map(\.key)
+        let withDefaults = SettingDefinition.all.filter { $0.defaultValue != nil }.map(\.key)
         #expect(given.isSuperset(of: withDefaults))
     }
 
@@ -42,7 +42,7 @@ import Testing
 
     @Test func everyKeySurvivesTheFile() throws {
         var values: [String: SettingValue] = [:]
-        for setting in Setting.all {
+        for setting in SettingDefinition.all {
             switch setting.kind {
             case .text, .secret: values[setting.key] = .text("a\"\\\t\u{1}é")
             default: break
@@ -52,12 +52,12 @@ import Testing
         values["backup.destination"] = .text("/a\"\\é")
         values["backup.schedule"] = .text("02:30")
         let configuration = try ConfigurationReader.read(text: ConfigurationTemplate.render(values))
-        for (key, value) in values { #expect(Setting.byKey[key]?.read(configuration) == value, "\(key)") }
+        for (key, value) in values { #expect(SettingDefinition.byKey[key]?.read(configuration) == value, "\(key)") }
     }
 
     @Test func everySettingIsDocumentedAndItsDefaultFits() {
-        #expect(Setting.byKey.count == Setting.all.count)
-        for setting in Setting.all {
+        #expect(SettingDefinition.byKey.count == SettingDefinition.all.count)
+        for setting in SettingDefinition.all {
             #expect(setting.doc.hasSuffix("."), "\(setting.key)")
             if let fallback = setting.defaultValue { #expect(setting.accepts(fallback), "\(setting.key)") }
             if setting.defaultValue == nil, setting.kind != .secret {
@@ -70,7 +70,7 @@ import Testing
         ("bind_adress", "bind_address"), ("hertbeat_interval_ms", "heartbeat_interval_ms"), ("prot", "port"),
     ])
     func theNearestKeyIsFound(slip: String, key: String) {
-        #expect(SpellingSuggestion.of(slip, in: Setting.all.map(\.name)) == key)
+        #expect(SpellingSuggestion.of(slip, in: SettingDefinition.all.map(\.name)) == key)
     }
 
     @Test func distancesCountChanges() {

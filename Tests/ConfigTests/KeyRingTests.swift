@@ -23,7 +23,7 @@ import Testing
         return "\(folder)/\(name)"
     }
 
-    private func id(_ secret: String) -> KeyID { MasterKey(secret: secret).id }
+    private func id(_ secret: String) -> MasterKeyID { MasterKey(secret: secret).id }
     private func has(_ secret: String) -> Bool { KeyRing(configuration).all.contains { $0.id == id(secret) } }
 
     @Test func everyFileDecryptsAndThePreferredOneEncrypts() throws {

@@ -8,6 +8,6 @@ import Testing
         let root = URL(fileURLWithPath: #filePath).deletingLastPathComponent().appendingPathComponent("../..")
         let page = try String(contentsOf: root.appendingPathComponent("docs/settings.md"), encoding: .utf8)
         let remedy: Comment = "run: wolfscale info --reference > docs/settings.md"
-        #expect(page.split(separator: "\n") == SettingsReference.render().split(separator: "\n"), remedy)
+        #expect(page.split(separator: "\n") == SettingsReferencePage.render().split(separator: "\n"), remedy)
     }
 }

@@ -31,7 +31,7 @@ import Testing
     }
 
     @Test func timesAreISO8601WithMilliseconds() {
-        #expect(LogTimestamp.text(of: 0) == "1970-01-01T00:00:00.000Z")
-        #expect(LogTimestamp.text(of: 1_795_412_691_123) == "2026-11-23T05:44:51.123Z")
+        #expect(LogLineTimestamp.text(of: 0) == "1970-01-01T00:00:00.000Z")
+        #expect(LogLineTimestamp.text(of: 1_795_412_691_123) == "2026-11-23T05:44:51.123Z")
     }
 }

@@ -8,12 +8,12 @@ import Replication
 
 /// A backend with the production reconciler and state machine, whose actions change only a few flags.
 @NodeLoop
-package final class FakeServer: DatabaseBackend, RoleExecutor {
-    package typealias Machine = DatabaseRole
+package final class FakeServer: DatabaseBackend, RoleActionExecutor {
+    package typealias Machine = DatabaseRoleMachine
 
     package let environment: NodeEnvironment
-    package let reconciler: RoleReconciler<DatabaseRole>
-    private let leadership: Leadership
+    package let reconciler: RoleReconciler<DatabaseRoleMachine>
+    private let leadership: LeadershipCoordinator
 
     /// The actions that have completed, in order.
     package var actions: [DatabaseAction] = []
@@ -22,31 +22,33 @@ package final class FakeServer: DatabaseBackend, RoleExecutor {
     package var stalledAt: LSN?
     package var vetoesLeadership = false
     /// Runs before each action. It may throw, or return an outcome in place of the action's.
-    package var onAction: @NodeLoop (DatabaseAction) async throws -> DatabaseOutcome? = { _ in nil }
+    package var onAction: @NodeLoop (DatabaseAction) async throws -> DatabaseActionResult? = { _ in nil }
     package var onNotice: @NodeLoop (DatabaseNotice) -> Void = { _ in }
 
     package init(_ node: TestNode) {
         environment = node.environment
         leadership = node.leadership
-        reconciler = RoleReconciler(DatabaseRole(), leadership: leadership, logger: node.logger)
+        reconciler = RoleReconciler(DatabaseRoleMachine(), leadership: leadership, logger: node.logger)
         reconciler.executor = self
     }
 
     package var appliedLSN: LSN { stalledAt ?? cluster.committed }
-    package var state: ServingState { reconciler.machine.state.serving }
+    package var state: DatabaseServingState { reconciler.machine.state.serving }
 
     package func start() { reconciler.start() }
     package func reconcile() { reconciler.reconcile() }
     package func stop() { reconciler.stop() }
-    package func leadershipChanged(to view: LeadershipView) { reconciler.leadershipChanged(to: view) }
+    package func leadershipChanged(to view: LocalLeadershipState) { reconciler.leadershipChanged(to: view) }
     package func stepDown(to target: NodeNumber?, abandoning: Bool) { reconciler.handle(.stepDown(target: target)) }
 
     package func willApply(_ effects: DatabaseEffects) {}
-    package func failed(_ action: DatabaseAction, _ error: any Error) -> DatabaseOutcome { .failed(reason: "\(error)") }
+    package func failed(_ action: DatabaseAction, _ error: any Error) -> DatabaseActionResult {
+        .failed(reason: "\(error)")
+    }
     package func report(_ notice: DatabaseNotice) { onNotice(notice) }
     package func handOver(to target: NodeNumber?) { leadership.transfer(to: target) }
 
-    package func perform(_ action: DatabaseAction) async throws -> DatabaseOutcome {
+    package func perform(_ action: DatabaseAction) async throws -> DatabaseActionResult {
         try await clock.sleep(for: action == .pause ? .seconds(1) : .milliseconds(5))
         if let outcome = try await onAction(action) { return outcome }
         defer { actions.append(action) }
@@ -70,7 +72,7 @@ extension TestCluster {
     @discardableResult
     package func startServers() async throws -> TestNode {
         for node in nodes {
-            node.start(node.configuration.node.role == .witness ? Witness(node.consensus) : FakeServer(node))
+            node.start(node.configuration.node.role == .witness ? WitnessBackend(node.consensus) : FakeServer(node))
         }
         return try await settle()
     }

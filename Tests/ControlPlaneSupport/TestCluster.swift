@@ -24,7 +24,7 @@ package final class TestCluster {
 
     /// A member named `db<number>`.
     package nonisolated static func member(
-        _ number: UInt16, _ role: Role = .voter, site: String = "", galera: GaleraIdentity? = nil
+        _ number: UInt16, _ role: Role = .voter, site: String = "", galera: GaleraClusterIdentity? = nil
     ) -> Member {
         Member(
             id: "db\(number)", number: NodeNumber(number), role: role, site: site, address: "db\(number):1",
@@ -95,16 +95,16 @@ package final class TestCluster {
 
 /// One member of a ``TestCluster``. Its hooks stand in for the components that the agent would wire in.
 @NodeLoop
-package final class TestNode: NodeComponent, LocalMember {
+package final class TestNode: NodeComponent, PeerMessengerDelegate {
     package let environment: NodeEnvironment
     package let consensus: Consensus
-    package let leadership: Leadership
+    package let leadership: LeadershipCoordinator
     package let primarySite: PrimarySiteMigration
     package private(set) var backend: (any DatabaseBackend)?
 
     /// Called twice a second, after the backend has reconciled.
     package var onReconcile: @NodeLoop () -> Void = {}
-    package var onReport: @NodeLoop (inout PeerReport) -> Void = { _ in }
+    package var onReport: @NodeLoop (inout PeerStatusReport) -> Void = { _ in }
     package var onRequest: @NodeLoop (PeerRequest) async -> PeerAnswer? = { _ in nil }
     package var onMessage: @NodeLoop (PeerMessage) -> Void = { _ in }
     /// Called on the donor when another node opens a copy.
@@ -133,25 +133,26 @@ package final class TestNode: NodeComponent, LocalMember {
         let identity = MemberIdentity(
             clusterName: "test", clusterID: "test", nodeID: member.id, number: member.number,
             clusterSecret: Array(repeating: 1, count: 32))
-        let (disk, start) = (SimulatedDisk(), LogPosition(lsn: LSN(1), term: Term(1)))
+        let (disk, start) = (SimulatedDisk(), RaftLogPosition(lsn: LSN(1), term: Term(1)))
         let record = MembershipRecord(position: start, membership: membership)
-        try StoredLog.begin(
-            in: "/wal", log: LogID(UInt64(member.number.rawValue)), identity: identity,
-            at: Baseline(position: start, membership: record, state: GTIDState()), disk: disk)
+        try OpenedRaftLog.begin(
+            in: "/wal", log: LogIncarnationID(UInt64(member.number.rawValue)), identity: identity,
+            at: RaftSnapshotMetadata(position: start, membership: record, state: GTIDState()), disk: disk)
         var options = WALOptions()
         (options.zeroAheadBytes, options.reservesSpace) = (0, false)
         options.nowMs = { [clock = cluster.clock] in UInt64(clock.date.timeIntervalSince1970 * 1_000) }
         var timing = configuration.raftConfiguration(member.number)
         timing.seed = UInt64(member.number.rawValue)
         let replica = try ReplicatedLog(
-            StoredLog.open("/wal", options: options, logger: logger, disk: disk, hasWriterThread: false),
+            OpenedRaftLog.open("/wal", options: options, logger: logger, disk: disk, hasWriterThread: false),
             timing: timing, codec: .none, now: cluster.clock.now)
         links = MemoryTransport(member.number, in: cluster)
         environment = NodeEnvironment(
-            configuration: configuration, identity: identity, replica: replica, store: try StateStore(path: ":memory:"),
+            configuration: configuration, identity: identity, replica: replica,
+            store: try NodeStateStore(path: ":memory:"),
             transport: links, clock: cluster.clock, threads: .singleton, logger: logger)
         consensus = Consensus(environment, writesInline: true) { preconditionFailure($0) }
-        leadership = Leadership(consensus)
+        leadership = LeadershipCoordinator(consensus)
         primarySite = PrimarySiteMigration(leadership)
     }
 
@@ -179,7 +180,7 @@ package final class TestNode: NodeComponent, LocalMember {
         environment.logDisk.stop()
     }
 
-    package var ownReport: PeerReport {
+    package var ownReport: PeerStatusReport {
         var report = peers.makeReport(applied: backend?.appliedLSN ?? .zero, database: backend?.state ?? .down)
         report.siteTakeover = configuration.cluster.siteTakeover
         report.lagSeconds = backend?.lagSeconds
@@ -253,7 +254,7 @@ private final class MemoryTransport: PeerTransport {
     }
 
     func bulkCapacity(to peer: NodeNumber) -> Int { node(peer) == nil ? 0 : 1 << 20 }
-    func linkState(of peer: NodeNumber) -> LinkState? { nil }
+    func linkState(of peer: NodeNumber) -> PeerLinkStatus? { nil }
     func setPeers(_ addresses: [NodeNumber: String]) {}
     func setBulk(heldBytes: Int, obstacle: String?) {}
 }

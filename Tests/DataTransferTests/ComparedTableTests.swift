@@ -3,7 +3,7 @@ import Testing
 @testable import DataTransfer
 
 @Suite struct ComparedTableTests {
-    private let table = ComparedTable(
+    private let table = TableChecksumQueries(
         schema: "shop", name: "a`b", columns: ["x", "y"],
         key: [.init(name: "x", isBinary: false), .init(name: "y", isBinary: true)])
 
@@ -18,7 +18,7 @@ import Testing
 
     /// They must mean the same rows as the statements that store their results.
     @Test func snapshotsAreReadByTheSameRanges() {
-        let range = ComparedTable.Range(after: ["'1'", "0x02"], through: nil)
+        let range = TableChecksumQueries.Range(after: ["'1'", "0x02"], through: nil)
         let stored = table.checksum(of: range, run: "r", item: "0")
         let read = table.sum(of: range)
         #expect(read.hasPrefix("SELECT '', COUNT(*)"))

@@ -6,7 +6,7 @@ import Testing
 
 @Suite struct SpoolTests {
     @Test func theSpoolGoesOnFromAnyOffsetAfterACut() throws {
-        let spool = try Spool(in: NSTemporaryDirectory(), retainedBytes: 1 << 20)
+        let spool = try TransferSpoolFile(in: NSTemporaryDirectory(), retainedBytes: 1 << 20)
         let bytes = (0..<100_000).map { UInt8(truncatingIfNeeded: $0 &* 31) }
         try spool.append(bytes)
         spool.complete()
@@ -20,7 +20,7 @@ import Testing
     }
 
     @Test func theServerIsNotReadOnWhileTooMuchWaitsForTheLine() throws {
-        let spool = try Spool(in: NSTemporaryDirectory(), unsentBytesMax: 10)
+        let spool = try TransferSpoolFile(in: NSTemporaryDirectory(), unsentBytesMax: 10)
         let written = Mutex(0)
         let writer = Thread {
             do {

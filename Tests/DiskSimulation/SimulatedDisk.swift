@@ -7,7 +7,7 @@ import Synchronization
 ///
 /// After ``powerLost(seed:)`` a file holds what was synced, and of the rest each 512-byte sector or not, as the
 /// seed has it; names are those of the last directory sync, with any of the later creations, renames and removals.
-package final class SimulatedDisk: Disk {
+package final class SimulatedDisk: WALFileSystem {
     /// A fault injected into the operation with a given number. Only mutating operations are counted.
     package enum Fault: Sendable {
         /// The operation fails with this errno; a write is applied partially.
@@ -100,7 +100,7 @@ package final class SimulatedDisk: Disk {
         return paths.filter { $0.hasPrefix(directory + "/") }.map { String($0.dropFirst(directory.count + 1)) }
     }
 
-    package func open(_ path: String, creating: Bool) throws(WALError) -> any DiskFile {
+    package func open(_ path: String, creating: Bool) throws(WALError) -> any WALFileHandle {
         if creating {
             try failures.perform("open", path) { _ in
                 let file = SimulatedFile(path: path, failures: failures, contents: [])
@@ -189,7 +189,7 @@ final class DiskFailures: Sendable {
 }
 
 /// A file of a ``SimulatedDisk``.
-package final class SimulatedFile: DiskFile {
+package final class SimulatedFile: WALFileHandle {
     private enum Change: Sendable {
         case write(at: Int, [UInt8])
         case resize(Int)

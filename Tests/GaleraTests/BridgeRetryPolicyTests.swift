@@ -6,7 +6,7 @@ import Testing
 @Suite struct BridgeRetryPolicyTests {
     @Test func pausesAreShortForSomeSecondsAndThenLong() {
         var attempts = BridgeRetryPolicy()
-        let searching = BridgeState.following(.searching(reason: "no node"))
+        let searching = BridgeRoleState.following(.searching(reason: "no node"))
         for _ in 0..<BridgeRetryPolicy.shortPausesMax {
             let pause = attempts.pause(in: searching)
             #expect(pause == BridgeRetryPolicy.shortPause)

@@ -11,11 +11,11 @@ import ReplicatedLog
 
 /// A bridge backend with the production reconciler, state machine and switchover, but no Galera cluster and no lease.
 @NodeLoop
-final class FakeSite: DatabaseBackend, RoleExecutor, SwitchoverSite {
-    typealias Machine = Bridge
+final class FakeSite: DatabaseBackend, RoleActionExecutor, SwitchoverSiteView {
+    typealias Machine = BridgeRoleMachine
 
     let node: TestNode
-    let reconciler: RoleReconciler<Bridge>
+    let reconciler: RoleReconciler<BridgeRoleMachine>
     private(set) lazy var mover = SiteSwitchover(node.leadership, reconciler, site: self)
     private(set) var isWritable = false
     /// The actions that have completed, in order.
@@ -31,7 +31,7 @@ final class FakeSite: DatabaseBackend, RoleExecutor, SwitchoverSite {
 
     init(_ node: TestNode) {
         self.node = node
-        reconciler = RoleReconciler(Bridge(), leadership: node.leadership, logger: node.logger)
+        reconciler = RoleReconciler(BridgeRoleMachine(), leadership: node.leadership, logger: node.logger)
         reconciler.executor = self
         cluster.subscribe { [weak self] in self?.mover.handle($0) }
         node.start(self)
@@ -41,30 +41,32 @@ final class FakeSite: DatabaseBackend, RoleExecutor, SwitchoverSite {
     @discardableResult
     func write() throws -> LSN {
         let gtid = GTID(domain: UInt32(identity.number.rawValue), server: 1, sequence: cluster.last.rawValue)
-        return try node.consensus.propose([Entry(kind: .transaction, gtid: gtid, body: ByteBuffer(string: "row"))])
+        return try node.consensus.propose([
+            RaftLogEntry(kind: .transaction, gtid: gtid, body: ByteBuffer(string: "row"))
+        ])
     }
 
     var environment: NodeEnvironment { node.environment }
     var appliedLSN: LSN { stalledAt ?? cluster.committed }
-    var state: ServingState { reconciler.machine.state.serving }
+    var state: DatabaseServingState { reconciler.machine.state.serving }
 
     func start() {
         reconciler.start()
-        reconciler.handle(.endpoint(EndpointID(0), reason: ""))
+        reconciler.handle(.endpoint(GaleraNodeID(0), reason: ""))
     }
 
     func reconcile() { mover.returnLentVote() }
     func stop() { reconciler.stop() }
-    func leadershipChanged(to view: LeadershipView) { reconciler.leadershipChanged(to: view) }
+    func leadershipChanged(to view: LocalLeadershipState) { reconciler.leadershipChanged(to: view) }
     func stepDown(to target: NodeNumber?, abandoning: Bool) { mover.stepDown(to: target, abandoning: abandoning) }
     func handOver(to target: NodeNumber?) { mover.handOver(to: target) }
     func report(_ notice: BridgeNotice) { mover.handle(notice) }
     func willApply(_ effects: BridgeEffects) {}
-    func failed(_ action: BridgeAction, _ error: any Error) -> BridgeOutcome { .failed(reason: "\(error)") }
+    func failed(_ action: BridgeAction, _ error: any Error) -> BridgeActionResult { .failed(reason: "\(error)") }
     func membershipReleasingLease() -> Membership? { nil }
     func named(_ text: String) -> String { text }
 
-    func perform(_ action: BridgeAction) async throws -> BridgeOutcome {
+    func perform(_ action: BridgeAction) async throws -> BridgeActionResult {
         try await clock.sleep(for: action == .pause ? BridgeRetryPolicy.longPause : .milliseconds(5))
         try onAction(action)
         defer { actions.append(action) }

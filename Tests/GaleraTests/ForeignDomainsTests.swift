@@ -12,20 +12,20 @@ import Testing
             galeraNode(binlog: "0-7-12,1-101-50,2-201-9,5-101-1,77-101-3,1003-101-2", localDomain: 77),
             galeraNode(binlog: "0-7-10,1-101-50,2-201-9,77-101-3,1003-101-2", localDomain: 1_002),
         ]
-        #expect(ForeignDomainTracker.held(by: nodes, clusters: [1, 2]) == position("0-7-10"))
+        #expect(ForeignGTIDDomainTracker.held(by: nodes, clusters: [1, 2]) == position("0-7-10"))
     }
 
     @Test func aReplicatedDomainIsForeignEvenIfANodeUsesItLocally() {
         let node = galeraNode(binlog: "0-7-12", replicated: "0-7-12", localDomain: 0)
-        #expect(ForeignDomainTracker.held(by: [node], clusters: [1, 2]) == position("0-7-12"))
+        #expect(ForeignGTIDDomainTracker.held(by: [node], clusters: [1, 2]) == position("0-7-12"))
     }
 
     @Test func aSiteSharesADomainOnlyIfItHasItFromTheSameHistory() {
         func shared(_ sites: (held: String, replicated: String)...) -> String {
             let sites = sites.map {
-                ForeignDomainTracker.SitePositions(held: [position($0.held)], replicated: position($0.replicated))
+                ForeignGTIDDomainTracker.SitePositions(held: [position($0.held)], replicated: position($0.replicated))
             }
-            return ForeignDomainTracker.shared(position("0-9-100"), with: sites).description
+            return ForeignGTIDDomainTracker.shared(position("0-9-100"), with: sites).description
         }
         #expect(shared(("0-7-5000", "")) == "")
         #expect(shared(("0-7-5000", "0-9-90")) == "0-9-90")
@@ -35,7 +35,7 @@ import Testing
     }
 
     @Test func whatIsOlderThanTheBridgeOrReachesTheOtherSiteRaisesNoAlarm() {
-        var domains = ForeignDomainTracker()
+        var domains = ForeignGTIDDomainTracker()
         func unshipped(_ held: String, other: String, at seconds: Double) -> [String] {
             domains.unshipped(
                 position(held), baseline: position("0-7-10"), otherSite: position(other), now: instant(seconds: seconds)

@@ -10,7 +10,7 @@ import Testing
             Member(id: "b", number: NodeNumber(2), role: .voter, address: "b:1"),
         ]
         if witness { members.append(Member(id: "w", number: NodeNumber(3), role: .witness, address: "w:1")) }
-        return SiteLogComparator.wasLastPrimary(NodeNumber(2), Membership(members), term)
+        return SiteGTIDHistoryCheck.wasLastPrimary(NodeNumber(2), Membership(members), term)
     }
 
     /// What it took before its agent was restarted is still to be captured, although the log ends with the other site's writes.

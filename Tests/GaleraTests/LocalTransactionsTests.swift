@@ -8,7 +8,7 @@ import Testing
     private func held(_ text: String) throws -> GTIDPosition { try #require(GTIDPosition(text)) }
 
     private func warnings(_ own: [String], _ other: [String]) throws -> [String] {
-        try NodeLocalTransactions.warnings(
+        try NodeLocalWriteDetector.warnings(
             own.enumerated().map { ("a\($0 + 1)", try held($1)) }, clusters: [1, 2], otherSite: other.map(held))
     }
 

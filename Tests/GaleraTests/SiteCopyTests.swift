@@ -10,7 +10,7 @@ import Testing
 
 @Suite struct SiteCopyTests {
     /// Gives what it has, in whatever portions are asked for, and then ends.
-    private final class Bytes: ByteSource {
+    private final class Bytes: BlockingByteReader {
         private var bytes: ArraySlice<UInt8>
         init(_ bytes: some Sequence<UInt8>) { self.bytes = ArraySlice(Array(bytes)) }
         func read(exactly count: Int) throws -> [UInt8] {
@@ -21,7 +21,7 @@ import Testing
 
     private static let frames: [SiteCopyFrame] = [
         .beginning(SiteCopyHeader(position: GTIDState("1-101-7") ?? GTIDState(), bytes: 12)),
-        .objects([DatabaseObject(name: "table a.b", statement: "CREATE TABLE b (i INT)", settings: ["USE a"])]),
+        .objects([NonTableSchemaObject(name: "table a.b", statement: "CREATE TABLE b (i INT)", settings: ["USE a"])]),
         .rows(Array("INSERT INTO a.b VALUES (1)".utf8)), .localRows([0, 255, 39, 92]), .end(notes: ["a view"]),
         .failed("no node"),
     ]
@@ -49,10 +49,12 @@ import Testing
     }
 
     @Test func bytesOfSomethingElseAreRefused() {
-        #expect(throws: CopyError.self) { try SiteCopyFrame.read(from: Bytes(Array("HTTP/1.1 400".utf8))) }
-        #expect(throws: CopyError.self) { try SiteCopyFrame.read(from: Bytes([67, 255, 255, 255, 255])) }
-        #expect(throws: CopyError.self) { try SiteCopyFrame.read(from: Bytes([67, 0, 0, 0, 2, 1, 2])) }
-        #expect(throws: CopyError.self) { try SiteCopyRequest.read(from: Bytes([UInt8](repeating: 32, count: 5_000))) }
+        #expect(throws: DataTransferError.self) { try SiteCopyFrame.read(from: Bytes(Array("HTTP/1.1 400".utf8))) }
+        #expect(throws: DataTransferError.self) { try SiteCopyFrame.read(from: Bytes([67, 255, 255, 255, 255])) }
+        #expect(throws: DataTransferError.self) { try SiteCopyFrame.read(from: Bytes([67, 0, 0, 0, 2, 1, 2])) }
+        #expect(throws: DataTransferError.self) {
+            try SiteCopyRequest.read(from: Bytes([UInt8](repeating: 32, count: 5_000)))
+        }
     }
 
     @Test func aCopyBetweenTwoServersResumesAfterAnOutage() async throws {
@@ -82,7 +84,7 @@ import Testing
     /// Else it would run at both sites.
     @Test func eventsOfTheOtherSiteDoNotRunHere() {
         func disabled(_ statement: String) -> String {
-            SiteCopyReader.disabled(DatabaseObject(name: "event", statement: statement)).statement
+            SiteCopyReader.disabled(NonTableSchemaObject(name: "event", statement: statement)).statement
         }
         let event = "CREATE EVENT `e` ON SCHEDULE EVERY 1 DAY ON COMPLETION NOT PRESERVE"
         #expect(disabled("\(event) ENABLE DO SELECT 1") == "\(event) DISABLE ON SLAVE DO SELECT 1")

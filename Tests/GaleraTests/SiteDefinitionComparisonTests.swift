@@ -6,15 +6,15 @@ import Testing
 
 @Suite struct SiteDefinitionComparisonTests {
     @Test func onlyServerOwnedAndKeptAccountsMayDiffer() {
-        let primary = ServerDefinitions([
+        let primary = SchemaAndGrantDefinitions([
             "account root@localhost: authentication": "one", "account old@%": "{}", "account both@%": "{}",
             "role PUBLIC": "{}", "database #mysql50#lost+found": "",
         ])
-        let standby = ServerDefinitions([
+        let standby = SchemaAndGrantDefinitions([
             "account root@localhost: authentication": "another", "account monitor@%": "{}", "account root@%": "{}",
             "account monitor@%: rights on *.*": "PROCESS", "account both@%": "{locked}",
         ])
-        let findings = SiteDefinitionComparison.classify(
+        let findings = CrossSiteSchemaComparison.classify(
             primary.differences(at: standby), keptAtPrimary: ["account old@%", "account root@%"],
             keptAtStandby: ["account monitor@%", "account both@%"])
         #expect(findings.kept.map(\.name) == ["account monitor@%", "account old@%"])
@@ -25,7 +25,7 @@ import Testing
         let sums = [(1, 400), (1, 10), (2, 300), (3, 1), (4, 900)].map {
             ChecksumResult(item: "\($0.0)", rows: "\($0.1)", checksum: "0")
         }
-        #expect(DefinitionScope.batches(of: sums, limit: 700) == [[1, 2], [3], [4]])
-        #expect(DefinitionScope.batches(of: [], limit: 700) == [])
+        #expect(SchemaChecksumScope.batches(of: sums, limit: 700) == [[1, 2], [3], [4]])
+        #expect(SchemaChecksumScope.batches(of: [], limit: 700) == [])
     }
 }

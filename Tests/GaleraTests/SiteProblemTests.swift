@@ -5,13 +5,13 @@ import Testing
 @testable import Galera
 
 @Suite("What is wrong with a site, and what helps") struct SiteProblemTests {
-    private let running = BridgeState.sourcing(.running(EndpointID(0)), term: Term(2))
-    private let fed = BridgeState.following(.running(EndpointID(0)))
+    private let running = BridgeRoleState.sourcing(.running(GaleraNodeID(0)), term: Term(2))
+    private let fed = BridgeRoleState.following(.running(GaleraNodeID(0)))
 
     private func find(
-        _ state: BridgeState, isSource: Bool, _ change: (inout SiteProblem.SiteSnapshot) -> Void = { _ in }
+        _ state: BridgeRoleState, isSource: Bool, _ change: (inout SiteProblem.HealthFacts) -> Void = { _ in }
     ) -> SiteProblem? {
-        var view = SiteProblem.SiteSnapshot(state: state, isSource: isSource, noNodeReason: nil, other: "bridge-b")
+        var view = SiteProblem.HealthFacts(state: state, isSource: isSource, noNodeReason: nil, other: "bridge-b")
         change(&view)
         return SiteProblem.find(view)
     }
@@ -22,7 +22,7 @@ import Testing
     }
 
     @Test func lostDatabasesAreNamedWithTheCommandThatMovesTheWrites() throws {
-        let searching = BridgeState.sourcing(.searching(reason: "a1 is unreachable"), term: Term(2))
+        let searching = BridgeRoleState.sourcing(.searching(reason: "a1 is unreachable"), term: Term(2))
         let lost = try #require(find(searching, isSource: true) { $0.noNodeReason = "a1 is unreachable" })
         #expect(lost.reason.hasPrefix("applications cannot write") && lost.reason.hasSuffix("a1 is unreachable"))
         #expect(lost.advice?.contains("`wolfscale switchover --force` on bridge-b") == true)
@@ -47,10 +47,10 @@ import Testing
     }
 
     @Test func nodesThatCannotBeUsedAreListed() {
-        let silent = EndpointAssessment(.unreachable, "cannot connect")
+        let silent = GaleraNodeAssessment(.unreachable, "cannot connect")
         #expect(SiteProblem.list([("a1", silent)]) == "a1 is unreachable")
         #expect(SiteProblem.list([("a1", silent), ("a2", silent)]) == "a1 and a2 are unreachable")
-        let mixed = SiteProblem.list([("a1", silent), ("a2", EndpointAssessment(.joining, "it is starting"))])
+        let mixed = SiteProblem.list([("a1", silent), ("a2", GaleraNodeAssessment(.joining, "it is starting"))])
         #expect(mixed == "a1 is unreachable; a2 is joining: it is starting")
     }
 

@@ -13,8 +13,10 @@ import Testing
 @NodeLoop @Suite struct SiteSwitchoverTests {
     private func withBridge(_ test: @NodeLoop (TestCluster, FakeSite, FakeSite) async throws -> Void) async throws {
         let members = [
-            TestCluster.member(1, .voter, site: "a", galera: GaleraIdentity(stateID: "a", domain: 1, baseline: "")),
-            TestCluster.member(2, .learner, site: "b", galera: GaleraIdentity(stateID: "b", domain: 2, baseline: "")),
+            TestCluster.member(
+                1, .voter, site: "a", galera: GaleraClusterIdentity(stateID: "a", domain: 1, baseline: "")),
+            TestCluster.member(
+                2, .learner, site: "b", galera: GaleraClusterIdentity(stateID: "b", domain: 2, baseline: "")),
         ]
         try await TestCluster.with(Membership(members)) { bridge in
             let (a, b) = (FakeSite(bridge.nodes[0]), FakeSite(bridge.nodes[1]))
@@ -61,9 +63,9 @@ import Testing
             #expect(b.voters == ["db2"] && a.isWritable && a.cluster.committed >= orphan)
 
             a.node.isIsolated = false
-            try await bridge.wait("a exports its orphans") { a.actions.contains(.exportOrphans(EndpointID(0))) }
+            try await bridge.wait("a exports its orphans") { a.actions.contains(.exportOrphans(GaleraNodeID(0))) }
             #expect(a.state == .diverged && !a.isWritable && a.actions.first == .close && b.isWritable)
-            #expect(!a.actions.contains(.startChannel(EndpointID(0))))
+            #expect(!a.actions.contains(.startChannel(GaleraNodeID(0))))
 
             await bridge.isolate(b)
             await bridge.expectRefusal("has none of the writes", .init(force: true), at: a)
@@ -96,7 +98,7 @@ import Testing
             let written = try a.write()
             try await bridge.wait("the write is committed") { a.cluster.committed >= written }
             await bridge.expectRefusal("has not applied its backlog", .init(), at: a)
-            b.reconciler.handle(.applierStopped(EndpointID(0), reason: "error 1062"))
+            b.reconciler.handle(.applierStopped(GaleraNodeID(0), reason: "error 1062"))
             await bridge.clock.run(for: .seconds(1))
             await bridge.expectRefusal("it is faulted", .init(), at: a)
             #expect(a.actions.isEmpty && a.voters == ["db1"])

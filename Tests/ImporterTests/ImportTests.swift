@@ -147,15 +147,15 @@ import Testing
     }
 
     @Test func hostsOfAGaleraGroupAreFound() {
-        let hosts = ImportSource.groupHosts("gcomm://10.0.0.1, db2:4567,[fd00::3]:4567?pc.wait_prim=no")
+        let hosts = ImportSourceServer.groupHosts("gcomm://10.0.0.1, db2:4567,[fd00::3]:4567?pc.wait_prim=no")
         #expect(hosts == ["10.0.0.1", "db2", "fd00::3"])
-        #expect(ImportSource.groupHosts("gcomm://").isEmpty && ImportSource.groupHosts("").isEmpty)
+        #expect(ImportSourceServer.groupHosts("gcomm://").isEmpty && ImportSourceServer.groupHosts("").isEmpty)
     }
 }
 
 @Suite struct SourceLagTests {
     @Test func aSourceThatAlwaysWritesIsNotFarAhead() {
-        var lag = SourceLag()
+        var lag = ImportLagTracker()
         let start = ContinuousClock.now
         func position(_ number: UInt64) -> GTIDPosition { GTIDPosition("0-1-\(number)") ?? GTIDPosition() }
         for second in 1...10 {
@@ -175,7 +175,7 @@ import Testing
 
 @Suite struct ImportScopeTests {
     @Test(arguments: [
-        ("create table t (id int)", "shop", ImportScope.StatementAction.run),
+        ("create table t (id int)", "shop", ImportDatabaseFilter.StatementAction.run),
         ("create table t (id int)", "mysql", .skip),
         ("create table shop.t (id int)", "", .run), ("create table t (id int)", "other", .skip),
         ("insert into shop.t values (1)", "other", .run), ("FLUSH TABLES", "shop", .skip),
@@ -194,20 +194,20 @@ import Testing
         ("CREATE DEFINER=table@host TRIGGER x AFTER INSERT ON crm.t FOR EACH ROW SET @a=1", "shop", .skip),
         ("SAVEPOINT a", "shop", .run), ("drop server s", "shop", .skip),
     ])
-    func someDatabases(statement: String, database: String, verdict: ImportScope.StatementAction) {
-        #expect(ImportScope(databases: ["shop"]).classify(Array(statement.utf8), in: database) == verdict)
+    func someDatabases(statement: String, database: String, verdict: ImportDatabaseFilter.StatementAction) {
+        #expect(ImportDatabaseFilter(databases: ["shop"]).classify(Array(statement.utf8), in: database) == verdict)
     }
 
     @Test(arguments: [
-        ("create table t (id int)", "other", ImportScope.StatementAction.run),
+        ("create table t (id int)", "other", ImportDatabaseFilter.StatementAction.run),
         ("create table t (id int)", "mysql", .skip),
         ("GRANT ALL ON *.* TO x@'%'", "mysql", .account), ("set password for x@'%' = 'y'", "", .account),
         ("ALTER USER 'root'@'localhost' IDENTIFIED BY 'y'", "", .skip), ("drop view v", "shop", .run),
         ("DROP USER webroot@localhost", "", .account), ("ALTER TABLE shop.t ADD b INT", "mysql", .run),
         ("ALTER TABLE proc ADD b INT", "mysql", .skip), ("insert into `a``b`.t values (1)", "mysql", .run),
     ])
-    func everything(statement: String, database: String, verdict: ImportScope.StatementAction) {
-        #expect(ImportScope(databases: nil).classify(Array(statement.utf8), in: database) == verdict)
+    func everything(statement: String, database: String, verdict: ImportDatabaseFilter.StatementAction) {
+        #expect(ImportDatabaseFilter(databases: nil).classify(Array(statement.utf8), in: database) == verdict)
     }
 
     @Test(arguments: [
@@ -223,8 +223,8 @@ import Testing
     }
 
     @Test func tablesAreSharedOutBySize() {
-        func table(_ name: String, _ bytes: UInt64) -> CatalogTable {
-            CatalogTable(schema: "s", name: name, bytes: bytes)
+        func table(_ name: String, _ bytes: UInt64) -> TableCatalogEntry {
+            TableCatalogEntry(schema: "s", name: name, bytes: bytes)
         }
         let parts = InitialImportCopy.divide(
             [table("a", 10), table("b", 100), table("c", 60), table("d", 50)], into: 2)

@@ -18,7 +18,7 @@ import Testing
     }
 
     private static func runImport(fromPort port: Int, into cluster: SQLConfiguration) throws {
-        let source = ImportSource(
+        let source = ImportSourceServer(
             host: "127.0.0.1", port: port, user: "root", usesTLS: false, scope: .init(databases: ["old"]),
             sealedPassword: "")
         let (there, here) = (try SQLSession(source.login(password: "")), try SQLSession(cluster))
@@ -34,7 +34,7 @@ import Testing
             """,
             "CREATE TABLE old.history (f FLOAT) WITH SYSTEM VERSIONING", "INSERT INTO old.history VALUES (1.2345678)",
         ] { try there.query(statement) }
-        try ImportStateTable.save(.init(record: ImportRecord(source: source, wantsFinish: true)), here)
+        try ImportStateTable.save(.init(record: ImportJobRecord(source: source, wantsFinish: true)), here)
         let worker = ImportWorker(
             .init(
                 cluster: cluster, administration: cluster, source: source.login(password: ""),

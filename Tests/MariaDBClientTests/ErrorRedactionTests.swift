@@ -25,6 +25,6 @@ import Testing
         ("Can't find record in 't'", "Can't find record in 't'"),
     ])
     func statementsAreCutAtTheirFirstLiteral(message: String, shown: String) {
-        #expect(ErrorRedaction.withoutLiterals(message) == shown)
+        #expect(SQLErrorRedactor.withoutLiterals(message) == shown)
     }
 }

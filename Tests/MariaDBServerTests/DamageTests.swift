@@ -7,7 +7,9 @@ import Testing
     private static let corrupt = "2026-12-28  7:42:43 5 [ERROR] InnoDB: File './shop/note#P#p1.ibd' is corrupted"
 
     private func object(_ message: String) -> String? {
-        guard case .damage(let damage)? = ErrorLog.finding(in: "2026-12-28  7:42:43 5 " + message) else { return nil }
+        guard case .damage(let damage)? = ErrorLogTailer.finding(in: "2026-12-28  7:42:43 5 " + message) else {
+            return nil
+        }
         return damage.object
     }
 
@@ -25,8 +27,8 @@ import Testing
     @Test func aDefinitionIsDamagedOnlyIfItsFileShowsIt() throws {
         let name = "\(UUID()).frm"
         let line = "5 [ERROR] mariadbd: Incorrect information in file: '\(name)'"
-        #expect(ErrorLog.finding(in: line) == .unloadedDefinition(file: name))
-        let (files, path) = (SchemaFiles(in: NSTemporaryDirectory()), NSTemporaryDirectory() + "/" + name)
+        #expect(ErrorLogTailer.finding(in: line) == .unloadedDefinition(file: name))
+        let (files, path) = (UnsyncedSchemaFiles(in: NSTemporaryDirectory()), NSTemporaryDirectory() + "/" + name)
         defer { unlink(path) }
         try Data([0xFE, 0x01, 0x0A]).write(to: URL(fileURLWithPath: path))
         #expect(files.damage(ofDefinition: name) == nil)
@@ -35,7 +37,9 @@ import Testing
     }
 
     @Test func whatAClientCanPutIntoTheLogIsNoFinding() {
-        #expect(ErrorLog.finding(in: "2026-12-28  7:42:43 5 [Warning] Access denied for user '\(Self.corrupt)'") == nil)
+        #expect(
+            ErrorLogTailer.finding(in: "2026-12-28  7:42:43 5 [Warning] Access denied for user '\(Self.corrupt)'")
+                == nil)
         #expect(object("[ERROR] Event Scheduler: [app@%][shop.e] InnoDB: File './shop/t.ibd' is corrupted") == nil)
         #expect(object("[ERROR] InnoDB: File './shop/#sql-alter-1.ibd' is corrupted") == nil)
     }
@@ -51,7 +55,7 @@ import Testing
         func write() throws {
             try (lines.joined(separator: "\n") + "\n").write(toFile: path, atomically: false, encoding: .utf8)
         }
-        let log = ErrorLog(path: path)
+        let log = ErrorLogTailer(path: path)
         try write()
         #expect(log.readFindings() == [.binlogClosed])
         lines += [starting, Self.corrupt, ready]
@@ -68,15 +72,15 @@ import Testing
         defer { unlink(path + ".1") }
         try write()
         #expect(log.readFindings().count == 3)
-        #expect(ErrorLog(path: path).readFindings().count == 2)
+        #expect(ErrorLogTailer(path: path).readFindings().count == 2)
     }
 }
 
 @Suite struct DamageListTests {
-    private let note = CorruptObject(object: "shop.note", reason: "corrupt")
+    private let note = CorruptTableOrFile(object: "shop.note", reason: "corrupt")
 
     @Test func aCopyHelpsOnlyFromAMemberThatIsBetterOff() {
-        var list = CorruptObjectList()
+        var list = CorruptTableTracker()
         _ = list.add(note, at: Date())
         #expect(list.repairable(from: [[]]) == note)
         #expect(list.repairable(from: []) == nil)
@@ -84,7 +88,7 @@ import Testing
     }
 
     @Test func damageThatCameWithACopyCausesNoOther() {
-        var list = CorruptObjectList()
+        var list = CorruptTableTracker()
         let now = Date()
         _ = list.add(note, at: now)
         list.databaseReplaced(at: now)

@@ -9,28 +9,28 @@ import Testing
 @testable import MariaDBServer
 
 /// A server that starts but never accepts a connection, and records how it was stopped.
-private final class UnreachableServer: DatabaseServer, RunningServer {
+private final class UnreachableServer: DatabaseServer, RunningMariaDBHandle {
     let stops = Mutex<[String]>([])
     let startErrors = Mutex<[ServerControlError]>([])
     let administration = SQLConfiguration(address: .unix("/tmp/\(UUID()).sock"), user: "agent")
-    let errorLog: ErrorLog? = nil
-    let schemaFiles: SchemaFiles? = nil
+    let errorLog: ErrorLogTailer? = nil
+    let schemaFiles: UnsyncedSchemaFiles? = nil
     let binlog: BinlogDirectory? = nil
     let agentAccount: AgentAccount? = nil
     let strictness = ServerRoleRequirements.strictness
     let runsEvents = false
 
-    func start() throws -> StartedServer {
+    func start() throws -> MariaDBStartResult {
         if let error = startErrors.withLock({ $0.popLast() }) { throw error }
-        return StartedServer(process: self, adopted: false, isNew: true)
+        return MariaDBStartResult(process: self, adopted: false, isNew: true)
     }
 
     func fence() { stops.withLock { $0.append("fence") } }
     func stop() { stops.withLock { $0.append("shutdown") } }
-    func copySource(isPrimary: Bool) throws -> CopyDonor.Source { throw CancellationError() }
-    func copyReceiver() throws -> CopyReceiver { throw CancellationError() }
-    func check(_ copy: CopyHeader) {}
-    func makeRoom(for copy: CopyHeader) {}
+    func copySource(isPrimary: Bool) throws -> PhysicalCopyDonor.MariabackupSettings { throw CancellationError() }
+    func copyReceiver() throws -> PhysicalCopyReceiver { throw CancellationError() }
+    func check(_ copy: PhysicalCopyHeader) {}
+    func makeRoom(for copy: PhysicalCopyHeader) {}
     func finishReplacing() {}
     func removeReplaced() {}
 }
@@ -39,9 +39,11 @@ private final class UnreachableServer: DatabaseServer, RunningServer {
 struct DatabaseDriverTests {
     private let server = UnreachableServer()
 
-    private func withDriver(members: UInt16 = 3, _ test: @NodeLoop (DatabaseDriver) async throws -> Void) async throws {
+    private func withDriver(members: UInt16 = 3, _ test: @NodeLoop (MariaDBSupervisor) async throws -> Void)
+        async throws
+    {
         try await TestCluster.with(TestCluster.voters(members)) { cluster in
-            try await test(DatabaseDriver(LocalDatabase(server, leadership: cluster.nodes[0].leadership)))
+            try await test(MariaDBSupervisor(LocalDatabase(server, leadership: cluster.nodes[0].leadership)))
         }
     }
 
@@ -57,7 +59,7 @@ struct DatabaseDriverTests {
 
     @Test func aStoredReplicaCheckpointKeepsItsFormatAndIsSuspect() throws {
         let stored = Data(#"{"applied":"0-2-42,7-1-3","place":{"begun":9,"file":"binlog.000001","offset":4}}"#.utf8)
-        let checkpoint = try JSONDecoder().decode(ReplicaCheckpoint.self, from: stored)
+        let checkpoint = try JSONDecoder().decode(GapFreeReplicaCheckpoint.self, from: stored)
         #expect(checkpoint.isSuspect && checkpoint.applied.position == GTIDPosition("0-2-42,7-1-3"))
         let encoder = JSONEncoder()
         encoder.outputFormatting = .sortedKeys

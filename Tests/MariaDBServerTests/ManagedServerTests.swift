@@ -12,7 +12,7 @@ import Testing
 
 @Suite struct ManagedServerTests {
     private func explain(_ log: String) -> ServerControlError {
-        ManagedServer.explain(log, paths: ServerPaths(dataDirectory: "/d"), port: 3306)
+        ManagedMariaDB.explain(log, paths: MariaDBPaths(dataDirectory: "/d"), port: 3306)
     }
 
     /// InnoDB ends every start that fails with the same two lines.
@@ -62,18 +62,19 @@ import Testing
 
     @Test func readOnlyHoldsTheApplicationsAccount() {
         #expect(
-            DatabaseControl.grants(to: "'app'@'%'", on: nil) == [
+            MariaDBAdminSession.grants(to: "'app'@'%'", on: nil) == [
                 "GRANT CREATE TEMPORARY TABLES ON `mysql`.* TO 'app'@'%'",
                 "GRANT SELECT, EXECUTE ON `sys`.* TO 'app'@'%'", "GRANT ALL PRIVILEGES ON `%`.* TO 'app'@'%'",
             ])
         #expect(
-            DatabaseControl.grants(to: "'app'@'%'", on: "shop") == ["GRANT ALL PRIVILEGES ON `shop`.* TO 'app'@'%'"])
+            MariaDBAdminSession.grants(to: "'app'@'%'", on: "shop") == ["GRANT ALL PRIVILEGES ON `shop`.* TO 'app'@'%'"]
+        )
     }
 
     /// A copy takes their place, so this must not hit a server of the same series.
     @Test func filesOfANewerSeriesAreNotOpened() {
         func isRefused(_ installed: ServerVersion, _ written: ServerVersion) -> Bool {
-            if case .damaged? = ManagedServer.obstacle(toStarting: installed, onFilesOf: written) {
+            if case .damaged? = ManagedMariaDB.obstacle(toStarting: installed, onFilesOf: written) {
                 true
             } else {
                 false
@@ -102,13 +103,13 @@ import Testing
         try String(contentsOfFile: folder + "/content", encoding: .utf8)
     }
 
-    private func server(_ directory: String) -> ManagedServer {
+    private func server(_ directory: String) -> ManagedMariaDB {
         var configuration = Configuration()
         configuration.node.dataDirectory = directory
         configuration.database.host = "127.0.0.1"
         configuration.proxy.enabled = false
-        let options = ServerOptions(configuration, number: NodeNumber(1), user: nil)
-        return ManagedServer(
+        let options = MariaDBOptionFileBuilder(configuration, number: NodeNumber(1), user: nil)
+        return ManagedMariaDB(
             options: options, account: AgentAccount(password: ""), application: "shop", logger: Logger(label: "test"),
             threads: .singleton, clock: SystemClock())
     }
@@ -122,7 +123,7 @@ import Testing
         var options = server("/data").options
         options.extra = extra
         let lines = options.render().components(separatedBy: "\n")
-        #expect(ServerOptions.value(of: "binlog_expire_logs_seconds", in: lines) == "0")
+        #expect(MariaDBOptionFileBuilder.value(of: "binlog_expire_logs_seconds", in: lines) == "0")
         #expect(options.binlogExpiry == "SET GLOBAL " + expected)
     }
 
@@ -142,19 +143,19 @@ import Testing
             try make(own)
             try make(old, holding: "old")
             try make(old + "/lost+found")
-            let moved = try NestedDataDirectory.moveDown(old)
+            let moved = try DatadirSubfolderMover.moveDown(old)
             try FileManager.default.createSymbolicLink(atPath: own + "/mariadb", withDestinationPath: moved)
             let server = server(own)
             #expect(server.paths.copy.hasPrefix(old + "/"))
 
             try make(server.paths.copy, holding: "new")
-            try CopyReceiver.mark(server.paths.copy, as: .inTable(atLeast: GTIDPosition()))
+            try PhysicalCopyReceiver.mark(server.paths.copy, as: .inTable(atLeast: GTIDPosition()))
             try server.finishReplacing()
             #expect(try content(server.paths.data) == "new")
             #expect(try content(server.paths.replaced) == "old")
             #expect(try FileManager.default.contentsOfDirectory(atPath: own) == ["mariadb"])
             try server.removeReplaced()
-            try NestedDataDirectory.moveUp(old)
+            try DatadirSubfolderMover.moveUp(old)
             #expect(try content(old) == "new")
             #expect(try FileManager.default.contentsOfDirectory(atPath: old).count == 3, "the mark, and lost+found")
         }

@@ -9,8 +9,8 @@ import Testing
 @Suite struct RebuildPolicyTests {
     private func database(
         _ number: UInt16, isGood: Bool = true, isRebuilding: Bool = false, stoppedAt: String? = nil
-    ) -> RebuildPolicy.Database {
-        RebuildPolicy.Database(
+    ) -> RebuildPolicy.MemberDatabaseState {
+        RebuildPolicy.MemberDatabaseState(
             id: "db\(number)", number: NodeNumber(number), isGood: isGood, isRebuilding: isRebuilding,
             stoppedAt: stoppedAt)
     }
@@ -56,8 +56,9 @@ import Testing
     }
 
     @Test func anOlderSeriesIsToldToUpgradeInsteadOfCopyingForEver() {
-        var leader = RebuildPolicy.Database(id: "db1", number: NodeNumber(1), isGood: true, isRebuilding: false)
-        var old = RebuildPolicy.Database(
+        var leader = RebuildPolicy.MemberDatabaseState(
+            id: "db1", number: NodeNumber(1), isGood: true, isRebuilding: false)
+        var old = RebuildPolicy.MemberDatabaseState(
             id: "db2", number: NodeNumber(2), isGood: false, isRebuilding: false, stoppedAt: "0-1-7")
         (leader.running, old.installed) = (ServerVersion.Series(11, 8), ServerVersion.Series(10, 11))
         let advice = "db2 has MariaDB 10.11, which cannot use a copy of 11.8. Install 11.8 there first"
@@ -136,12 +137,12 @@ import Testing
     }
 
     @Test func theOldDatabaseGoesFirstOnlyIfThatMakesRoom() throws {
-        func room(free: UInt64, old: UInt64) throws(CopyError) -> CopyDiskSpace {
-            try CopyDiskSpace.find(dataBytes: 800 << 20, freeBytes: free << 20, oldBytes: old << 20, in: "/data")
+        func room(free: UInt64, old: UInt64) throws(DataTransferError) -> RebuildDiskSpacePlan {
+            try RebuildDiskSpacePlan.find(dataBytes: 800 << 20, freeBytes: free << 20, oldBytes: old << 20, in: "/data")
         }
         #expect(try room(free: 1_156, old: 0) == .besideOld)
         #expect(try room(free: 1_155, old: 1) == .insteadOfOld)
-        let refusal = #expect(throws: CopyError.self) { try room(free: 1_000, old: 100) }
+        let refusal = #expect(throws: DataTransferError.self) { try room(free: 1_000, old: 100) }
         #expect(refusal?.description.contains("/data has 1000 MB free, and 100 MB in the old database") == true)
     }
 }

@@ -102,11 +102,11 @@ import Testing
     }
 }
 
-/// Connects `Rebuild` and `RebuildPermits` to a test node, and stands in for its data files.
+/// Connects `ReplicaRebuild` and `RebuildPermits` to a test node, and stands in for its data files.
 @NodeLoop private final class FakeMember: RebuildableDatabase, ReplaceableDataDirectory {
     let node: TestNode
     let cluster: TestCluster
-    private(set) lazy var rebuild = Rebuild(node.consensus, self)
+    private(set) lazy var rebuild = ReplicaRebuild(node.consensus, self)
     var damage: String?
     var isStalled = false
     /// The error with which the copies end that this member sends.
@@ -115,7 +115,7 @@ import Testing
 
     private let permits: RebuildPermits
     private var pendingAttempt: CheckedContinuation<Void, Never>?
-    private var sockets: [Descriptor] = []
+    private var sockets: [BlockingFileDescriptor] = []
     /// In memory, because the receiver syncs the whole file system.
     private nonisolated let folder = "/dev/shm/wolfscale-rebuild-\(UUID())"
 
@@ -152,7 +152,7 @@ import Testing
     var copiesSent: Int { sockets.count }
 
     func requestRebuild(of member: FakeMember, from donor: FakeMember? = nil) throws {
-        let request = RebuildRequest(from: donor?.node.identity.nodeID, rateMB: nil)
+        let request = MemberRebuildRequest(from: donor?.node.identity.nodeID, rateMB: nil)
         _ = try permits.askForRebuild(id: member.node.identity.nodeID, request)
     }
 
@@ -170,13 +170,13 @@ import Testing
     }
 
     private func sendCopy(to handler: any ChannelHandler & Sendable) async throws -> any Channel {
-        let (donor, receiver) = try Descriptor.socketPair()
+        let (donor, receiver) = try BlockingFileDescriptor.socketPair()
         sockets.append(donor)
-        let messages: [CopyMessage] = [
-            .begin(CopyHeader(dataBytes: 0, version: "11.4.5")),
-            copyFailure.map { .failed(reason: $0) } ?? .end(CopyTrailer(wasPrimary: false)),
+        let messages: [PhysicalCopyMessage] = [
+            .begin(PhysicalCopyHeader(dataBytes: 0, version: "11.4.5")),
+            copyFailure.map { .failed(reason: $0) } ?? .end(PhysicalCopyTrailer(wasPrimary: false)),
         ]
-        for message in messages { try donor.write(CopyCodec.encode(message)) }
+        for message in messages { try donor.write(PhysicalCopyCodec.encode(message)) }
         return try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
             .channelInitializer { $0.pipeline.addHandler(handler) }.withConnectedSocket(receiver.number).get()
     }
@@ -184,22 +184,23 @@ import Testing
     // MARK: RebuildableDatabase
 
     let stoppedAt: String? = nil
-    let doubt: IntegrityDoubt? = nil
+    let doubt: DataIntegrityRisk? = nil
     let hasExported = false
     let hasAbandonedWrites = false
     var files: any ReplaceableDataDirectory { self }
-    var roleState: DatabaseState { node.server.reconciler.machine.state }
+    var roleState: DatabaseRoleState { node.server.reconciler.machine.state }
     var appliedLSN: LSN { node.server.appliedLSN }
-    func handle(_ event: DatabaseEvent) { node.server.reconciler.handle(event) }
+    func handle(_ event: DatabaseRoleInput) { node.server.reconciler.handle(event) }
     func trust() {}
     func exportOrphans() {}
     func recordReplacement(holding position: GTIDPosition) { (damage, replacements) = (nil, replacements + 1) }
 
-    nonisolated func copyReceiver() -> CopyReceiver {
-        CopyReceiver(directory: folder, backupProgram: "/bin/true", unpackProgram: "/bin/true", log: folder + "/log")
+    nonisolated func copyReceiver() -> PhysicalCopyReceiver {
+        PhysicalCopyReceiver(
+            directory: folder, backupProgram: "/bin/true", unpackProgram: "/bin/true", log: folder + "/log")
     }
-    nonisolated func check(_ copy: CopyHeader) {}
-    nonisolated func makeRoom(for copy: CopyHeader) {}
+    nonisolated func check(_ copy: PhysicalCopyHeader) {}
+    nonisolated func makeRoom(for copy: PhysicalCopyHeader) {}
     nonisolated func finishReplacing() {}
     nonisolated func removeReplaced() {}
 }

@@ -20,7 +20,7 @@ import Testing
                 acknowledged: 0))
         var variables: [String: String] = [:]
         for setting in ServerRoleRequirements.settings(role, serverID: 1) { variables[setting.name] = setting.value }
-        let channel = ReplicaChannel(["Slave_IO_Running": "Yes", "Slave_SQL_Running": "Yes"])
+        let channel = ReplicaStatusRow(["Slave_IO_Running": "Yes", "Slave_SQL_Running": "Yes"])
         return ServerRoleRequirements.PolledState(
             observation: observation, variables: variables, channel: role == .replica ? channel : nil,
             captured: GTIDPosition("0-1-9") ?? GTIDPosition())
@@ -92,7 +92,7 @@ import Testing
 
     @Test func aStoppedChannelIsStartedAgain() {
         var found = findings(.replica)
-        found.channel = ReplicaChannel(["Slave_IO_Running": "No", "Slave_SQL_Running": "No"])
+        found.channel = ReplicaStatusRow(["Slave_IO_Running": "No", "Slave_SQL_Running": "No"])
         #expect(ServerRoleRequirements.deviation(found, .replica, serverID: 1) != nil)
         found.channel = nil
         #expect(ServerRoleRequirements.deviation(found, .replica, serverID: 1) != nil)

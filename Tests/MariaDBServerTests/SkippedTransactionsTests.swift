@@ -29,8 +29,8 @@ import Testing
                 directory: folder, options: Log.Options(), committed: .zero, logger: Logger(label: "skipped")
             ) { _ in }
             defer { log.close() }
-            let entries = (1...9).map { Entry.transaction(Self.gtid($0), events: ByteBuffer(string: "x")) }
-            try log.append(try Batch.encode(entries, first: LSN(1), term: Term(1), codec: .none), wakes: false)
+            let entries = (1...9).map { RaftLogEntry.transaction(Self.gtid($0), events: ByteBuffer(string: "x")) }
+            try log.append(try LogBatch.encode(entries, first: LSN(1), term: Term(1), codec: .none), wakes: false)
             _ = log.writeInline(bytesMax: .max)
 
             let (start, end) = (GTIDPosition([Self.gtid(3)]), GTIDPosition([Self.gtid(8)]))
@@ -117,7 +117,7 @@ import Testing
                 }
                 try await agent.run { session throws(SQLError) in
                     while try session.query("SELECT @@gtid_slave_pos").scalar == "" {}
-                    _ = try DatabaseControl.start(at: held, session)
+                    _ = try MariaDBAdminSession.start(at: held, session)
                 }
                 #expect(try await refusal == 1198, "the channel runs")
                 let channel = try await agent.run { session throws(SQLError) in

@@ -23,12 +23,12 @@ import Testing
         }
 
         /// Runs the statements, and exports them.
-        func export(_ statements: String...) throws -> (folder: OrphanFolder, orphans: [ByteBuffer]) {
+        func export(_ statements: String...) throws -> (folder: OrphanExportFolder, orphans: [ByteBuffer]) {
             try run("FLUSH BINARY LOGS")
             let file = try #require(try session.query("SHOW MASTER STATUS").scalar)
             for statement in statements { try session.query(statement) }
-            let folder = OrphanFolder(
-                directory: OrphanFolder.newDirectory(in: server.directory + "/orphans", at: Date()))
+            let folder = OrphanExportFolder(
+                directory: OrphanExportFolder.newDirectory(in: server.directory + "/orphans", at: Date()))
             try FileManager.default.createDirectory(atPath: folder.directory, withIntermediateDirectories: true)
             try FileManager.default.copyItem(
                 atPath: "\(server.dataDirectory)/\(file)", toPath: "\(folder.directory)/\(file)")
@@ -39,16 +39,16 @@ import Testing
         }
 
         func undo(_ orphans: [ByteBuffer], isDryRun: Bool = false) throws -> String? {
-            try OrphanUndo.undo(orphans, isDryRun: isDryRun, try SQLSession(login))
+            try OrphanTransactionUndo.undo(orphans, isDryRun: isDryRun, try SQLSession(login))
         }
 
-        func apply(_ orphans: [ByteBuffer], isDryRun: Bool = false) throws -> [OrphanOutcome] {
+        func apply(_ orphans: [ByteBuffer], isDryRun: Bool = false) throws -> [OrphanApplyOutcome] {
             var applier = OrphanApplier(isDryRun: isDryRun)
             return try applier.apply(orphans, try SQLSession(login))
         }
 
         /// Checks that a dry run predicts the results.
-        func results(_ orphans: [ByteBuffer]) throws -> [OrphanOutcome.Result] {
+        func results(_ orphans: [ByteBuffer]) throws -> [OrphanApplyOutcome.Result] {
             let (predicted, outcomes) = (try apply(orphans, isDryRun: true), try apply(orphans))
             #expect(predicted.map(\.result) == outcomes.map(\.result), "\(predicted) and \(outcomes)")
             return outcomes.map(\.result)
@@ -108,7 +108,7 @@ import Testing
                 "INSERT INTO \(table) (id) VALUES (3)", "UPDATE \(table) SET id = id + 10",
                 "DELETE FROM \(table) WHERE id = 12")
             try scene.run("SET GLOBAL log_bin_compress = OFF")
-            let shown = try OrphanDisplay.page(of: folder, from: 0, login: scene.login).transactions
+            let shown = try OrphanTransactionPager.page(of: folder, from: 0, login: scene.login).transactions
             let row = try #require(shown.first?.changes.first?.after)
             for (column, value) in zip(Self.columns, row) { #expect(value == column.2 ?? column.1, "\(column.0)") }
             let written = try scene.rows("SELECT * FROM \(table) ORDER BY id")
@@ -215,13 +215,13 @@ import Testing
         #expect(try scene.rows("SELECT COUNT(*) FROM audit WHERE v = 'R'") == "1")
 
         // What the cluster has is no orphan.
-        try folder.seal(shared: GTIDState([try #require(LoggedTransaction(orphans[0]).gtid)]), at: Date())
+        try folder.seal(shared: GTIDState([try #require(DecodedBinlogTransaction(orphans[0]).gtid)]), at: Date())
         #expect(folder.summary.transactions == 0)
         // Earlier releases exported a bridge's orphans as text only.
         for path in folder.binlogs + [folder.directory + "/export.json"] {
             try FileManager.default.removeItem(atPath: path)
         }
-        let listed = OrphanFolder.all(in: scene.server.directory + "/orphans").first { $0.name == folder.name }
+        let listed = OrphanExportFolder.all(in: scene.server.directory + "/orphans").first { $0.name == folder.name }
         #expect(listed?.summary.obstacle?.contains("text only") == true)
     }
 }

@@ -11,7 +11,7 @@ import Testing
         try DurableFile.makeDirectory(folder + "/draft/inner")
         let file = folder + "/draft/inner/key"
         try DurableFile.write("old", to: file, replacing: false)
-        #expect(throws: CommandFailure.self) { try DurableFile.write("other", to: file, replacing: false) }
+        #expect(throws: CLIError.self) { try DurableFile.write("other", to: file, replacing: false) }
         try DurableFile.write("new", to: file)
         try DurableFile.publish(folder + "/draft", as: folder + "/final")
         #expect(FileManager.default.subpaths(atPath: folder)?.sorted() == ["final", "final/inner", "final/inner/key"])

@@ -14,10 +14,10 @@ import Testing
     init() throws { try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true) }
 
     @Test func remembersHowFarTheDatabaseHadCome() throws {
-        #expect(try StateStore(path: path).loadApplied() == AppliedPosition())
+        #expect(try NodeStateStore(path: path).loadApplied() == AppliedPosition())
         let position = try #require(GTIDPosition("0-1-40,1-2-9"))
-        try StateStore(path: path).save(AppliedPosition(lsn: LSN(40), position: position))
-        #expect(try StateStore(path: path).loadApplied() == AppliedPosition(lsn: LSN(40), position: position))
+        try NodeStateStore(path: path).save(AppliedPosition(lsn: LSN(40), position: position))
+        #expect(try NodeStateStore(path: path).loadApplied() == AppliedPosition(lsn: LSN(40), position: position))
     }
 
     /// The release before kept term, vote, identity and memberships here.
@@ -25,10 +25,10 @@ import Testing
         let old = try SQLite(path: path)
         try old.execute(
             """
-            PRAGMA application_id = \(StateSchema.applicationID);
+            PRAGMA application_id = \(NodeStateSchema.applicationID);
             CREATE TABLE grdb_migrations (identifier TEXT NOT NULL PRIMARY KEY)
             """)
-        try StateSchema.migrate(old, through: 1)
+        try NodeStateSchema.migrate(old, through: 1)
         let membership = Membership([Member(id: "db-1", number: NodeNumber(2), role: .voter, address: "a:1")])
         let body = try JSONEncoder().encode(membership)
         try old.execute(
@@ -42,9 +42,10 @@ import Testing
         }
         _ = consume old
 
-        let store = try StateStore(path: path)
-        let found = try #require(try store.previousLog(named: LogID(9)))
-        #expect(found.log == LogID(9) && found.hardState == HardState(term: Term(7), votedFor: NodeNumber(3)))
+        let store = try NodeStateStore(path: path)
+        let found = try #require(try store.previousLog(named: LogIncarnationID(9)))
+        #expect(
+            found.log == LogIncarnationID(9) && found.hardState == HardState(term: Term(7), votedFor: NodeNumber(3)))
         #expect(
             found.identity
                 == MemberIdentity(
@@ -52,10 +53,10 @@ import Testing
                     clusterSecret: [0, 255]))
         #expect(
             found.membership
-                == MembershipRecord(position: LogPosition(lsn: LSN(40), term: Term(7)), membership: membership))
+                == MembershipRecord(position: RaftLogPosition(lsn: LSN(40), term: Term(7)), membership: membership))
         #expect(found.told?.position.lsn == LSN(60))
         try store.forgetPreviousLog()
-        #expect(try store.previousLog(named: LogID(9)) == nil)
+        #expect(try store.previousLog(named: LogIncarnationID(9)) == nil)
         try store.save(AppliedPosition(lsn: LSN(3)))
         #expect(try store.loadApplied().lsn == LSN(3))
     }
@@ -81,21 +82,21 @@ import Testing
             INSERT INTO progress VALUES (1, 40, '0-1-40');
             """)
         _ = consume old
-        let store = try StateStore(path: path)
+        let store = try NodeStateStore(path: path)
         try store.forgetPreviousLog()
         #expect(
             try store.loadApplied() == AppliedPosition(lsn: LSN(40), position: try #require(GTIDPosition("0-1-40"))))
         #expect(try store.events(last: 9).map(\.details) == [["from": "1"]])
         #expect(
-            RemovedMembers(
-                history: EventHistory(store, logger: Logger(label: "test")), logger: Logger(label: "test")
+            MemberCertificateRevoker(
+                history: NodeHistoryRecorder(store, logger: Logger(label: "test")), logger: Logger(label: "test")
             ).all.keys.sorted() == ["db3"])
-        let new = try StateStore(path: folder + "/new.sqlite")
+        let new = try NodeStateStore(path: folder + "/new.sqlite")
         try new.forgetPreviousLog()
         #expect(try columns(store) == columns(new), "a released migration was changed; add another one instead")
     }
 
-    private func columns(_ store: StateStore) throws -> [[SQLite.Value]] {
+    private func columns(_ store: NodeStateStore) throws -> [[SQLite.Value]] {
         try store.read { db in
             try db.run(
                 """
@@ -106,7 +107,7 @@ import Testing
     }
 
     @Test func keepsValuesByKey() throws {
-        let store = try StateStore(path: path)
+        let store = try NodeStateStore(path: path)
         try store.set("token", to: [1, 2, 3])
         #expect(try store.value("token") == [1, 2, 3])
         try store.set("token", to: nil)
@@ -114,16 +115,16 @@ import Testing
     }
 
     @Test func eventHistoryIsBounded() throws {
-        let store = try StateStore(path: path)
-        for number in 1...StateStore.eventsMax + 250 {
+        let store = try NodeStateStore(path: path)
+        for number in 1...NodeStateStore.eventsMax + 250 {
             try store.record(
-                HistoryEvent(time: Date(timeIntervalSince1970: Double(number)), kind: "probe", reason: "\(number)"))
+                NodeHistoryEvent(time: Date(timeIntervalSince1970: Double(number)), kind: "probe", reason: "\(number)"))
         }
         let all = try store.events(last: .max)
-        #expect(all.count <= StateStore.eventsMax)
-        #expect(all.count >= StateStore.eventsMax - 100)
-        #expect(all.last?.reason == "\(StateStore.eventsMax + 250)")
-        let event = HistoryEvent(
+        #expect(all.count <= NodeStateStore.eventsMax)
+        #expect(all.count >= NodeStateStore.eventsMax - 100)
+        #expect(all.last?.reason == "\(NodeStateStore.eventsMax + 250)")
+        let event = NodeHistoryEvent(
             time: Date(timeIntervalSince1970: 12.5), kind: "failover", reason: "leader lost",
             details: ["from": "1", "to": "2"],
             term: Term(9), lsn: LSN(77))
@@ -132,7 +133,7 @@ import Testing
     }
 
     @Test func durableAndRelaxedWritesShareOneConnection() throws {
-        let store = try StateStore(path: path)
+        let store = try NodeStateStore(path: path)
         try store.save(AppliedPosition(lsn: LSN(5)))
         try store.set("key", to: [1])
         #expect(try SQLite(path: path).run("PRAGMA journal_mode") == [[.text("wal")]])
@@ -142,19 +143,19 @@ import Testing
         let other = try SQLite(path: path)
         try other.execute("CREATE TABLE cat (name TEXT)")
         _ = consume other
-        #expect(throws: StateStoreError.foreignFile(path: path)) { try StateStore(path: path) }
+        #expect(throws: NodeStateStoreError.foreignFile(path: path)) { try NodeStateStore(path: path) }
     }
 
     @Test func refusesWhatIsNoDatabase() throws {
         try Data("this is a letter to my aunt, and no database at all".utf8).write(to: URL(fileURLWithPath: path))
-        #expect(throws: StateStoreError.foreignFile(path: path)) { try StateStore(path: path) }
+        #expect(throws: NodeStateStoreError.foreignFile(path: path)) { try NodeStateStore(path: path) }
     }
 
     @Test func refusesTheStateOfANewerVersion() throws {
-        _ = try StateStore(path: path)
+        _ = try NodeStateStore(path: path)
         let queue = try SQLite(path: path)
         try queue.execute("INSERT INTO grdb_migrations VALUES ('99: from the future')")
         _ = consume queue
-        #expect(throws: StateStoreError.newer(path: path)) { try StateStore(path: path) }
+        #expect(throws: NodeStateStoreError.newer(path: path)) { try NodeStateStore(path: path) }
     }
 }

@@ -8,8 +8,8 @@ import Testing
 @Suite("Probes of a real server") struct ProbeTests {
     @Test("The lag is a number of seconds, and unknown while the channel is stopped")
     func lag() {
-        #expect(ReplicaChannel(["Seconds_Behind_Master": "12"]).lagSeconds == 12)
-        #expect(ReplicaChannel([:]).lagSeconds == nil)
+        #expect(ReplicaStatusRow(["Seconds_Behind_Master": "12"]).lagSeconds == 12)
+        #expect(ReplicaStatusRow([:]).lagSeconds == nil)
     }
 
     @Test("A counter that ran backwards hides nothing else")
@@ -127,7 +127,7 @@ import Testing
     @Test("A stock server misses much of what quorum mode needs; the cluster's options miss nothing")
     func requirements() async throws {
         let stock = try await withSession(SharedServer.schema("probe_requirements")) { session throws(SQLError) in
-            try RequirementCheck.run(session)
+            try MariaDBSettingsCheck.run(session)
         }
         let missing = Dictionary(uniqueKeysWithValues: stock.filter { !$0.isMet }.map { ($0.variable, $0.remedy) })
         #expect(missing["rpl_semi_sync_master_wait_point"] == "rpl_semi_sync_master_wait_point = AFTER_SYNC")
@@ -135,7 +135,7 @@ import Testing
         try await MariaDBServer.withServer(id: 12) { server in
             let configuration = server.login()
             let all = try await withSession(configuration) { session throws(SQLError) in
-                try RequirementCheck.run(session)
+                try MariaDBSettingsCheck.run(session)
             }
             #expect(all.filter { !$0.isMet } == [])
             #expect(all.count == 15)

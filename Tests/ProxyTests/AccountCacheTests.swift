@@ -26,7 +26,7 @@ import Testing
 
     @Test func knownAccountsLogInWhileTheDatabaseIsAway() async throws {
         let database = Database()
-        let cache = AccountCache(database)
+        let cache = ProxyAccountCache(database)
         let known = try await cache.accounts(named: "app", fresh: false)
         database.isAway.store(true, ordering: .relaxed)
         let later = NIODeadline.now() + .hours(1)
@@ -43,7 +43,7 @@ import Testing
 
     /// An account is made at the leader; the client logs in beside a follower at once.
     @Test func anAccountThatTheDatabaseDoesNotKnowYetIsWaitedFor() async throws {
-        let cache = AccountCache(Database())
+        let cache = ProxyAccountCache(Database())
         #expect(try await cache.accounts(named: "new", fresh: false).isEmpty)
         #expect(try await cache.accounts(named: "new", fresh: true).count == 1)
     }

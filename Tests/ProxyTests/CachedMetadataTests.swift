@@ -8,8 +8,8 @@ import Testing
 
 /// A server leaves out definitions of columns that it has told; what it has told is not what the other one has.
 @Suite("Definitions of columns are left out for clients that have them", .serialized) struct CachedMetadataTests {
-    @Test("Two databases whose tables differ, and a failover", arguments: [Capabilities(), .deprecateEOF])
-    func twoDatabases(more: Capabilities) async throws {
+    @Test("Two databases whose tables differ, and a failover", arguments: [MySQLCapabilities(), .deprecateEOF])
+    func twoDatabases(more: MySQLCapabilities) async throws {
         let leader = try await SharedServer.server()
         try await ProxyFixture.makeAccounts(leader)
         try await MariaDBServer.withServer(id: 12, options: SharedServer.options) { replica in
@@ -91,10 +91,10 @@ private struct StatementClient {
     private var statement: UInt32 = 0
     private var definitions: [[UInt8]] = []
 
-    init(port: Int, more: Capabilities = []) async throws {
+    init(port: Int, more: MySQLCapabilities = []) async throws {
         connection = try RawClient(port: port)
         deprecatesEOF = more.contains(.deprecateEOF)
-        let wanted: Capabilities = [
+        let wanted: MySQLCapabilities = [
             .cachedMetadata, .multiResults, .preparedMultiResults, .transactions,
         ]
         try await connection.login(with: wanted.union(more))
@@ -114,13 +114,13 @@ private struct StatementClient {
     }
 
     func query(_ text: String) async throws {
-        connection.packet([Command.query] + Array(text.utf8), sequence: 0)
+        connection.packet([MySQLCommandCode.query] + Array(text.utf8), sequence: 0)
         var number: UInt8 = 1
         _ = try await packet(&number)
     }
 
     func value(_ text: String) async throws -> String? {
-        connection.packet([Command.query] + Array(text.utf8), sequence: 0)
+        connection.packet([MySQLCommandCode.query] + Array(text.utf8), sequence: 0)
         var number: UInt8 = 1
         _ = try await packet(&number)
         _ = try await columns(1, &number)
@@ -137,7 +137,7 @@ private struct StatementClient {
     }
 
     mutating func prepare(_ text: String) async throws {
-        connection.packet([Command.prepare] + Array(text.utf8), sequence: 0)
+        connection.packet([MySQLCommandCode.prepare] + Array(text.utf8), sequence: 0)
         var number: UInt8 = 1
         var head = try await packet(&number)
         head.moveReaderIndex(forwardBy: 1)
@@ -151,7 +151,7 @@ private struct StatementClient {
         _ wanted: Definitions, _ server: String, rows: Int = 300, thenOK: Bool = false,
         at location: SourceLocation = #_sourceLocation
     ) async throws {
-        var command = ByteBuffer(bytes: [Command.execute])
+        var command = ByteBuffer(bytes: [MySQLCommandCode.execute])
         command.writeInteger(statement, endianness: .little)
         command.writeBytes([0, 1, 0, 0, 0])
         connection.packet(Array(buffer: command), sequence: 0)

@@ -9,7 +9,7 @@ import Testing
     private func gtid(_ sequence: UInt64) -> GTID { GTID(domain: 0, server: 1, sequence: sequence) }
 
     @Test func onlyALaterRequestClosesAGap() {
-        var writes = ConfirmedWrites()
+        var writes = CausalReadWatermark()
         writes.confirm(nil, epoch: 0)
         let gaps = writes.gaps
         writes.confirm(nil, epoch: 0)
@@ -20,7 +20,7 @@ import Testing
     }
 
     @Test func nobodyWaitsForWritesThatAFailoverLost() {
-        var writes = ConfirmedWrites()
+        var writes = CausalReadWatermark()
         writes.leaderAppeared(epoch: 1)
         #expect(!writes.hasGap)
         writes.confirm(gtid(9), epoch: 1)
@@ -33,14 +33,14 @@ import Testing
     }
 
     @Test func readsWaitForALostLeaderOnlyOnce() {
-        var writes = ConfirmedWrites()
+        var writes = CausalReadWatermark()
         func waits() -> Bool {
             var session = DrivenSession()
             (session.machine.servers.leaderEpoch, session.machine.reads.confirmed) = (nil, writes)
             return session.send("SELECT v FROM kv") == .awaitLeader
         }
         writes.confirm(nil, epoch: 0)
-        writes.leaderTimedOut(since: ConfirmedWrites())
+        writes.leaderTimedOut(since: CausalReadWatermark())
         #expect(waits())
         writes.leaderTimedOut(since: writes)
         #expect(!waits())
@@ -49,7 +49,7 @@ import Testing
     }
 
     @Test func oneReadASecondWaitsForALaggingReplica() {
-        var replica = ReplicaProgress()
+        var replica = ReplicaApplyProgress()
         func waits(at times: Int64...) -> [Bool] {
             times.map { replica.allowsWait(now: .distantPast + .milliseconds($0)) }
         }
@@ -67,7 +67,7 @@ import Testing
     }
 
     @Test func syncWaitEndsWithAReset() {
-        var settings = SessionSettings()
+        var settings = ProxySessionSettings()
         let assignments = [
             ("wsrep_sync_wait", "7"), ("wsrep_sync_wait", "2"), ("wsrep_causal_reads", "ON"), ("sql_mode", ""),
         ]

@@ -17,11 +17,11 @@ import Testing
     func pings() throws {
         var session = DrivenSession()
         #expect(try session.run("SELECT v FROM kv") == .replica)
-        #expect(session.machine.begin(command(Command.ping), isWhole: true) == .finish(.ok))
+        #expect(session.machine.begin(command(MySQLCommandCode.ping), isWhole: true) == .finish(.ok))
         #expect(try session.run("SELECT GET_LOCK('a', 1)") == .leader)
         #expect(
-            session.settle(session.machine.begin(command(Command.ping), isWhole: true))
-                == .send(command(Command.ping), to: .leader))
+            session.settle(session.machine.begin(command(MySQLCommandCode.ping), isWhole: true))
+                == .send(command(MySQLCommandCode.ping), to: .leader))
     }
 
     @Test("A pool that makes the same settings at each checkout resets no connection to a replica")
@@ -35,7 +35,7 @@ import Testing
             #expect(session.steps.isEmpty != isFirst, "\(session.steps)")
             guard
                 case .send(_, to: .leader) = session.settle(
-                    session.machine.begin(command(Command.resetConnection), isWhole: true))
+                    session.machine.begin(command(MySQLCommandCode.resetConnection), isWhole: true))
             else {
                 Issue.record("the reset does not reach the leader")
                 return
@@ -45,7 +45,7 @@ import Testing
         #expect(try session.run("SELECT v FROM kv") == .replica)
         #expect(session.steps.first == "", "without these settings it is reset")
         for _ in 0..<2 {
-            _ = session.settle(session.machine.begin(command(Command.resetConnection), isWhole: true))
+            _ = session.settle(session.machine.begin(command(MySQLCommandCode.resetConnection), isWhole: true))
             try session.succeed()
             session.steps = []
             #expect(try session.run("SELECT v FROM kv") == .replica)

@@ -18,13 +18,13 @@ import Testing
 
     private func decide(
         _ accounts: [ProxyAccount], user: String = "app", from address: String = "10.0.0.5", password: String = "secret"
-    ) -> LoginDecision {
-        LoginDecision.make(
+    ) -> ProxyLoginDecision {
+        ProxyLoginDecision.make(
             accounts: accounts, user: user, address: address, resolvesLoopback: true,
             reply: NativePassword.reply(password: password, salt: salt), salt: salt)
     }
 
-    private func account(_ host: String, _ user: String = "app", _ methods: [ProxyAccount.Method]? = nil)
+    private func account(_ host: String, _ user: String = "app", _ methods: [ProxyAccount.AuthMethod]? = nil)
         -> ProxyAccount
     {
         ProxyAccount(host: host, user: user, methods: methods ?? [.native(stored)])
@@ -64,7 +64,7 @@ import Testing
     func accountOfAnAddress() {
         let accounts = [account("%"), account("10.%"), account("127.0.0.1")]
         func host(_ address: String) -> String? {
-            LoginDecision.account(of: accounts, user: "app", address: address, resolvesLoopback: false)?.host
+            ProxyLoginDecision.account(of: accounts, user: "app", address: address, resolvesLoopback: false)?.host
         }
         #expect(host("10.1.1.1") == "10.%" && host("127.0.0.1") == "127.0.0.1" && host("9.9.9.9") == "%")
     }
@@ -80,6 +80,6 @@ import Testing
             ("FE80::%", "fe80::1", true), ("10.0.0.1", "10.0.0.1", true), ("%.%.%.5", "1.2.3.5", true),
         ])
     func patterns(pattern: String, address: String, matches: Bool) {
-        #expect(HostPattern(text: pattern).matches(address, resolvesLoopback: true) == matches)
+        #expect(AccountHostPattern(text: pattern).matches(address, resolvesLoopback: true) == matches)
     }
 }

@@ -31,7 +31,7 @@ final class ProxyFixture: Sendable {
     }
 
     static func with<Value: Sendable>(
-        view: ProxyView, settings: @Sendable (inout ProxyConfiguration) -> Void = { _ in },
+        view: ProxyClusterView, settings: @Sendable (inout ProxyConfiguration) -> Void = { _ in },
         _ body: (ProxyFixture) async throws -> Value
     ) async throws -> Value {
         var configuration = ProxyConfiguration(host: "127.0.0.1", port: 0, number: 1)
@@ -53,13 +53,13 @@ final class ProxyFixture: Sendable {
     }
 
     /// A server that is both, beside the proxy.
-    static func local(_ server: MariaDBServer) -> ProxyView {
+    static func local(_ server: MariaDBServer) -> ProxyClusterView {
         let address = BackendAddress.local(socket: server.socket, host: "127.0.0.1", port: server.port)
-        return ProxyView(leader: .init(address: address, epoch: 1), replicas: [.init(address: address)])
+        return ProxyClusterView(leader: .init(address: address, epoch: 1), replicas: [.init(address: address)])
     }
 
-    static func view(leader: MariaDBServer?, epoch: UInt64, replica: MariaDBServer? = nil) -> ProxyView {
-        ProxyView(
+    static func view(leader: MariaDBServer?, epoch: UInt64, replica: MariaDBServer? = nil) -> ProxyClusterView {
+        ProxyClusterView(
             leader: leader.map { .init(address: .tcp(host: "127.0.0.1", port: $0.port), epoch: epoch) },
             replicas: replica.map { [.init(address: .tcp(host: "127.0.0.1", port: $0.port))] } ?? [],
             reason: "the test has taken it away")

@@ -346,7 +346,7 @@ import Testing
             #expect(try await client.receive().dropFirst(4).first == 0)
             client.packet([3] + Array("START TRANSACTION READ ONLY".utf8), sequence: 0)
             #expect(try await client.receive().dropFirst(4).first == 0)
-            client.packet([Command.resetConnection], sequence: 0)
+            client.packet([MySQLCommandCode.resetConnection], sequence: 0)
             #expect(try await client.receive().dropFirst(4).first == 0)
             #expect(try await client.isAnswered("SELECT CONCAT('zone ', @@time_zone)", with: "zone SYSTEM"))
         }

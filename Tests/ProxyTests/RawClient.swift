@@ -74,9 +74,11 @@ final class RawClient: Sendable {
     }
 
     /// Logs in as one who needs no password.
-    func login(as user: String = "bare", with more: Capabilities = []) async throws {
+    func login(as user: String = "bare", with more: MySQLCapabilities = []) async throws {
         _ = try await receive()
-        let basic: Capabilities = [.protocol41, .secureConnection, .pluginAuthentication, .lengthEncodedAuthentication]
+        let basic: MySQLCapabilities = [
+            .protocol41, .secureConnection, .pluginAuthentication, .lengthEncodedAuthentication,
+        ]
         var response = HandshakeResponse(
             capabilities: basic.union(more),
             user: user, authentication: [], plugin: "mysql_native_password")

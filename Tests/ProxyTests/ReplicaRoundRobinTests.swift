@@ -4,11 +4,13 @@ import Testing
 @testable import Proxy
 
 @Suite struct ReplicaRoundRobinTests {
-    private func replica(_ host: String, _ weight: Int) -> ProxyView.Replica {
+    private func replica(_ host: String, _ weight: Int) -> ProxyClusterView.Replica {
         .init(address: .tcp(host: host, port: 3_306), weight: weight)
     }
 
-    private func turns(_ count: Int, _ rotation: inout ReplicaRoundRobin, _ replicas: [ProxyView.Replica]) -> String {
+    private func turns(_ count: Int, _ rotation: inout ReplicaRoundRobin, _ replicas: [ProxyClusterView.Replica])
+        -> String
+    {
         (0..<count).map { _ in
             if case .tcp(let host, _) = rotation.next(of: replicas) { host } else { "-" }
         }.joined()

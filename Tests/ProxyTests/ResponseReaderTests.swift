@@ -17,9 +17,9 @@ import Testing
 
     /// Feeds the bytes in pieces of every size and expects the same events and the same bytes passed on.
     private func events(
-        _ bytes: ByteBuffer, _ shape: ResponseShape, _ capabilities: Capabilities, step: Int
+        _ bytes: ByteBuffer, _ shape: MySQLResponseKind, _ capabilities: MySQLCapabilities, step: Int
     ) -> (kinds: [String], used: Int, ended: Bool) {
-        var reader = ResponseReader(shape, capabilities: capabilities)
+        var reader = MySQLResponseScanner(shape, capabilities: capabilities)
         var rest = bytes
         var held = ByteBuffer()
         var kinds: [String] = []
@@ -49,7 +49,8 @@ import Testing
     }
 
     private func check(
-        _ payloads: [[UInt8]], _ shape: ResponseShape, _ capabilities: Capabilities = [], gives wanted: [String]
+        _ payloads: [[UInt8]], _ shape: MySQLResponseKind, _ capabilities: MySQLCapabilities = [],
+        gives wanted: [String]
     ) {
         let bytes = packets(payloads)
         for step in [1, 2, 3, 5, 7, 64, 1 << 20] {
@@ -115,8 +116,8 @@ import Testing
 
     @Test("Definitions of columns are digested, those of parameters are not")
     func digests() {
-        func digest(_ payloads: [[UInt8]], _ shape: ResponseShape, step: Int) -> ColumnDefinitionsDigest? {
-            var reader = ResponseReader(shape, capabilities: .cachedMetadata, digestsColumns: true)
+        func digest(_ payloads: [[UInt8]], _ shape: MySQLResponseKind, step: Int) -> ColumnDefinitionsDigest? {
+            var reader = MySQLResponseScanner(shape, capabilities: .cachedMetadata, digestsColumns: true)
             var rest = packets(payloads)
             var held = ByteBuffer()
             while let part = rest.readSlice(length: min(step, rest.readableBytes)), part.readableBytes > 0 {
@@ -166,7 +167,7 @@ import Testing
         for _ in 0..<Fuzz.rounds(20_000) {
             let count = Int.random(in: 0...60, using: &generator)
             let bytes = generator.bytes(count, mask: 0x8F)
-            var reader = ResponseReader(
+            var reader = MySQLResponseScanner(
                 [.results, .prepared, .rows, .fields, .onePacket].randomElement(using: &generator) ?? .results,
                 capabilities: Bool.random(using: &generator) ? .deprecateEOF : [])
             bytes.withUnsafeBytes { view in
@@ -175,8 +176,8 @@ import Testing
                     position = end
                     if case .broken = event { break }
                 }
-                _ = StatusPacket(view)
-                SessionChange.read(view) { _, _ in }
+                _ = OKOrEOFPacket(view)
+                SessionTrackEntry.read(view) { _, _ in }
             }
         }
     }
@@ -196,14 +197,14 @@ import Testing
         packet.writeLengthEncodedInteger(UInt64(changes.readableBytes))
         packet.writeBuffer(&changes)
         let payload = Array(buffer: packet)
-        let status = try #require(payload.withUnsafeBytes { StatusPacket($0) })
+        let status = try #require(payload.withUnsafeBytes { OKOrEOFPacket($0) })
         #expect(status.affectedRows == 1 && status.lastInsertID == 2)
-        let plain = payload.withUnsafeBytes { ClientSessionTracking(isEnabled: false).filtered($0, status) }
+        let plain = payload.withUnsafeBytes { ClientSessionTrackSettings(isEnabled: false).filtered($0, status) }
         #expect(Array(buffer: plain) == [0, 1, 2, 2, 0, 0, 0, 2, 0x68, 0x69])
-        let some = payload.withUnsafeBytes { ClientSessionTracking(isEnabled: true).filtered($0, status) }
+        let some = payload.withUnsafeBytes { ClientSessionTrackSettings(isEnabled: true).filtered($0, status) }
         #expect(some.readableBytes == payload.count - 18)
         let all = payload.withUnsafeBytes {
-            ClientSessionTracking(variables: nil, isEnabled: true).filtered($0, status)
+            ClientSessionTrackSettings(variables: nil, isEnabled: true).filtered($0, status)
         }
         #expect(Array(buffer: all) == payload)
     }

@@ -6,7 +6,7 @@ import Testing
 
 @testable import Proxy
 
-private func packet(_ error: ServerError) -> ByteBuffer {
+private func packet(_ error: MySQLErrorPacket) -> ByteBuffer {
     var payload = ByteBuffer()
     error.write(to: &payload)
     return payload
@@ -45,11 +45,11 @@ private let lost = BackendCloseReason.lost("the server closed the connection")
     @Test(
         "A developer can ask why a statement went where it did",
         arguments: [
-            (["SELECT v FROM kv"], RouteReason.reads), (["INSERT INTO kv VALUES (1)"], .writes),
+            (["SELECT v FROM kv"], QueryRouteReason.reads), (["INSERT INTO kv VALUES (1)"], .writes),
             (["SELECT v FROM kv FOR UPDATE"], .needsLeader), (["SET @x = 1", "SELECT v FROM kv"], .sessionState),
             (["LOCK TABLES kv READ", "SELECT v FROM kv"], .tableLocks), (["SHOW TABLES"], .differs), ([], .nothing),
         ])
-    func reasons(statements: [String], reason: RouteReason) throws {
+    func reasons(statements: [String], reason: QueryRouteReason) throws {
         var session = DrivenSession()
         for statement in statements { _ = try session.run(statement) }
         for _ in 1...2 {
@@ -86,13 +86,14 @@ private let lost = BackendCloseReason.lost("the server closed the connection")
     func readOnlyLeader() throws {
         var session = DrivenSession()
         var packet = ByteBuffer()
-        packet.writePacket(ByteBuffer(bytes: [Command.query] + Array("INSERT INTO kv VALUES (1)".utf8)), sequence: 0)
+        packet.writePacket(
+            ByteBuffer(bytes: [MySQLCommandCode.query] + Array("INSERT INTO kv VALUES (1)".utf8)), sequence: 0)
         guard case .run(let step, .leader) = session.machine.begin(packet, isWhole: true) else {
             Issue.record("the connection got no settings")
             return
         }
         #expect(String(buffer: step.payload).contains("@@global.read_only"))
-        let refusal = ServerError(
+        let refusal = MySQLErrorPacket(
             code: 1231, sqlState: "42000", message: "Variable 'session_track_schema' can't be set")
         #expect(session.machine.answered(.error(refusal), at: .leader) == .pause)
         #expect(session.machine.leader == nil)
@@ -105,7 +106,8 @@ private let lost = BackendCloseReason.lost("the server closed the connection")
             #expect(try session.run("SELECT v FROM kv") == .replica)
             #expect(try session.run("INSERT INTO kv VALUES (1)") == .leader)
             var packet = ByteBuffer()
-            packet.writePacket(ByteBuffer(bytes: [Command.prepare] + Array("SELECT v FROM kv".utf8)), sequence: 0)
+            packet.writePacket(
+                ByteBuffer(bytes: [MySQLCommandCode.prepare] + Array("SELECT v FROM kv".utf8)), sequence: 0)
             _ = session.settle(session.machine.begin(packet, isWhole: true))
             #expect(session.machine.current?.role == .replica)
             session.machine.current?.hasPreparedWithWarnings = hasWarned
@@ -125,11 +127,12 @@ private let lost = BackendCloseReason.lost("the server closed the connection")
         }
         var session = DrivenSession()
         let text = Array("REPLACE INTO kv VALUES (1, 2)".utf8)
-        _ = session.settle(session.machine.begin(packet([Command.prepare] + text), isWhole: true))
+        _ = session.settle(session.machine.begin(packet([MySQLCommandCode.prepare] + text), isWhole: true))
         let id = UInt8(session.machine.prepared(1, parameters: 0))
         session.machine.completed(failed: false)
         #expect(try session.run("START TRANSACTION READ ONLY", then: [.autocommit, .inTransaction]) == .replica)
-        var action = session.machine.begin(packet([Command.execute, id, 0, 0, 0, 0, 1, 0, 0, 0]), isWhole: true)
+        var action = session.machine.begin(
+            packet([MySQLCommandCode.execute, id, 0, 0, 0, 0, 1, 0, 0, 0]), isWhole: true)
         var attempts = 0
         while case .run(let step, let place) = action, attempts < 5 {
             guard case .prepare = step.purpose else {
@@ -137,7 +140,7 @@ private let lost = BackendCloseReason.lost("the server closed the connection")
                 continue
             }
             attempts += 1
-            let refusal = ServerError(code: 1792, sqlState: "25006", message: "READ ONLY")
+            let refusal = MySQLErrorPacket(code: 1792, sqlState: "25006", message: "READ ONLY")
             action = session.machine.answered(.error(refusal), at: place)
         }
         #expect(attempts == 1)
@@ -214,7 +217,7 @@ private let lost = BackendCloseReason.lost("the server closed the connection")
             Issue.record("the replica is not asked")
             return
         }
-        let error = ServerError(
+        let error = MySQLErrorPacket(
             code: 1792, sqlState: "25006", message: "Cannot execute statement in a READ ONLY transaction")
         let refused = session.machine.refused(packet(error))
         switch session.settle(try #require(refused)) {
@@ -226,13 +229,13 @@ private let lost = BackendCloseReason.lost("the server closed the connection")
     @Test("A replica refuses a write in a READ ONLY transaction with the error of a single server")
     func writeInReadOnlyTransaction() throws {
         var session = DrivenSession()
-        let flags: ServerStatus = [.autocommit, .inTransaction]
+        let flags: ServerStatusFlags = [.autocommit, .inTransaction]
         #expect(try session.run("START TRANSACTION READ ONLY", then: flags) == .replica)
         guard case .send(_, to: .replica) = session.send("DELETE FROM kv") else {
             Issue.record("the write does not go to the transaction")
             return
         }
-        let error = ServerError(code: 1290, sqlState: "HY000", message: "running with the --read-only option")
+        let error = MySQLErrorPacket(code: 1290, sqlState: "HY000", message: "running with the --read-only option")
         let message = "Cannot execute statement in a READ ONLY transaction"
         #expect(session.machine.refused(packet(error)) == .finish(.error(1792, "25006", message)))
         #expect(try session.run("SELECT v FROM kv", then: flags) == .replica)
@@ -260,7 +263,7 @@ private let lost = BackendCloseReason.lost("the server closed the connection")
     func repeatedPrepare() throws {
         var session = DrivenSession()
         var packet = ByteBuffer()
-        packet.writePacket(ByteBuffer(bytes: [Command.prepare] + Array("DELETE FROM kv".utf8)), sequence: 0)
+        packet.writePacket(ByteBuffer(bytes: [MySQLCommandCode.prepare] + Array("DELETE FROM kv".utf8)), sequence: 0)
         _ = session.settle(session.machine.begin(packet, isWhole: true))
         #expect(session.machine.lost(.leader, lost) == .pause)
         session.machine.retry.isPaused = false
@@ -280,7 +283,7 @@ private let lost = BackendCloseReason.lost("the server closed the connection")
             Issue.record("the connection is not set up")
             return
         }
-        let error = ServerError(code: 1927, sqlState: "70100", message: "Connection was killed")
+        let error = MySQLErrorPacket(code: 1927, sqlState: "70100", message: "Connection was killed")
         #expect(session.machine.answered(.error(error), at: .leader) == .wait)
         #expect(session.machine.lost(.leader, lost) == .pause)
     }
@@ -295,12 +298,12 @@ private let lost = BackendCloseReason.lost("the server closed the connection")
     @Test(
         "What a lost leader held decides whether the session goes on",
         arguments: [
-            ("SET wait_timeout = 5", SessionStateMachine.Action.wait), ("SET @x = 1", .wait),
+            ("SET wait_timeout = 5", ProxySessionMachine.Action.wait), ("SET @x = 1", .wait),
             ("SELECT GET_LOCK('a', 1)", .end),
             ("CREATE TEMPORARY TABLE t (a INT)", .end), ("SET @@wait_timeout = 5", .end),
             ("SET TRANSACTION ISOLATION LEVEL SERIALIZABLE", .end),
         ])
-    func held(statement: String, outcome: SessionStateMachine.Action) throws {
+    func held(statement: String, outcome: ProxySessionMachine.Action) throws {
         var session = DrivenSession()
         #expect(try session.run(statement) == .leader)
         #expect(session.machine.lost(.leader, lost) == outcome)
@@ -362,7 +365,7 @@ private let lost = BackendCloseReason.lost("the server closed the connection")
     func refusedWrite() throws {
         var session = DrivenSession()
         _ = session.send("DELETE FROM kv")
-        let error = ServerError(code: 1290, sqlState: "HY000", message: "running with the --read-only option")
+        let error = MySQLErrorPacket(code: 1290, sqlState: "HY000", message: "running with the --read-only option")
         #expect(session.machine.refused(packet(error)) == .pause)
         session.machine.retry.isPaused = false
         session.machine.servers.leaderEpoch = 2

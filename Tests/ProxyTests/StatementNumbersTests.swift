@@ -25,7 +25,7 @@ import Testing
                 }
                 // There this one is the first, and so has the first one's number.
                 let third = try await client.prepare("SELECT 'third', @@server_id")
-                #expect(PreparedStatementTable.ownIDs.contains(third), "\(third)")
+                #expect(PreparedStatementsByID.ownIDs.contains(third), "\(third)")
                 for _ in 0..<2 {
                     for (number, text) in [(first, "first"), (third, "third"), (second, "second")] {
                         #expect(try await client.execute(number).contains(text))
@@ -149,7 +149,7 @@ private struct NumberedClient {
 
     /// - Returns: the number that the client is given.
     func prepare(_ text: String) async throws -> UInt32 {
-        connection.packet([Command.prepare] + Array(text.utf8), sequence: 0)
+        connection.packet([MySQLCommandCode.prepare] + Array(text.utf8), sequence: 0)
         let head = try await packet()
         guard head.first == 0, head.count >= 9 else { throw LabError("not prepared: \(head)") }
         // Two columns, without parameters, and the packet that ends them.
@@ -159,7 +159,7 @@ private struct NumberedClient {
 
     /// - Returns: all of the answer as text, up to the packet that ends its rows or says what went wrong.
     func execute(_ number: UInt32) async throws -> String {
-        var payload = ByteBuffer(bytes: [Command.execute])
+        var payload = ByteBuffer(bytes: [MySQLCommandCode.execute])
         payload.writeInteger(number, endianness: .little)
         payload.writeBytes([0, 1, 0, 0, 0])
         connection.packet(Array(buffer: payload), sequence: 0)
@@ -176,7 +176,7 @@ private struct NumberedClient {
 
     /// Executes a statement whose parameters are a BLOB and a number; returns the first packet of the answer.
     func executeUpdate(_ number: UInt32, bytes: Int, id: Int64, withTypes: Bool) async throws -> [UInt8] {
-        var payload = ByteBuffer(bytes: [Command.execute])
+        var payload = ByteBuffer(bytes: [MySQLCommandCode.execute])
         payload.writeInteger(number, endianness: .little)
         payload.writeBytes([0, 1, 0, 0, 0, 0])
         payload.writeBytes(withTypes ? [1, 0xFC, 0, 8, 0] : [0])
@@ -190,7 +190,7 @@ private struct NumberedClient {
 
     /// Executes a statement whose parameters are a text and a number, once for each row; returns the first packet of the answer.
     func executeBulk(_ number: UInt32, _ rows: [(String, Int64)], withTypes: Bool) async throws -> [UInt8] {
-        var payload = ByteBuffer(bytes: [Command.bulkExecute])
+        var payload = ByteBuffer(bytes: [MySQLCommandCode.bulkExecute])
         payload.writeInteger(number, endianness: .little)
         payload.writeInteger(UInt16(withTypes ? 0x80 : 0), endianness: .little)
         if withTypes { payload.writeBytes([0xFD, 0, 8, 0]) }
@@ -206,7 +206,7 @@ private struct NumberedClient {
     }
 
     func sendLong(_ number: UInt32, parameter: UInt16, _ piece: String) {
-        var payload = ByteBuffer(bytes: [Command.sendLongData])
+        var payload = ByteBuffer(bytes: [MySQLCommandCode.sendLongData])
         payload.writeInteger(number, endianness: .little)
         payload.writeInteger(parameter, endianness: .little)
         payload.writeString(piece)
@@ -215,7 +215,7 @@ private struct NumberedClient {
 
     /// Executes a statement of two parameters, both sent before as BLOBs; returns the first packet of the answer.
     func executeLong(_ number: UInt32) async throws -> [UInt8] {
-        var payload = ByteBuffer(bytes: [Command.execute])
+        var payload = ByteBuffer(bytes: [MySQLCommandCode.execute])
         payload.writeInteger(number, endianness: .little)
         payload.writeBytes([0, 1, 0, 0, 0, 0, 1, 0xFC, 0, 0xFC, 0])
         connection.packet(Array(buffer: payload), sequence: 0)
@@ -223,7 +223,7 @@ private struct NumberedClient {
     }
 
     func close(_ number: UInt32) {
-        var payload = ByteBuffer(bytes: [Command.closeStatement])
+        var payload = ByteBuffer(bytes: [MySQLCommandCode.closeStatement])
         payload.writeInteger(number, endianness: .little)
         connection.packet(Array(buffer: payload), sequence: 0)
     }

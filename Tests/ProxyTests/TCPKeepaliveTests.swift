@@ -12,7 +12,7 @@ import Testing
         let group = MultiThreadedEventLoopGroup.singleton
         let server = try await ServerBootstrap(group: group).bind(host: "127.0.0.1", port: 0).get()
         let address = BackendAddress.tcp(host: "127.0.0.1", port: try #require(server.localAddress?.port))
-        let channel = try await DirectDialler().connect(to: address, on: group.next()) {
+        let channel = try await DirectBackendDialler().connect(to: address, on: group.next()) {
             $0.eventLoop.makeSucceededVoidFuture()
         }.get()
         let (userTimeout, keepIdle) = (NIOBSDSocket.Option(rawValue: 18), NIOBSDSocket.Option(rawValue: 4))

@@ -19,8 +19,8 @@ import Testing
     }
 }
 
-@NodeLoop private final class VetoingExecutor: RoleExecutor {
-    typealias Machine = DatabaseRole
+@NodeLoop private final class VetoingExecutor: RoleActionExecutor {
+    typealias Machine = DatabaseRoleMachine
 
     let server: FakeServer
     let vetoesLeadership = true
@@ -30,8 +30,8 @@ import Testing
 
     func willBecomeIneligible() { eligibilityWhenNotified.append(server.cluster.mayLead) }
     func willApply(_ effects: DatabaseEffects) {}
-    func perform(_ action: DatabaseAction) async throws -> DatabaseOutcome { try await server.perform(action) }
-    func failed(_ action: DatabaseAction, _ error: any Error) -> DatabaseOutcome { server.failed(action, error) }
+    func perform(_ action: DatabaseAction) async throws -> DatabaseActionResult { try await server.perform(action) }
+    func failed(_ action: DatabaseAction, _ error: any Error) -> DatabaseActionResult { server.failed(action, error) }
     func report(_ notice: DatabaseNotice) {}
     func handOver(to target: NodeNumber?) {}
 }

@@ -12,14 +12,14 @@ import Testing
 
     init() throws { directory = try TemporaryDirectory() }
 
-    private func disk(_ kind: Kind) -> any Disk {
+    private func disk(_ kind: Kind) -> any WALFileSystem {
         switch kind {
-        case .posix: PosixDisk()
+        case .posix: PosixFileSystem()
         case .simulated: SimulatedDisk()
         }
     }
 
-    private func contents(_ file: any DiskFile) throws -> [UInt8] {
+    private func contents(_ file: any WALFileHandle) throws -> [UInt8] {
         let space = UnsafeMutableRawBufferPointer.allocate(byteCount: Int(try file.size()) + 10, alignment: 1)
         defer { space.deallocate() }
         return Array(space.prefix(try file.read(into: space, at: 0)))
@@ -80,9 +80,9 @@ import Testing
     @Test func theRealDiskSaysWhatFailedAndWhere() throws {
         let missing = directory.path + "/none/f"
         #expect(throws: WALError(operation: "open", path: missing, errno: 2)) {
-            _ = try PosixDisk().open(missing, creating: true)
+            _ = try PosixFileSystem().open(missing, creating: true)
         }
-        #expect(throws: WALError(operation: "opendir", path: missing, errno: 2)) { try PosixDisk().list(missing) }
+        #expect(throws: WALError(operation: "opendir", path: missing, errno: 2)) { try PosixFileSystem().list(missing) }
         let error = #expect(throws: WALError.self) {
             try Log.open(directory: missing, options: .small, committed: .zero, logger: quiet, onDurable: { _ in })
         }

@@ -17,7 +17,7 @@ import Testing
         return options
     }
 
-    private static func batch(_ sequence: UInt64, codec: CompressionCodec = .none) throws -> Batch {
+    private static func batch(_ sequence: UInt64, codec: CompressionCodec = .none) throws -> LogBatch {
         let events = ByteBuffer(string: String(repeating: secret, count: 9))
         return try Sample.batch(
             sequence, [.transaction(Sample.gtid(sequence), source: nil, events: events)], codec: codec)
@@ -64,7 +64,7 @@ import Testing
 
     @Test func aNewKeyStandsBeforeTheOldOne() throws {
         let disk = SimulatedDisk()
-        var batches: [Batch] = []
+        var batches: [LogBatch] = []
         for (sequence, options) in [Log.Options.small, Self.options("one"), Self.options("two", "one")].enumerated() {
             let log = try SimulatedLog(disk, options: options)
             batches.append(try Self.batch(UInt64(sequence + 1)))
@@ -78,19 +78,19 @@ import Testing
 
     /// Whoever can write to the disk, but has no key, must not be able to put one transaction in the place of another.
     @Test func aPayloadBelongsToItsPlace() throws {
-        let (cipher, key) = (LogCipher(active: Self.one), SegmentKey(Self.one))
+        let (cipher, key) = (LogCipher(active: Self.one), SegmentEncryptionKey(Self.one))
         let first = try key.seal(Self.batch(1))
         let second = try key.seal(Self.batch(2))
         #expect(try cipher.open(first) == Self.batch(1))
         var bytes = first.bytes.getSlice(at: 0, length: first.header.headerBytes) ?? ByteBuffer()
         bytes.writeBytes(second.bytes.readableBytesView.dropFirst(second.header.headerBytes))
-        #expect(throws: BatchDecodingError.self) { try cipher.open(Batch(header: first.header, bytes: bytes)) }
+        #expect(throws: LogBatchDecodingError.self) { try cipher.open(LogBatch(header: first.header, bytes: bytes)) }
     }
 
     @Test func eachSegmentHasItsOwnKeyAndOneMasterKey() throws {
         let log = try SimulatedLog(options: Self.options("one"))
         let two = MasterKey(secret: "two")
-        var batches: [Batch] = []
+        var batches: [LogBatch] = []
         while log.log.segments.count < 4 {
             if batches.count == 1 { log.log.cipher?.update(active: two, others: []) }
             batches.append(try Self.batch(UInt64(batches.count + 1)))
@@ -101,7 +101,7 @@ import Testing
             var file = ByteBuffer(
                 bytes: try #require(log.disk.contents(segment.path)).dropFirst(SegmentHeader.blockBytes))
             var found: Set<[UInt8]> = []
-            while let batch = try? Batch(peeking: file, at: file.readerIndex) {
+            while let batch = try? LogBatch(peeking: file, at: file.readerIndex) {
                 #expect(batch.keyID == (batch.first == LSN(1) ? Self.one.id : two.id))
                 found.insert(Array(batch.bytes.readableBytesView.dropFirst(batch.header.headerBytes).prefix(20)))
                 file.moveReaderIndex(forwardBy: batch.header.batchBytes)
@@ -115,19 +115,19 @@ import Testing
 
     @Test func format3IsStillRead() throws {
         let batch = try Self.batch(1)
-        let digest = Digest.sha256(Array("wolfscale log one".utf8))
+        let digest = CryptoHash.sha256(Array("wolfscale log one".utf8))
         var place = ByteBuffer()
         place.writeMultipleIntegers(batch.first.rawValue, batch.term.rawValue, endianness: .little)
         let rows = Array(batch.bytes.readableBytesView.dropFirst(batch.header.headerBytes))
         let payload =
-            Digest.sha256(digest).prefix(4).reversed() + SealingKey(digest).seal(rows, at: Array(buffer: place))
+            CryptoHash.sha256(digest).prefix(4).reversed() + AESGCMKey(digest).seal(rows, at: Array(buffer: place))
         let stored = batch.replacing(payload: ByteBuffer(bytes: payload), encryption: .masterKey).bytes
         #expect(stored.getInteger(at: 4, as: UInt8.self) == 3)
-        #expect(try LogCipher(active: Self.one).open(Batch(peeking: stored, at: 0)) == batch)
+        #expect(try LogCipher(active: Self.one).open(LogBatch(peeking: stored, at: 0)) == batch)
     }
 
     @Test func membersDoNotSendEncryptedBatches() throws {
-        var bytes = try SegmentKey(Self.one).seal(Self.batch(1)).bytes
-        #expect(throws: WALError.self) { try Batch(parsing: &bytes, bytesMax: .max) }
+        var bytes = try SegmentEncryptionKey(Self.one).seal(Self.batch(1)).bytes
+        #expect(throws: WALError.self) { try LogBatch(parsing: &bytes, bytesMax: .max) }
     }
 }

@@ -8,8 +8,8 @@ import Testing
 
 /// The log's files, byte for byte as the README has them. Batches also go to other members like this.
 @Suite struct FormatTests {
-    private static let transactions: [Entry] = {
-        let source = SourcePosition(file: "bin.1", offset: 0x1234)
+    private static let transactions: [RaftLogEntry] = {
+        let source = SourceBinlogPosition(file: "bin.1", offset: 0x1234)
         return [
             .transaction(GTID(domain: 1, server: 2, sequence: 3), source: source, events: ByteBuffer(string: "ab")),
             .transaction(GTID(domain: 1, server: 2, sequence: 4), source: source, events: ByteBuffer()),
@@ -26,8 +26,8 @@ import Testing
             01000000 02000000 0300000000000000 0400000000000000 00000000 09000000 0100000000000000 0100000000000000 1341bf90
             01 3412000000000000 05 62696e2e31 02000000 6162 03 3412000000000000 00000000 00 01000000 63
             """,
-            write: { $1 = try Batch.encode($0, first: LSN(7), term: Term(5), codec: .none).bytes },
-            read: { try Batch(parsing: &$0, bytesMax: 1_000).entries() })
+            write: { $1 = try LogBatch.encode($0, first: LSN(7), term: Term(5), codec: .none).bytes },
+            read: { try LogBatch(parsing: &$0, bytesMax: 1_000).entries() })
     }
 
     /// Its header's block is filled with zeros, which are left out here.
@@ -62,7 +62,7 @@ import Testing
                 defer { log.log.close() }
                 for entries in entries + [Self.transactions] {
                     let first = log.log.last.next
-                    try log.append(Batch.encode(entries, first: first, term: Term(5), codec: .none, appendedMs: 9))
+                    try log.append(LogBatch.encode(entries, first: first, term: Term(5), codec: .none, appendedMs: 9))
                 }
                 let file = try #require(log.disk.contents(SimulatedLog.path(1)))
                 bytes.writeBytes(file.prefix(headerBytes) + file.dropFirst(blockBytes))
@@ -126,7 +126,7 @@ import Testing
             """
         let disk = SimulatedDisk()
         disk.put(SimulatedLog.directory + "/metadata", Array("wolfscale-log-1 2b5f6b80\n\(json)".utf8))
-        let metadata = try #require(try MetadataFile(disk: disk, directory: SimulatedLog.directory).load())
+        let metadata = try #require(try RaftMetadataFile(disk: disk, directory: SimulatedLog.directory).load())
         #expect(metadata.hardState == HardState(term: Term(7), votedFor: NodeNumber(2)))
         try Recorded.check(LogMetadata.self, json: json)
         try Recorded.check(

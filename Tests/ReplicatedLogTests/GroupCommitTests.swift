@@ -149,7 +149,7 @@ private final class Gate: Sendable {
         var isOpen = false
         var arrived = 0
     }
-    private let monitor = ConditionMonitor(State())
+    private let monitor = MutexWithCondition(State())
 
     func pass() {
         monitor.withLock { $0.arrived += 1 }

@@ -25,7 +25,7 @@ import Testing
         #expect(second.last == LSN(100))
         #expect(second.cut == nil)
         #expect(second.state == GTIDState("0-1-100"))
-        #expect(second.termRuns == [TermRun(first: LSN(1), term: Term(1))])
+        #expect(second.termRuns == [RaftTermStart(first: LSN(1), term: Term(1))])
         let batches = try again.read(from: LSN(15), bytesMax: 1 << 20)
         #expect(batches.map(\.first) == stride(from: UInt64(11), through: 91, by: 10).map { LSN($0) })
         #expect(try batches[0].entries()[0] == Sample.transaction(11))

@@ -22,11 +22,11 @@ import Testing
 
     init() throws {
         log = try SimulatedLog()
-        func fragment(_ lsn: UInt64, _ part: FragmentPart, _ gtid: String, term: UInt64) throws -> Batch {
+        func fragment(_ lsn: UInt64, _ part: FragmentPosition, _ gtid: String, term: UInt64) throws -> LogBatch {
             try Sample.batch(
                 lsn, [.fragment(part, of: try #require(GTID(gtid)), events: Sample.body(30))], term: term)
         }
-        func transactions(_ lsn: UInt64, _ gtids: String..., term: UInt64) throws -> Batch {
+        func transactions(_ lsn: UInt64, _ gtids: String..., term: UInt64) throws -> LogBatch {
             try Sample.batch(
                 lsn, try gtids.map { .transaction(try #require(GTID($0)), events: Sample.body(20)) }, term: term)
         }
@@ -36,7 +36,7 @@ import Testing
             fragment(7, .last, "0-1-3", term: 1), fragment(8, .first, "0-1-4", term: 1),
             fragment(9, .middle, "0-1-4", term: 1), Sample.batch(10, [.noOp], term: 2),
             transactions(11, "0-2-4", "1-2-2", term: 2), fragment(13, .first, "0-2-5", term: 2),
-            Sample.batch(14, [Entry(membership: Membership())], term: 2), fragment(15, .last, "0-2-5", term: 2),
+            Sample.batch(14, [RaftLogEntry(membership: Membership())], term: 2), fragment(15, .last, "0-2-5", term: 2),
             fragment(16, .first, "1-2-3", term: 2))
         log.log.close()
     }

@@ -62,7 +62,7 @@ import Testing
         let gtid = Sample.gtid(5)
         for number in UInt64(1)...4 { try log.append(Sample.transactions(number...number, size: 900, codec: .none)) }
         for number in UInt64(5)...16 {
-            let part: FragmentPart = number == 5 ? .first : number == 16 ? .last : .middle
+            let part: FragmentPosition = number == 5 ? .first : number == 16 ? .last : .middle
             try log.append(Sample.batch(number, [.fragment(part, of: gtid, events: Sample.body(900))], codec: .none))
         }
         for number in UInt64(17)...20 { try log.append(Sample.transactions(number...number, size: 900, codec: .none)) }
@@ -85,7 +85,7 @@ import Testing
         let again = try SimulatedLog(log.disk.powerLost(seed: 3), committed: LSN(1001))
         #expect(again.recovery.base == LSN(1000))
         #expect(again.recovery.baseTerm == Term(7))
-        #expect(again.recovery.termRuns == [TermRun(first: LSN(1001), term: Term(7))])
+        #expect(again.recovery.termRuns == [RaftTermStart(first: LSN(1001), term: Term(7))])
         #expect(again.recovery.state == GTIDState("0-1-901,3-4-5"))
         again.log.close()
     }

@@ -24,7 +24,7 @@ import Testing
         private let written = DispatchSemaphore(value: 0)
         let directory: String
         let log: Log
-        let policy: RetentionPolicy
+        let policy: WALRetentionPolicy
 
         init(retentionHours: UInt64, sizeMaxBytes: UInt64) throws {
             directory = NSTemporaryDirectory() + "wolfscale-absence-\(UUID().uuidString)"
@@ -38,7 +38,7 @@ import Testing
                 directory: directory, options: options, committed: .zero,
                 logger: Logger(label: "absence") { _ in SwiftLogNoOpLogHandler() }, onDurable: { _ in written.signal() }
             ).log
-            policy = RetentionPolicy(keepSeconds: retentionHours * Self.hour, sizeMaxBytes: sizeMaxBytes)
+            policy = WALRetentionPolicy(keepSeconds: retentionHours * Self.hour, sizeMaxBytes: sizeMaxBytes)
         }
 
         func close() throws {
@@ -50,16 +50,16 @@ import Testing
         func anHour(away: LSN) throws {
             let first = log.last.rawValue + 1
             let entries = (first..<first + 10).map { number in
-                Entry.transaction(
+                RaftLogEntry.transaction(
                     GTID(domain: 0, server: 1, sequence: number),
                     events: ByteBuffer(repeating: UInt8(number % 251), count: 1_000))
             }
-            let batch = try Batch.encode(entries, first: LSN(first), term: Term(1), codec: .none)
+            let batch = try LogBatch.encode(entries, first: LSN(first), term: Term(1), codec: .none)
             try log.append(batch)
             while log.durable < log.last { written.wait() }
             let now = clock.advance()
             let segments = log.segments.map {
-                RetentionPolicy.Segment(last: $0.last, fileBytes: $0.fileBytes, sealed: $0.sealed)
+                WALRetentionPolicy.Segment(last: $0.last, fileBytes: $0.fileBytes, sealed: $0.sealed)
             }
             guard let through = policy.purgeable(segments, applied: log.last, everywhere: min(away, log.last), now: now)
             else { return }

@@ -89,41 +89,41 @@ import WANLink
 
     @Test(arguments: [CompressionCodec.lz4, .none], [true, false])
     func appendsCrossACompressingLinkUnharmed(codec: CompressionCodec, groups: Bool) throws {
-        var batches: [Batch] = []
+        var batches: [LogBatch] = []
         var first = LSN(5)
         for size in [10, 3_000, 0, 40_000] {
             let entries = (1...3).map { number in
-                Entry.transaction(
+                RaftLogEntry.transaction(
                     GTID(domain: 0, server: 1, sequence: first.rawValue + UInt64(number)),
                     events: ByteBuffer(repeating: UInt8(size % 251), count: size))
             }
-            batches.append(try Batch.encode(entries, first: first, term: Term(2), codec: codec))
+            batches.append(try LogBatch.encode(entries, first: first, term: Term(2), codec: codec))
             first = first + 3
         }
         let append = AppendEntries(
-            term: Term(3), prev: LogPosition(lsn: LSN(4), term: Term(2)), batches: [], commit: LSN(4))
+            term: Term(3), prev: RaftLogPosition(lsn: LSN(4), term: Term(2)), batches: [], commit: LSN(4))
         let parts = RaftMessageCodec.encodeAppend(append, batches: batches.map { [$0.bytes] })
-        let expanded = try AppendCompression(codec: codec).expand(parts, bytesMax: 100_000, groups: groups)
+        let expanded = try AppendEntriesTranscoder(codec: codec).expand(parts, bytesMax: 100_000, groups: groups)
         let wire = expanded.reduce(into: ByteBuffer()) { $0.writeImmutableBuffer($1) }
-        let packed = try AppendCompression(codec: codec).pack(wire)
+        let packed = try AppendEntriesTranscoder(codec: codec).pack(wire)
         let received = try RaftMessageCodec.decode(packed)
         #expect(received.message == .append(append))
         #expect(received.batches == batches.map(\.bytes))
     }
 
     @Test func whatWouldGrowTooLargeStaysCompressed() throws {
-        let entry = Entry.transaction(
+        let entry = RaftLogEntry.transaction(
             GTID(domain: 0, server: 1, sequence: 1), events: ByteBuffer(repeating: 0, count: 1 << 20))
-        let batch = try Batch.encode([entry], first: LSN(1), term: Term(1), codec: .lz4)
+        let batch = try LogBatch.encode([entry], first: LSN(1), term: Term(1), codec: .lz4)
         let append = AppendEntries(term: Term(1), prev: .zero, batches: [], commit: .zero)
         let parts = RaftMessageCodec.encodeAppend(append, batches: [[batch.bytes]])
-        let expanded = try AppendCompression(codec: .lz4).expand(parts, bytesMax: 1 << 19, groups: true)
+        let expanded = try AppendEntriesTranscoder(codec: .lz4).expand(parts, bytesMax: 1 << 19, groups: true)
         #expect(expanded.reduce(0) { $0 + $1.readableBytes } == parts.reduce(0) { $0 + $1.readableBytes })
     }
 
     @Test func whatIsSentTwiceIsCounted() throws {
-        func batch(_ lsn: UInt64) throws -> Batch {
-            try Batch.encode(
+        func batch(_ lsn: UInt64) throws -> LogBatch {
+            try LogBatch.encode(
                 [.transaction(GTID(domain: 0, server: 1, sequence: lsn), events: ByteBuffer(repeating: 1, count: 9))],
                 first: LSN(lsn), term: Term(1), codec: .none)
         }

@@ -14,7 +14,7 @@ import Testing
     func measure() throws {
         let path = ProcessInfo.processInfo.environment["LINK_BENCHMARK_FILE"] ?? ""
         let messages = try Self.messages(ByteBuffer(bytes: try Data(contentsOf: URL(fileURLWithPath: path))))
-        let logged = AppendCompression(codec: .lz4)
+        let logged = AppendEntriesTranscoder(codec: .lz4)
         for groups in [false, true] {
             for level in CompressionLevelChooser.ladder {
                 let compressor = try StreamCompressor()
@@ -61,8 +61,8 @@ import Testing
         let append = AppendEntries(term: Term(1), prev: .zero, batches: [], commit: .zero)
         func close() throws {
             guard transaction.readableBytes > 0 else { return }
-            let entry = Entry.transaction(GTID(domain: 0, server: 1, sequence: sequence), events: transaction)
-            let batch = try Batch.encode([entry], first: LSN(sequence), term: Term(1), codec: .lz4).bytes
+            let entry = RaftLogEntry.transaction(GTID(domain: 0, server: 1, sequence: sequence), events: transaction)
+            let batch = try LogBatch.encode([entry], first: LSN(sequence), term: Term(1), codec: .lz4).bytes
             sequence += 1
             transaction = ByteBuffer()
             batches.append([batch])

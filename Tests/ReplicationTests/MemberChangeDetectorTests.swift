@@ -6,10 +6,10 @@ import Testing
 
 @Suite struct MemberChangeDetectorTests {
     @Test func upgradesAndFailedBackupsAreToldOnce() {
-        var news = MemberChangeDetector()
+        var news = PeerReportChangeDetector()
         func hear(mariadb: String?, failure: String? = nil) -> [String] {
-            var report = PeerReport(applied: .zero, last: .zero, database: .replica, mayLead: true)
-            report.software = MemberSoftware(agent: "1.0", mariadb: mariadb)
+            var report = PeerStatusReport(applied: .zero, last: .zero, database: .replica, mayLead: true)
+            report.software = MemberSoftwareVersions(agent: "1.0", mariadb: mariadb)
             report.backup = BackupStatus()
             report.backup?.failure = failure
             return news.take(report, of: "db3").map(\.text)

@@ -12,7 +12,7 @@ import Testing
 /// Serving a large transaction that comes in fragments.
 @Suite struct RelayFeedTests {
     /// Takes everything.
-    private final class Session: RelaySession, @unchecked Sendable {  // used on the node's loop only
+    private final class Session: RelayReplicaConnection, @unchecked Sendable {  // used on the node's loop only
         var received: [String] = []
         var isWritable: Bool { true }
         func send(events: ByteBuffer) { received.append(String(buffer: events)) }
@@ -34,10 +34,10 @@ import Testing
         func channelRead(context: ChannelHandlerContext, data: NIOAny) { sentBefore.succeed(session.received.count) }
     }
 
-    private static func fragment(_ lsn: UInt64, _ part: FragmentPart) throws -> Batch {
+    private static func fragment(_ lsn: UInt64, _ part: FragmentPosition) throws -> LogBatch {
         let gtid = GTID(domain: 0, server: 1, sequence: 1)
-        let entry = Entry.fragment(part, of: gtid, events: ByteBuffer(string: "\(part)"))
-        return try Batch.encode([entry], first: LSN(lsn), term: Term(1), codec: .none)
+        let entry = RaftLogEntry.fragment(part, of: gtid, events: ByteBuffer(string: "\(part)"))
+        return try LogBatch.encode([entry], first: LSN(lsn), term: Term(1), codec: .none)
     }
 
     private static func makeLog(cacheBytesMax: Int) throws -> (Log, remove: () -> Void) {
@@ -60,14 +60,14 @@ import Testing
         defer { remove() }
         let events = ByteBuffer(repeating: 65, count: 1 << 20)
         for number in UInt64(1)...12 {
-            let entry = Entry.transaction(GTID(domain: 0, server: 1, sequence: number), events: events)
-            try log.append(try Batch.encode([entry], first: LSN(number), term: Term(1), codec: .none), wakes: false)
+            let entry = RaftLogEntry.transaction(GTID(domain: 0, server: 1, sequence: number), events: events)
+            try log.append(try LogBatch.encode([entry], first: LSN(number), term: Term(1), codec: .none), wakes: false)
         }
         let threads = NIOThreadPool(numberOfThreads: 1)
         threads.start()
         let session = Session()
         let feed = await NodeLoop.run {
-            let feed = RelayFeed(session: session, log: log, threads: threads, position: GTIDPosition()) {
+            let feed = RelayBinlogSender(session: session, log: log, threads: threads, position: GTIDPosition()) {
                 Issue.record($0)
             }
             feed.begin(committed: LSN(1))
@@ -94,7 +94,7 @@ import Testing
     @Test func unfinishedFragmentsAreNotReadInALoop() async throws {
         let (log, remove) = try Self.makeLog(cacheBytesMax: 0)
         defer { remove() }
-        func write(_ lsn: UInt64, _ part: FragmentPart) throws {
+        func write(_ lsn: UInt64, _ part: FragmentPosition) throws {
             try log.append(try Self.fragment(lsn, part), wakes: false)
             _ = log.writeInline(bytesMax: .max)
         }
@@ -104,7 +104,7 @@ import Testing
         threads.start()
         let session = Session()
         let feed = await NodeLoop.run {
-            let feed = RelayFeed(session: session, log: log, threads: threads, position: GTIDPosition()) {
+            let feed = RelayBinlogSender(session: session, log: log, threads: threads, position: GTIDPosition()) {
                 Issue.record($0)
             }
             feed.begin(committed: LSN(2))

@@ -7,10 +7,10 @@ import Testing
 @Suite struct RetentionPolicyTests {
     private static let hour: UInt64 = 3_600
     private static let start: UInt64 = 1_700_000_000
-    private let policy = RetentionPolicy(keepSeconds: 168 * hour, sizeMaxBytes: 1_000)
+    private let policy = WALRetentionPolicy(keepSeconds: 168 * hour, sizeMaxBytes: 1_000)
 
     /// A segment of ten entries and 64 bytes each hour; the last one takes more.
-    private func segments(_ count: UInt64) -> [RetentionPolicy.Segment] {
+    private func segments(_ count: UInt64) -> [WALRetentionPolicy.Segment] {
         (1...count).map { number in
             .init(
                 last: LSN(number * 10), fileBytes: 64,

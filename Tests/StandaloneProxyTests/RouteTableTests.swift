@@ -14,9 +14,9 @@ import Testing
     private func answer(
         _ number: UInt16, _ database: String, term: UInt64 = 5, at time: Double = 0, lag: Double? = 0,
         lease: UInt64 = 0, roundTrip: Duration = .milliseconds(1), cluster: String = "c"
-    ) -> RouteTable.MemberResponse {
-        RouteTable.MemberResponse(
-            route: NodeRoute(
+    ) -> ProxyRoutingTable.MemberResponse {
+        ProxyRoutingTable.MemberResponse(
+            route: NodeRoutingInfo(
                 clusterID: cluster, number: NodeNumber(number), node: "db\(number)", term: Term(term),
                 database: database,
                 address: database == "none" ? nil : "10.0.0.\(number):3306", lagSeconds: lag, leaseMS: lease,
@@ -24,26 +24,26 @@ import Testing
             askedAt: at(time), roundTrip: roundTrip)
     }
 
-    private func read(_ number: Int, weight: Int = 1) -> ProxyView.Replica {
+    private func read(_ number: Int, weight: Int = 1) -> ProxyClusterView.Replica {
         .init(address: backend(number), weight: weight)
     }
 
     private func backend(_ number: Int) -> BackendAddress { .tcp(host: "10.0.0.\(number)", port: 3306) }
 
     @discardableResult
-    private func record(_ table: inout RouteTable, _ answers: RouteTable.MemberResponse...) -> [String] {
+    private func record(_ table: inout ProxyRoutingTable, _ answers: ProxyRoutingTable.MemberResponse...) -> [String] {
         answers.compactMap { table.record($0, from: "10.0.0.\($0.route.number):8080") }
     }
 
     @Test func writesGoToThePrimaryAndReadsToTheNearestReplica() {
-        var table = RouteTable(.init())
+        var table = ProxyRoutingTable(.init())
         let empty = table.view(now: at(0))
         #expect(empty.leader == nil && empty.replicas.isEmpty && empty.reason == "no member of the cluster answers")
         record(
             &table, answer(1, "primary"), answer(2, "replica", roundTrip: .milliseconds(29)),
             answer(3, "replica", roundTrip: .milliseconds(2)), answer(4, "none"))
         let view = table.view(now: at(0.1))
-        #expect(view == ProxyView(leader: .init(address: backend(1), epoch: 1), replicas: [read(3)], reason: ""))
+        #expect(view == ProxyClusterView(leader: .init(address: backend(1), epoch: 1), replicas: [read(3)], reason: ""))
         record(&table, answer(3, "recovering", at: 0.3))
         #expect(table.view(now: at(0.3)).replicas == [read(2)])
         record(&table, answer(2, "down", at: 0.3))
@@ -51,7 +51,7 @@ import Testing
     }
 
     @Test func thoseWithinTheWindowOfTheNearestShareTheReads() {
-        var table = RouteTable(.init(nearestWindow: .milliseconds(10)))
+        var table = ProxyRoutingTable(.init(nearestWindow: .milliseconds(10)))
         record(
             &table, answer(1, "primary"), answer(2, "replica", roundTrip: .milliseconds(90)),
             answer(3, "replica", roundTrip: .milliseconds(1)), answer(4, "replica", roundTrip: .milliseconds(12)))
@@ -71,7 +71,7 @@ import Testing
     }
 
     @Test func weightsAreGivenByName() {
-        var table = RouteTable(.init(weights: ["db2": 3, "db3": 0, "db9": 2]))
+        var table = ProxyRoutingTable(.init(weights: ["db2": 3, "db3": 0, "db9": 2]))
         record(&table, answer(1, "primary"), answer(3, "replica"))
         #expect(table.view(now: at(0)).replicas.isEmpty)
         record(&table, answer(2, "replica"), answer(4, "replica"))
@@ -80,7 +80,7 @@ import Testing
     }
 
     @Test func aNewTermEndsTheOldPrimary() {
-        var table = RouteTable(.init())
+        var table = ProxyRoutingTable(.init())
         record(&table, answer(1, "primary"), answer(2, "replica"), answer(3, "replica"))
         #expect(table.view(now: at(0.1)).leader?.epoch == 1)
         // The old one has not noticed yet.
@@ -95,7 +95,7 @@ import Testing
     }
 
     @Test func sessionsDoNotWaitForALeaderThatFellSilent() {
-        var table = RouteTable(.init())
+        var table = ProxyRoutingTable(.init())
         record(&table, answer(1, "primary"), answer(2, "replica"))
         #expect(table.view(now: at(0.1)).leader?.predecessorIsUnresponsive == false)
         record(&table, answer(2, "primary", term: 6, at: 1.6))
@@ -104,7 +104,7 @@ import Testing
     }
 
     @Test func oldAnswersCountNoMore() {
-        var table = RouteTable(.init())
+        var table = ProxyRoutingTable(.init())
         record(&table, answer(1, "primary"), answer(2, "replica", at: 2))
         #expect(table.view(now: at(2.9)).leader != nil)
         let later = table.view(now: at(3.1))
@@ -115,7 +115,7 @@ import Testing
     }
 
     @Test func theBoundOfStaleness() {
-        var table = RouteTable(.init(stalenessMax: .seconds(5)))
+        var table = ProxyRoutingTable(.init(stalenessMax: .seconds(5)))
         record(&table, answer(1, "primary"), answer(2, "replica", lag: 6), answer(3, "replica", lag: nil))
         #expect(table.view(now: at(0)).replicas.isEmpty)
         record(&table, answer(2, "replica", lag: 4))
@@ -134,7 +134,7 @@ import Testing
     }
 
     @Test func theLeaseCountsFromTheQuestion() {
-        var table = RouteTable(.init())
+        var table = ProxyRoutingTable(.init())
         #expect(table.lease(now: at(0)) == .zero)
         record(&table, answer(1, "primary", at: 1, lease: 500))
         _ = table.view(now: at(1.2))
@@ -145,7 +145,7 @@ import Testing
     }
 
     @Test func anotherClusterIsNotMixedIn() {
-        var table = RouteTable(.init())
+        var table = ProxyRoutingTable(.init())
         record(&table, answer(1, "primary"))
         #expect(record(&table, answer(7, "primary", term: 99, cluster: "other")).count == 1)
         #expect(table.view(now: at(0)).leader?.address == backend(1))

@@ -4,7 +4,7 @@ import Testing
 @testable import Statements
 
 @Suite("Where a statement goes") struct StatementClassifierTests {
-    private func summary(_ text: String, _ dialect: SQLDialect = []) -> StatementSummary {
+    private func summary(_ text: String, _ dialect: SQLDialect = []) -> StatementClassification {
         var text = text
         return text.withUTF8 { StatementClassifier.summarize(UnsafeRawBufferPointer($0), dialect: dialect) }
     }
@@ -111,7 +111,7 @@ import Testing
     func assigned() {
         func names(_ text: String) -> Set<String>? {
             var text = text
-            return text.withUTF8 { AssignedVariables.names(in: UnsafeRawBufferPointer($0)) }
+            return text.withUTF8 { SetVariableNameParser.names(in: UnsafeRawBufferPointer($0)) }
         }
         #expect(names("SET @@Sql_Mode='a,b', SESSION x=CONCAT(1, y), @@local.z:=2, @u=3") == ["sql_mode", "x", "z"])
         #expect(names("SET GLOBAL a=1, SESSION `b`=2, @@global.c=3;") == ["b"])

@@ -5,7 +5,7 @@ import Testing
 @testable import Verification
 
 @Suite struct ServerDefinitionsTests {
-    private let leader = ServerDefinitions([
+    private let leader = SchemaAndGrantDefinitions([
         "account old@%": "{}", "account old@%: rights on shop.*": "SELECT,INSERT", "account new@%": "{}",
         "account new@%: role r1": "granted", "procedure shop.p": "root@%\nSELECT 1",
         "table shop.t": "BASE TABLE InnoDB",
@@ -13,7 +13,7 @@ import Testing
         "view shop.v": "SELECT 1",
     ])
 
-    private func texts(_ change: (inout ServerDefinitions) -> Void) -> [String] {
+    private func texts(_ change: (inout SchemaAndGrantDefinitions) -> Void) -> [String] {
         var member = leader
         change(&member)
         return leader.differences(at: member).map { $0.description(at: "db-2") }
@@ -70,9 +70,9 @@ import Testing
             ChecksumResult(item: text, rows: "1", checksum: sum)
         }
         let long = "procedure shop.p\n" + String(repeating: "x", count: 255 - 17)
-        let one = ServerDefinitions([check("", "0"), check(long, "1"), check("role r1\n{}", "5")])
+        let one = SchemaAndGrantDefinitions([check("", "0"), check(long, "1"), check("role r1\n{}", "5")])
         #expect(one.texts.keys.sorted() == ["procedure shop.p", "role r1"])
-        let other = ServerDefinitions([check(long, "2"), check("role r1\n{}", "5")])
+        let other = SchemaAndGrantDefinitions([check(long, "2"), check("role r1\n{}", "5")])
         #expect(one.differences(at: other).map(\.name) == ["procedure shop.p"])
     }
 

@@ -10,10 +10,12 @@ import Testing
 
 @NodeLoop @Suite struct VerifierTests {
     private let clock = VirtualClock()
-    private let verifier: Verifier
-    private let table = ComparedTable(schema: "shop", name: "orders", columns: ["id"], key: [])
+    private let verifier: DataVerificationRunner
+    private let table = TableChecksumQueries(schema: "shop", name: "orders", columns: ["id"], key: [])
 
-    init() { verifier = Verifier(jobs: JobRunner(clock: clock, logger: Logger(label: "test")), clock: clock) }
+    init() {
+        verifier = DataVerificationRunner(jobs: JobRunner(clock: clock, logger: Logger(label: "test")), clock: clock)
+    }
 
     private func start(_ work: @escaping Job.Work) { verifier.start(work) { _ in } }
 
@@ -21,10 +23,10 @@ import Testing
         start { throw AgentError("no server") }
         #expect(verifier.status.table == "")
         await clock.run(for: .seconds(60))
-        #expect(verifier.status == VerificationStatus(failure: "no server") && !verifier.job.isDue)
+        #expect(verifier.status == DataVerificationStatus(failure: "no server") && !verifier.job.isDue)
         start {}
         await clock.run(for: .seconds(1))
-        #expect(verifier.status == VerificationStatus() && verifier.job.isDue)
+        #expect(verifier.status == DataVerificationStatus() && verifier.job.isDue)
     }
 
     @Test(arguments: [false, true]) func cancellingEndsTheRunAtOnce(hasStarted: Bool) async {
@@ -45,33 +47,33 @@ import Testing
         await clock.run(for: .seconds(1))
         start { verifier.skip("new") }
         await clock.run(for: .seconds(2))
-        #expect(verifier.status == VerificationStatus(skipped: ["new"]))
+        #expect(verifier.status == DataVerificationStatus(skipped: ["new"]))
     }
 
     /// A table with the keys 1 to 1,000, of which the `wrong` ones differ; nil if the other server is offline.
-    private struct FakeComparison: RangeComparison {
+    private struct FakeComparison: RowRangeComparison {
         var partsPerRound = Int.max
         var wrong: [Int]?
 
-        private func keys(_ range: ComparedTable.Range) -> [Int] {
+        private func keys(_ range: TableChecksumQueries.Range) -> [Int] {
             let (low, high) = (range.after.flatMap { Int($0[0]) }, range.through.flatMap { Int($0[0]) })
             return Array((low ?? 0) + 1..<(high ?? 1_000) + 1)
         }
 
-        func firstPart(of range: ComparedTable.Range) -> ComparedTable.Range {
+        func firstPart(of range: TableChecksumQueries.Range) -> TableChecksumQueries.Range {
             .init(after: range.after, through: keys(range).dropFirst(9).first.map { ["\($0)"] } ?? range.through)
         }
 
-        func differing(among parts: [ComparedTable.Range]) -> [ComparedTable.Range]? {
+        func differing(among parts: [TableChecksumQueries.Range]) -> [TableChecksumQueries.Range]? {
             wrong.map { wrong in parts.filter { keys($0).contains(where: wrong.contains) } }
         }
 
-        func differingRows(in parts: [ComparedTable.Range]) -> [String]? {
+        func differingRows(in parts: [TableChecksumQueries.Range]) -> [String]? {
             wrong.map { parts.flatMap(keys).filter($0.contains).map(String.init) }
         }
     }
 
-    private func record(_ comparison: FakeComparison, in range: ComparedTable.Range = .init()) async throws
+    private func record(_ comparison: FakeComparison, in range: TableChecksumQueries.Range = .init()) async throws
         -> [[String]]
     {
         try await verifier.recordRows(in: [range], of: table, at: "b", mayVanish: true, using: comparison)
@@ -90,7 +92,7 @@ import Testing
     }
 
     @Test func tablesWithDifferingDefinitionsAreSkipped() {
-        let found = ComparedTable.Inventory(tables: [table])
+        let found = TableChecksumQueries.ComparableTables(tables: [table])
         #expect(verifier.comparableTables(in: found, except: .init()) == [table])
         #expect(verifier.comparableTables(in: found, except: .init(names: ["table shop.orders"])).isEmpty)
         #expect(verifier.status.skipped.count == 1)

@@ -6,16 +6,16 @@ import Testing
 @testable import WANLink
 
 @Suite struct FrameDecoderTests {
-    private static let frames: [Frame] = [
-        Frame(type: .hello, payload: ByteBuffer(string: "hello")),
-        Frame(type: .ping, payload: ByteBuffer()),
-        Frame(type: .control, payload: ByteBuffer(repeating: 3, count: 100)),
-        Frame(type: .bulk, payload: ByteBuffer(repeating: 9, count: 1_000)),
+    private static let frames: [PeerFrame] = [
+        PeerFrame(type: .hello, payload: ByteBuffer(string: "hello")),
+        PeerFrame(type: .ping, payload: ByteBuffer()),
+        PeerFrame(type: .control, payload: ByteBuffer(repeating: 3, count: 100)),
+        PeerFrame(type: .bulk, payload: ByteBuffer(repeating: 9, count: 1_000)),
     ]
 
-    static func bytes(_ type: FrameType, _ parts: [ByteBuffer]) -> ByteBuffer {
+    static func bytes(_ type: PeerFrameType, _ parts: [ByteBuffer]) -> ByteBuffer {
         var bytes = ByteBuffer()
-        FrameHeader.write(type: type, parts: parts, to: &bytes)
+        PeerFrameHeader.write(type: type, parts: parts, to: &bytes)
         for part in parts { bytes.writeImmutableBuffer(part) }
         return bytes
     }
@@ -24,9 +24,9 @@ import Testing
         frames.reduce(into: ByteBuffer()) { $0.writeImmutableBuffer(bytes($1.type, [$1.payload])) }
     }
 
-    private static func decode(_ pieces: [ByteBuffer], frameBytesMax: Int = 1_000) throws -> [Frame] {
-        var decoder = FrameDecoder(frameBytesMax: frameBytesMax)
-        var frames: [Frame] = []
+    private static func decode(_ pieces: [ByteBuffer], frameBytesMax: Int = 1_000) throws -> [PeerFrame] {
+        var decoder = PeerFrameDecoder(frameBytesMax: frameBytesMax)
+        var frames: [PeerFrame] = []
         for piece in pieces {
             decoder.append(piece)
             while let frame = try decoder.next() { frames.append(frame) }
@@ -63,7 +63,7 @@ import Testing
         let frame = try #require(try FrameDecoderTests.decode([bytes]).first)
         let inside = bytes.withUnsafeReadableBytes { outer in
             frame.payload.withUnsafeReadableBytes { inner in
-                inner.baseAddress == outer.baseAddress.map { $0 + FrameHeader.byteCount }
+                inner.baseAddress == outer.baseAddress.map { $0 + PeerFrameHeader.byteCount }
             }
         }
         #expect(inside)
@@ -72,8 +72,9 @@ import Testing
     @Test func aTooLongFrameIsRefusedFromItsHeaderAlone() {
         var header = ByteBuffer()
         header.writeMultipleIntegers(
-            FrameHeader.magic, FrameHeader.version, FrameType.bulk.rawValue, UInt32(0), UInt32.max, UInt32(0))
-        #expect(throws: FrameError.tooLong(length: .max, frameBytesMax: 1_000)) {
+            PeerFrameHeader.magic, PeerFrameHeader.version, PeerFrameType.bulk.rawValue, UInt32(0), UInt32.max,
+            UInt32(0))
+        #expect(throws: PeerFrameError.tooLong(length: .max, frameBytesMax: 1_000)) {
             try FrameDecoderTests.decode([header])
         }
     }
@@ -81,8 +82,9 @@ import Testing
     @Test func anAnnouncedLengthReservesNoMoreThanAMebibyte() throws {
         var header = ByteBuffer()
         header.writeMultipleIntegers(
-            FrameHeader.magic, FrameHeader.version, FrameType.bulk.rawValue, UInt32(0), UInt32(1 << 30), UInt32(0))
-        var decoder = FrameDecoder(frameBytesMax: 1 << 30)
+            PeerFrameHeader.magic, PeerFrameHeader.version, PeerFrameType.bulk.rawValue, UInt32(0), UInt32(1 << 30),
+            UInt32(0))
+        var decoder = PeerFrameDecoder(frameBytesMax: 1 << 30)
         decoder.append(header)
         let frame = try decoder.next()
         #expect(frame == nil)
@@ -90,12 +92,12 @@ import Testing
     }
 
     @Test(arguments: [
-        (0, UInt8(0), FrameError.notOurProtocol(magic: 0x004C)), (2, 9, .version(9)), (3, 0, .unknownType(0)),
+        (0, UInt8(0), PeerFrameError.notOurProtocol(magic: 0x004C)), (2, 9, .version(9)), (3, 0, .unknownType(0)),
         (3, 200, .unknownType(200)), (4, 1, .unknownFlags(1)), (5, 1, .unknownFlags(0)), (7, 1, .unknownFlags(0)),
         (15, 0xAA, .checksum(type: .control, length: 3)), (16, 0, .checksum(type: .control, length: 3)),
         (3, 7, .checksum(type: .bulk, length: 3)),
     ])
-    func aWrongByteIsNoticed(at index: Int, value: UInt8, error: FrameError) {
+    func aWrongByteIsNoticed(at index: Int, value: UInt8, error: PeerFrameError) {
         var bytes = FrameDecoderTests.bytes(.control, [ByteBuffer(string: "abc")])
         bytes.setInteger(value, at: index)
         #expect(throws: error) { try FrameDecoderTests.decode([bytes]) }
@@ -121,6 +123,6 @@ import Testing
         // Whatever comes out before the error is one of the frames that went in.
         do {
             for frame in try FrameDecoderTests.decode(pieces) { #expect(FrameDecoderTests.frames.contains(frame)) }
-        } catch { #expect(error is FrameError) }
+        } catch { #expect(error is PeerFrameError) }
     }
 }

@@ -5,10 +5,10 @@ import Testing
 @testable import WANLink
 
 @Suite struct HandshakeTests {
-    private static let me = PeerIdentity(clusterID: "c1", number: NodeNumber(1), id: "a")
+    private static let me = LocalHandshakeIdentity(clusterID: "c1", number: NodeNumber(1), id: "a")
 
     private static func hello(
-        _ purpose: ConnectionPurpose = .control, cluster: String = "c1", from: UInt16? = 2, to: UInt16? = 1
+        _ purpose: PeerConnectionPurpose = .control, cluster: String = "c1", from: UInt16? = 2, to: UInt16? = 1
     ) -> PeerHello {
         PeerHello(
             purpose: purpose, clusterID: cluster, number: from.map { NodeNumber($0) }, id: "b",
@@ -16,7 +16,7 @@ import Testing
     }
 
     @Test func helloAndWelcomeSurviveTheWire() throws {
-        for purpose in ConnectionPurpose.allCases {
+        for purpose in PeerConnectionPurpose.allCases {
             var hello = HandshakeTests.hello(purpose)
             if purpose == .bulk { hello.stream = BulkStreamID(session: 9, index: 1, count: 4) }
             var bytes = ByteBuffer()
@@ -24,10 +24,10 @@ import Testing
             bytes.writeString("from a later release")
             #expect(try PeerHello(from: &bytes) == hello)
         }
-        let welcome = HelloReply(protocolVersion: 1, features: [], number: NodeNumber(3), id: "c")
+        let welcome = PeerHelloReply(protocolVersion: 1, features: [], number: NodeNumber(3), id: "c")
         var bytes = ByteBuffer()
         welcome.write(to: &bytes)
-        #expect(try HelloReply(from: &bytes) == welcome)
+        #expect(try PeerHelloReply(from: &bytes) == welcome)
     }
 
     @Test func everyCutHelloIsMalformed() {
@@ -35,7 +35,7 @@ import Testing
         HandshakeTests.hello().write(to: &whole)
         for count in 0..<whole.readableBytes {
             var cut = whole.getSlice(at: 0, length: count) ?? ByteBuffer()
-            #expect(throws: HandshakeError.self) { try PeerHello(from: &cut) }
+            #expect(throws: PeerHandshakeError.self) { try PeerHello(from: &cut) }
         }
     }
 
@@ -45,12 +45,12 @@ import Testing
         var hello = ByteBuffer(bytes: bytes)
         var welcome = hello
         do { _ = try PeerHello(from: &hello) } catch { #expect(!error.description.isEmpty) }
-        do { _ = try HelloReply(from: &welcome) } catch { #expect(!error.description.isEmpty) }
+        do { _ = try PeerHelloReply(from: &welcome) } catch { #expect(!error.description.isEmpty) }
     }
 
     @Test func aStrangerIsToldWhy() {
-        func reason(_ hello: PeerHello, me: PeerIdentity? = HandshakeTests.me) -> String? {
-            switch HelloValidator.validate(hello, me: me) {
+        func reason(_ hello: PeerHello, me: LocalHandshakeIdentity? = HandshakeTests.me) -> String? {
+            switch PeerHelloValidator.validate(hello, me: me) {
             case .welcome: nil
             case .refusal(let reason): reason
             }
@@ -71,9 +71,9 @@ import Testing
     @Test func theHighestCommonVersionAndTheCommonFeaturesAreChosen() {
         var hello = HandshakeTests.hello()
         hello.protocols = 1...5
-        hello.features = LinkFeatures(rawValue: .max)
+        hello.features = PeerProtocolFeatures(rawValue: .max)
         #expect(
-            HelloValidator.validate(hello, me: HandshakeTests.me)
-                == .welcome(HelloReply(protocolVersion: 1, features: .supported, number: NodeNumber(1), id: "a")))
+            PeerHelloValidator.validate(hello, me: HandshakeTests.me)
+                == .welcome(PeerHelloReply(protocolVersion: 1, features: .supported, number: NodeNumber(1), id: "a")))
     }
 }

@@ -14,13 +14,13 @@ import Testing
         }
         mutating func term() -> Term { Term(number() >> 2) }
         mutating func lsn() -> LSN { LSN(number() >> 1) }
-        mutating func position() -> LogPosition { LogPosition(lsn: lsn(), term: term()) }
+        mutating func position() -> RaftLogPosition { RaftLogPosition(lsn: lsn(), term: term()) }
         mutating func flag() -> Bool { Bool.random(using: &random) }
 
         mutating func verdict() -> AppendReply.Verdict {
             if flag() { return .accepted(durable: lsn(), received: lsn()) }
             let runs = (0..<Int.random(in: 0...AppendReply.runsMax, using: &random)).map { _ in
-                TermRun(first: lsn(), term: term())
+                RaftTermStart(first: lsn(), term: term())
             }
             return .rejected(prev: lsn(), runs: runs, last: lsn())
         }
@@ -35,30 +35,31 @@ import Testing
                         term: term(), round: term(), isPreVote: flag(),
                         refusal: flag() ? nil : VoteRefusal.allCases.randomElement(using: &random))),
                 .appendReply(AppendReply(term: term(), verdict: verdict())),
-                .heartbeat(Heartbeat(term: term(), commit: lsn(), sentAt: Instant(nanoseconds: number()))),
+                .heartbeat(RaftHeartbeat(term: term(), commit: lsn(), sentAt: Instant(nanoseconds: number()))),
                 .heartbeat(
-                    Heartbeat(
+                    RaftHeartbeat(
                         term: term(), commit: lsn(), sentAt: Instant(nanoseconds: number()),
                         trustedUntil: Instant(nanoseconds: number()))),
                 .heartbeatReply(
-                    HeartbeatReply(
+                    RaftHeartbeatReply(
                         term: term(), sentAt: Instant(nanoseconds: number()), durable: lsn(), received: lsn(),
                         mayLead: flag())),
                 .timeoutNow(TimeoutNow(term: term())),
-                .standby(StandbyMessage(term: term(), .order(feeder: flag() ? NodeNumber(1_023) : nil, commit: lsn()))),
-                .standby(StandbyMessage(term: term(), .answer(isFed: flag()))),
-                .standby(StandbyMessage(term: term(), .fetch(after: lsn(), restarts: flag()))),
+                .standby(
+                    LogForwardingMessage(term: term(), .order(feeder: flag() ? NodeNumber(1_023) : nil, commit: lsn()))),
+                .standby(LogForwardingMessage(term: term(), .answer(isFed: flag()))),
+                .standby(LogForwardingMessage(term: term(), .fetch(after: lsn(), restarts: flag()))),
             ]
         }
 
-        mutating func append() -> (request: AppendRequest, batches: [ByteBuffer]) {
+        mutating func append() -> (request: AppendEntriesPlan, batches: [ByteBuffer]) {
             let batches = (0..<Int.random(in: 0...5, using: &random)).map { _ in
                 ByteBuffer(
                     repeating: UInt8.random(in: 0...255, using: &random), count: Int.random(in: 0...300, using: &random)
                 )
             }
             return (
-                AppendRequest(
+                AppendEntriesPlan(
                     term: term(), prev: position(), commit: lsn(), mayCarryEntries: true,
                     forwardsThrough: flag() ? lsn() : nil), batches
             )
@@ -88,7 +89,8 @@ import Testing
 
     @Test func batchesAreSlicesOnBothSides() throws {
         let batch = ByteBuffer(repeating: 4, count: 100_000)
-        let request = AppendRequest(term: Term(1), prev: LogPosition.zero, commit: LSN(0), mayCarryEntries: true)
+        let request = AppendEntriesPlan(
+            term: Term(1), prev: RaftLogPosition.zero, commit: LSN(0), mayCarryEntries: true)
         let parts = RaftMessageCodec.encodeAppend(request, batches: [batch, batch])
         #expect(parts.count == 4)
         #expect(parts[1].storageAddress == batch.storageAddress)
@@ -133,7 +135,7 @@ import Testing
         #expect(throws: RaftMessageError.outOfRange(field: "term", beyond)) {
             try RaftMessageCodec.decode(RaftMessageCodec.encode(.timeoutNow(TimeoutNow(term: Term(beyond)))))
         }
-        let beat = Heartbeat(term: .limit, commit: LSN(.max), sentAt: .zero)
+        let beat = RaftHeartbeat(term: .limit, commit: LSN(.max), sentAt: .zero)
         #expect(throws: RaftMessageError.outOfRange(field: "commit", .max)) {
             try RaftMessageCodec.decode(RaftMessageCodec.encode(.heartbeat(beat)))
         }

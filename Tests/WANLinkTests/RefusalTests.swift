@@ -52,7 +52,7 @@ import Testing
         let address = caller.address
         try await host.onLoop {
             $0.setPeers([NodeNumber(2): address])
-            $0.setIdentity(PeerIdentity(clusterID: "c1", number: NodeNumber(1), id: "node-1"))
+            $0.setIdentity(LocalHandshakeIdentity(clusterID: "c1", number: NodeNumber(1), id: "node-1"))
         }
         try await caller.delegate.wait { !$0.connected.isEmpty }
         try await host.delegate.wait { !$0.connected.isEmpty }
@@ -78,7 +78,8 @@ import Testing
         PeerHello(purpose: .control, clusterID: "c1", number: NodeNumber(2), id: "b", to: nil).write(to: &hello)
         var huge = ByteBuffer()
         huge.writeMultipleIntegers(
-            FrameHeader.magic, FrameHeader.version, FrameType.control.rawValue, UInt32(0), UInt32.max, UInt32(0))
+            PeerFrameHeader.magic, PeerFrameHeader.version, PeerFrameType.control.rawValue, UInt32(0), UInt32.max,
+            UInt32(0))
         let conversations: [[ByteBuffer]] = [
             [FrameDecoderTests.bytes(.control, [ByteBuffer(string: "too early")])],
             [FrameDecoderTests.bytes(.hello, [hello]), FrameDecoderTests.bytes(.hello, [hello])],

@@ -51,7 +51,7 @@ import Testing
     }
 
     @Test func theSameComplaintIsNewsOnceAMinute() {
-        var word = RepeatedMessageFilter()
+        var word = LogMessageRateLimiter()
         let start = NIODeadline.now()
         let complaints: [(String, TimeAmount)] = [
             ("refused", .zero), ("refused", .seconds(59)), ("timed out", .seconds(59)),
@@ -64,7 +64,7 @@ import Testing
 
     @Test func repeatedWarningsAreCountedInsteadOfWritten() {
         let log = LogRecorder()
-        var limiter = LogLimiter()
+        var limiter = LogLineRateLimiter()
         let start = NIODeadline.now()
         for _ in 0..<50 { limiter.warn(log.logger, "garbage", now: start) }
         limiter.warn(log.logger, "garbage", now: start + .seconds(11))

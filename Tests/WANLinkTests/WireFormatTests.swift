@@ -7,7 +7,7 @@ import Testing
 
 /// What members say to each other, byte for byte.
 @Suite struct WireFormatTests {
-    private static let prev = LogPosition(lsn: LSN(40), term: Term(6))
+    private static let prev = RaftLogPosition(lsn: LSN(40), term: Term(6))
     private static let (second, third) = (Instant(nanoseconds: 2), Instant(nanoseconds: 3))
 
     private static let messages: [(RaftMessage, String)] = [
@@ -31,16 +31,17 @@ import Testing
             .appendReply(
                 AppendReply(
                     term: Term(7),
-                    verdict: .rejected(prev: LSN(40), runs: [TermRun(first: LSN(30), term: Term(5))], last: LSN(38)))),
+                    verdict: .rejected(
+                        prev: LSN(40), runs: [RaftTermStart(first: LSN(30), term: Term(5))], last: LSN(38)))),
             "0104 0000000000000007 01 0000000000000028 0000000000000026 0001 000000000000001e 0000000000000005"
         ),
         (
-            .heartbeat(Heartbeat(term: Term(7), commit: LSN(40), sentAt: second, trustedUntil: third)),
+            .heartbeat(RaftHeartbeat(term: Term(7), commit: LSN(40), sentAt: second, trustedUntil: third)),
             "0105 0000000000000007 0000000000000028 0000000000000002 0000000000000003"
         ),
         (
             .heartbeatReply(
-                HeartbeatReply(
+                RaftHeartbeatReply(
                     term: Term(7), sentAt: second, durable: LSN(40), received: LSN(41), mayLead: true, clock: third)),
             "0106 0000000000000007 0000000000000002 0000000000000028 0000000000000029 01 0000000000000003"
         ),
@@ -63,7 +64,7 @@ import Testing
     }
 
     @Test func greetings() throws {
-        let features = LinkFeatures(rawValue: 0b1111)
+        let features = PeerProtocolFeatures(rawValue: 0b1111)
         var hello = PeerHello(
             purpose: .bulk, clusterID: "c1", number: NodeNumber(2), id: "db2", to: NodeNumber(1),
             stream: BulkStreamID(session: 9, index: 1, count: 4))
@@ -72,43 +73,45 @@ import Testing
             hello, "0001 0001 000000000000000f 02 0002 0001 0002 6331 0003 646232 0000000000000009 01 04",
             write: { $0.write(to: &$1) }, read: { try PeerHello(from: &$0) })
         try Recorded.check(
-            HelloReply(protocolVersion: 1, features: features, number: NodeNumber(1), id: "db1"),
-            "0001 000000000000000f 0001 0003 646231", write: { $0.write(to: &$1) }, read: { try HelloReply(from: &$0) })
+            PeerHelloReply(protocolVersion: 1, features: features, number: NodeNumber(1), id: "db1"),
+            "0001 000000000000000f 0001 0003 646231", write: { $0.write(to: &$1) },
+            read: { try PeerHelloReply(from: &$0) })
         #expect(PeerHello.supportedProtocols.contains(1), "members of the release before speak no other one")
-        #expect(LinkFeatures.supported.isSuperset(of: features), "members of the release before need them")
+        #expect(PeerProtocolFeatures.supported.isSuperset(of: features), "members of the release before need them")
     }
 
     @Test func frames() throws {
         try Recorded.check(
-            Frame(type: .control, payload: ByteBuffer(string: "ab")), "574c 01 06 00000000 00000002 9c50d32f 6162",
+            PeerFrame(type: .control, payload: ByteBuffer(string: "ab")), "574c 01 06 00000000 00000002 9c50d32f 6162",
             write: {
-                FrameHeader.write(type: $0.type, parts: [$0.payload], to: &$1)
+                PeerFrameHeader.write(type: $0.type, parts: [$0.payload], to: &$1)
                 $1.writeImmutableBuffer($0.payload)
             },
             read: {
-                var decoder = FrameDecoder(frameBytesMax: 100)
+                var decoder = PeerFrameDecoder(frameBytesMax: 100)
                 decoder.append($0)
                 return try #require(try decoder.next())
             })
         try Recorded.check(
-            cases: FrameType.self,
+            cases: PeerFrameType.self,
             "hello=1 welcome=2 refusal=3 ping=4 pong=5 control=6 bulk=7 request=8 response=9 credit=10 opened=11 data=12"
         )
         // Only members whose reports have `apiByLink` are asked for the last one.
-        try Recorded.check(cases: ConnectionPurpose.self, "control=1 bulk=2 request=3 tunnel=4 copy=5 api=6")
+        try Recorded.check(cases: PeerConnectionPurpose.self, "control=1 bulk=2 request=3 tunnel=4 copy=5 api=6")
     }
 
     @Test func bulk() throws {
         try Recorded.check(
-            BulkFrame(sequence: 5, form: .zstd, cost: 100, rawBytes: 9, content: ByteBuffer(string: "ab")),
+            BulkLinkFrameHeader(sequence: 5, form: .zstd, cost: 100, rawBytes: 9, content: ByteBuffer(string: "ab")),
             "0000000000000005 01 00000064 00000009 6162",
             write: {
-                $1 = BulkFrame.header(sequence: $0.sequence, form: $0.form, cost: $0.cost, rawBytes: $0.rawBytes)
+                $1 = BulkLinkFrameHeader.header(
+                    sequence: $0.sequence, form: $0.form, cost: $0.cost, rawBytes: $0.rawBytes)
                 $1.writeImmutableBuffer($0.content)
-            }, read: { try BulkFrame($0, rawBytesMax: 100) })
+            }, read: { try BulkLinkFrameHeader($0, rawBytesMax: 100) })
         try Recorded.check(
-            CreditMessage(limit: 4_096, obstacle: "slow"), "0000000000001000 0004 736c6f77",
-            write: { $0.write(to: &$1) }, read: { try CreditMessage(from: &$0) })
+            FlowCreditMessage(limit: 4_096, obstacle: "slow"), "0000000000001000 0004 736c6f77",
+            write: { $0.write(to: &$1) }, read: { try FlowCreditMessage(from: &$0) })
     }
 
     /// The second piece refers to the first.

@@ -7,14 +7,14 @@ import Synchronization
 
 /// Authorizes, rate-limits and audits each request to the routes behind it.
 struct AccessMiddleware: RouterMiddleware {
-    let policy: AccessPolicy
-    let permission: AccessPolicy.Permission
-    let audit: AccessAudit
+    let policy: APIAccessPolicy
+    let permission: APIAccessPolicy.Permission
+    let audit: APIAuditLog
     /// Nil if rate limiting is disabled.
-    let limiter: RateLimiter?
+    let limiter: APIRateLimiter?
 
     func handle(
-        _ request: Request, context: APIContext, next: (Request, APIContext) async throws -> Response
+        _ request: Request, context: APIRequestContext, next: (Request, APIRequestContext) async throws -> Response
     ) async throws -> Response {
         var context = context
         await context.identifyCaller(of: request)
@@ -41,7 +41,7 @@ struct AccessMiddleware: RouterMiddleware {
 
     /// Applies the rate limit. Status requests are exempt, so that monitoring works while an application floods the
     /// API. Forwarded requests were already counted by the forwarding member.
-    private func limit(_ principal: Principal, _ context: APIContext) throws(Problem) {
+    private func limit(_ principal: APIPrincipal, _ context: APIRequestContext) throws(HTTPProblem) {
         guard permission != .read else { return }
         switch principal {
         case .token(let name, _): try limit("token \(name)")
@@ -50,9 +50,9 @@ struct AccessMiddleware: RouterMiddleware {
         }
     }
 
-    private func limit(_ caller: String) throws(Problem) {
+    private func limit(_ caller: String) throws(HTTPProblem) {
         guard let seconds = limiter?.secondsToWait(caller) else { return }
-        throw Problem(
+        throw HTTPProblem(
             .tooManyRequests, status: 429, "More requests than api.rate_limit_per_second. Nothing was executed.",
             retryAfterSeconds: seconds)
     }
@@ -61,14 +61,14 @@ struct AccessMiddleware: RouterMiddleware {
 /// The audit log of the HTTP API. It logs administration as notices, writes and queries at debug level, and denials as
 /// at most one warning in ten seconds. It logs a token's name, never its secret. Administration and denials also go to
 /// the node's history.
-final class AccessAudit: Sendable {
-    private let refusals = Mutex(LogLimiter())
+final class APIAuditLog: Sendable {
+    private let refusals = Mutex(LogLineRateLimiter())
     private let journal: @Sendable (String) -> Void
 
     init(journal: @escaping @Sendable (String) -> Void = { _ in }) { self.journal = journal }
 
     func recordCompleted(
-        _ permission: AccessPolicy.Permission, _ request: Request, _ context: APIContext, status: Int,
+        _ permission: APIAccessPolicy.Permission, _ request: Request, _ context: APIRequestContext, status: Int,
         since begun: ContinuousClock.Instant
     ) {
         lazy var caller = Self.caller(context)
@@ -92,7 +92,7 @@ final class AccessAudit: Sendable {
         context.logger.log(level: level, "api", metadata: metadata)
     }
 
-    func recordDenied(_ request: Request, _ context: APIContext, _ problem: Problem) {
+    func recordDenied(_ request: Request, _ context: APIRequestContext, _ problem: HTTPProblem) {
         let line = refusals.withLock { limiter in
             limiter.warn(
                 context.logger,
@@ -102,14 +102,14 @@ final class AccessAudit: Sendable {
         if let line { journal(line) }
     }
 
-    private static func caller(_ context: APIContext) -> String {
+    private static func caller(_ context: APIRequestContext) -> String {
         let name = context.principal?.name ?? "?"
         guard let user = context.localUser else { return name }
         return "user \(user.name) of this machine"
             + ([.loopback, .owner].contains(context.principal) ? "" : " with \(name)")
     }
 
-    private static func origin(_ request: Request, _ context: APIContext) -> String {
+    private static func origin(_ request: Request, _ context: APIRequestContext) -> String {
         if context.principal == .member, let member = request.headers[.forwardedBy] { return member }
         return context.address ?? "the agent's socket"
     }
@@ -117,7 +117,7 @@ final class AccessAudit: Sendable {
 
 /// Enforces `api.rate_limit_per_second` with a token bucket per caller (an API token's name or an IP address). The
 /// burst size is one second's worth of requests.
-final class RateLimiter: Sendable {
+final class APIRateLimiter: Sendable {
     /// The maximum number of callers tracked. Further callers share one bucket.
     static let callersMax = 10_000
 

@@ -5,17 +5,17 @@ import Probes
 
 /// The node and cluster state that the HTTP API reads. Every method but ``waitForWrite(gtid:)`` must return at once,
 /// from what the agent already knows.
-public protocol ClusterInformation: Sendable {
+public protocol ClusterStateProvider: Sendable {
     func status() async -> NodeStatus
     func cluster() async -> ClusterStatus
-    func health() async -> Health
+    func health() async -> HealthCheckResult
     /// Up to `limit` recent cluster events, newest first.
-    func events(limit: Int) async -> [EventRecord]
+    func events(limit: Int) async -> [ClusterEventRecord]
     /// The health of each Galera node. Empty unless this node is part of a Galera bridge.
-    func galeraEndpoints() async -> [EndpointHealth]
+    func galeraEndpoints() async -> [GaleraNodeHealthSummary]
 
     /// The routing information for standalone proxies; nil if proxies cannot use this node.
-    func route() async -> NodeRoute?
+    func route() async -> NodeRoutingInfo?
     /// Records which drain a standalone proxy has completed; 0 for none.
     func proxyPolled(_ proxy: UInt32, drained: UInt32) async
 
@@ -23,16 +23,16 @@ public protocol ClusterInformation: Sendable {
     func metrics() async -> [MetricFamily]
 
     /// The traffic counters that each member reports, keyed by `node.id`. Unreachable members are omitted.
-    func traffic() async -> [String: MemberTraffic]
+    func traffic() async -> [String: MemberTrafficCounters]
 
-    func writeRoute() async -> WriteRoute
+    func writeRoute() async -> APIWriteDestination
     /// The LSN of a transaction that this node has just committed as leader. Nil if the transaction changed nothing or
     /// its LSN is unavailable; the write succeeded in either case.
     func waitForWrite(gtid: GTID?) async -> LSN?
     /// Generates a Snowflake ID, below 2^63, on this node.
     func nextID() async throws -> UInt64
 
-    func readTargets() async -> ReadTargets
+    func readTargets() async -> APIReadTargets
     /// Whether this node holds the leader lease, so that no other node can have become leader.
     func holdsLease() async -> Bool
 
@@ -41,25 +41,25 @@ public protocol ClusterInformation: Sendable {
     func prepareIdempotency(account: String) async throws
 }
 
-public enum WriteRoute: Sendable {
+public enum APIWriteDestination: Sendable {
     /// This node is the leader and its database is writable. The pool's account must not bypass `read_only` (SUPER,
     /// READ ONLY ADMIN): a write that races with a demotion must fail.
     case local(SQLPool)
-    case forward(ForwardTarget)
+    case forward(LeaderAPITarget)
     case unavailable(reason: String, retryAfterSeconds: Int)
 }
 
 /// The databases that can currently serve a query received by this node.
-public struct ReadTargets: Sendable {
+public struct APIReadTargets: Sendable {
     /// This node's database; nil if it is not running or lags by more than `proxy.max_staleness_seconds`.
     public var here: SQLPool?
     public var leads: Bool
     /// The leader's API, when that is another node.
-    public var leader: ForwardTarget?
+    public var leader: LeaderAPITarget?
     /// Why there is no leader to read from.
     public var reason: String
 
-    public init(here: SQLPool? = nil, leads: Bool = false, leader: ForwardTarget? = nil, reason: String = "") {
+    public init(here: SQLPool? = nil, leads: Bool = false, leader: LeaderAPITarget? = nil, reason: String = "") {
         self.here = here
         self.leads = leads
         self.leader = leader
@@ -70,22 +70,22 @@ public struct ReadTargets: Sendable {
 /// The administrative operations behind the HTTP API. Any node accepts a request. If the operation needs the leader, a
 /// follower throws ``AdministrationError/notLeader(_:)`` and the API forwards the request, one hop at most.
 public protocol ClusterAdministration: Sendable {
-    /// - Returns: The response body, whose schema ``APIOperation`` names for each route.
-    func perform(_ command: AdministrationCommand) async throws(AdministrationError) -> any Encodable & Sendable
+    /// - Returns: The response body, whose schema ``OpenAPIOperation`` names for each route.
+    func perform(_ command: AdminAPIOperation) async throws(AdministrationError) -> any Encodable & Sendable
 }
 
 /// A decoded administrative request. Members are named by their `node.id`.
-public enum AdministrationCommand: Sendable {
-    case addMember(MemberAddition)
+public enum AdminAPIOperation: Sendable {
+    case addMember(AddMemberRequest)
     case removeMember(id: String)
     /// Returns when the role change is committed. A promoted learner votes once it has caught up.
     case changeRole(id: String, RoleChangeRequest)
     /// Transfers leadership to the requested member or to the best candidate. Returns when the new leader is known.
     case switchover(SwitchoverRequest)
     /// Starts replacing a member's database with a copy of another member's. Returns when the member has been notified.
-    case rebuild(id: String, RebuildRequest)
+    case rebuild(id: String, MemberRebuildRequest)
     /// Starts comparing the members' rows. ``NodeStatus/verification`` reports the progress.
-    case verify(VerificationRequest)
+    case verify(DataVerificationRequest)
     case stopVerification
     /// Starts, inspects, finishes or aborts the import of a running server's data into the cluster.
     case importData(ImportRequest)
@@ -95,30 +95,30 @@ public enum AdministrationCommand: Sendable {
     // MARK: Commands that are never forwarded to the leader
 
     /// Suspends automatic repairs cluster-wide for the given seconds; 0 resumes them.
-    case pause(PauseRequest)
+    case pause(AutoRepairPauseRequest)
     /// Restarts this node's database to run another MariaDB release. Returns when the restart has begun.
     case restartDatabase
     /// Accepts this node's possibly incomplete database when no other can be copied.
     case trustDatabase
     /// Renews this node's certificate, and its key if that was stolen.
-    case renewCertificate(CertificateRenewalRequest)
+    case renewCertificate(CertificateRenewalOptions)
     /// Forces a new quorum from this node alone after a majority of hosts is lost.
-    case recover(RecoveryRequest)
+    case recover(QuorumRecoveryRequest)
     /// Starts a full backup.
     case backUp
     /// Resumes this node's bridge site after an administrator fixed the cause of a stop.
     case retryBridge(BridgeRetryRequest)
     /// Starts replacing the data of this node's bridge site with the other site's.
-    case reloadSite(SiteReloadRequest)
+    case reloadSite(SiteDataReloadRequest)
     case showSiteReload
     /// Returns the conflicting row that stopped the applier of this node's site.
     case showBridgeConflict
     /// Lists this node's exports of orphaned transactions, oldest first.
     case listOrphanExports
-    /// Returns a page of orphaned transactions. `from` is ``OrphanPage/next`` of the previous page, or 0.
+    /// Returns a page of orphaned transactions. `from` is ``OrphanTransactionPage/next`` of the previous page, or 0.
     case showOrphans(export: String, from: Int)
     /// Writes an export's transactions to the primary, and lets a diverged site rejoin. Returns when that is done.
-    case applyOrphans(export: String, OrphanRequest)
+    case applyOrphans(export: String, OrphanResolutionRequest)
     /// Discards an export's orphaned transactions and lets a diverged site rejoin. The files are kept.
-    case discardOrphans(export: String, OrphanRequest)
+    case discardOrphans(export: String, OrphanResolutionRequest)
 }

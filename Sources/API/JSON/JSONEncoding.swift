@@ -11,18 +11,18 @@ extension JSONEncoder {
 
 /// How 64-bit integers are encoded in JSON. JavaScript and other clients read numbers as doubles and round beyond 2^53,
 /// so `?big_integers=string` requests strings.
-enum BigIntegerEncoding: String, CaseIterable, Sendable {
+enum JSONBigIntEncoding: String, CaseIterable, Sendable {
     case number
     case string
 }
 
-enum RowID: Sendable, Hashable, Codable {
+enum PrimaryKeyValue: Sendable, Hashable, Codable {
     case number(UInt64)
     case negative(Int64)
     case text(String)
 
     /// The key as a string, for clients whose JSON numbers have only 53 bits of precision.
-    var asText: RowID {
+    var asText: PrimaryKeyValue {
         switch self {
         case .number(let number): .text(String(number))
         case .negative(let number): .text(String(number))

@@ -72,7 +72,7 @@ struct JSONParser {
     }
 
     private mutating func object() throws(JSONError) -> JSONValue {
-        var members: [JSONMember] = []
+        var members: [JSONObjectField] = []
         var names: Set<String> = []
         if take("}") { return .object([]) }
         repeat {
@@ -81,7 +81,7 @@ struct JSONParser {
             let name = try string()
             guard names.insert(name).inserted else { throw error("the name \"\(name)\" appears twice") }
             guard take(":") else { throw error("':' is expected") }
-            members.append(JSONMember(name: name, value: try value()))
+            members.append(JSONObjectField(name: name, value: try value()))
         } while take(",")
         guard take("}") else { throw error("',' or '}' is expected") }
         return .object(members)

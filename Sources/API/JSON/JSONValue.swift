@@ -7,7 +7,7 @@ enum JSONValue: Sendable, Hashable {
     case string(String)
     case array([JSONValue])
     /// An object's members in source order. Their names are unique.
-    case object([JSONMember])
+    case object([JSONObjectField])
 
     /// The name of the value's JSON type, for error messages.
     var kindName: String {
@@ -28,7 +28,7 @@ enum JSONValue: Sendable, Hashable {
         case .array(let elements): .array(elements.map(\.canonical))
         case .object(let members):
             .object(
-                members.map { JSONMember(name: $0.name, value: $0.value.canonical) }
+                members.map { JSONObjectField(name: $0.name, value: $0.value.canonical) }
                     .sorted { $0.name.unicodeScalars.lexicographicallyPrecedes($1.name.unicodeScalars) })
         }
     }
@@ -84,7 +84,7 @@ enum JSONValue: Sendable, Hashable {
     }
 }
 
-struct JSONMember: Sendable, Hashable {
+struct JSONObjectField: Sendable, Hashable {
     var name: String
     var value: JSONValue
 }
@@ -94,6 +94,6 @@ extension JSONValue: ExpressibleByStringLiteral, ExpressibleByDictionaryLiteral 
 
     /// Creates an object with its members in the order written. Members whose value is nil are omitted.
     init(dictionaryLiteral members: (String, JSONValue?)...) {
-        self = .object(members.compactMap { name, value in value.map { JSONMember(name: name, value: $0) } })
+        self = .object(members.compactMap { name, value in value.map { JSONObjectField(name: name, value: $0) } })
     }
 }

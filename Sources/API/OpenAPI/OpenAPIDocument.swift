@@ -7,11 +7,11 @@ struct OpenAPIDocument {
     /// - Parameter routes: The routes to describe, each like `GET /status`.
     /// - Throws: If a schema is not valid JSON, which a test rules out.
     init(routes: Set<String>) throws(JSONError) {
-        let operations = APIOperation.all.filter { routes.contains("\($0.method) \($0.path)") }
-        var paths: [JSONMember] = []
+        let operations = OpenAPIOperation.all.filter { routes.contains("\($0.method) \($0.path)") }
+        var paths: [JSONObjectField] = []
         for path in operations.map(\.path) where !paths.contains(where: { $0.name == path }) {
             let methods = try operations.filter { $0.path == path }.map(Self.describe)
-            paths.append(JSONMember(name: path, value: .object(methods)))
+            paths.append(JSONObjectField(name: path, value: .object(methods)))
         }
         json = [
             "openapi": "3.1.0",
@@ -28,7 +28,7 @@ struct OpenAPIDocument {
 
     private static func parse(_ text: String) throws(JSONError) -> JSONValue { try JSONParser.parse(Array(text.utf8)) }
 
-    private static func describe(_ operation: APIOperation) throws(JSONError) -> JSONMember {
+    private static func describe(_ operation: OpenAPIOperation) throws(JSONError) -> JSONObjectField {
         let description = [operation.description, operation.access.rawValue].filter { !$0.isEmpty }.joined(
             separator: " ")
         let parameters = try operation.parameters.map(parameter)
@@ -44,10 +44,10 @@ struct OpenAPIDocument {
             "responses": responses(operation),
             "security": operation.access == .nothing ? nil : try parse(#"[{},{"bearer":[]}]"#),
         ]
-        return JSONMember(name: operation.method.lowercased(), value: value)
+        return JSONObjectField(name: operation.method.lowercased(), value: value)
     }
 
-    private static func parameter(_ parameter: APIOperation.Parameter) throws(JSONError) -> JSONValue {
+    private static func parameter(_ parameter: OpenAPIOperation.Parameter) throws(JSONError) -> JSONValue {
         [
             "name": .string(parameter.name),
             "in": .string(parameter.location.rawValue),
@@ -57,9 +57,9 @@ struct OpenAPIDocument {
         ]
     }
 
-    private static func responses(_ operation: APIOperation) -> JSONValue {
-        func response(_ code: Int, _ content: JSONValue) -> JSONMember {
-            JSONMember(
+    private static func responses(_ operation: OpenAPIOperation) -> JSONValue {
+        func response(_ code: Int, _ content: JSONValue) -> JSONObjectField {
+            JSONObjectField(
                 name: "\(code)",
                 value: ["description": .string(statusDescriptions[code] ?? "An error."), "content": content])
         }
@@ -85,7 +85,7 @@ struct OpenAPIDocument {
 
 /// `GET /openapi.json`. Must be added last, because it describes the routes already in the router.
 enum OpenAPIRoutes {
-    static func add(to group: RouterGroup<APIContext>, describing router: Router<APIContext>) {
+    static func add(to group: RouterGroup<APIRequestContext>, describing router: Router<APIRequestContext>) {
         // Exclude the generated HEAD routes, and include this route, which is not registered yet.
         var routes = Set(router.routes.filter { $0.method != .head }.map { "\($0.method) \($0.path)" })
         routes.insert("GET /openapi.json")

@@ -4,7 +4,7 @@ enum OpenAPISchemas {
 
     private static let problems = """
         "Problem": {"type":"object","description":"RFC 9457.","required":["type","title","status","detail"],"properties":{
-            "type":{"type":"string","enum":[\(Problem.Kind.allCases.map { "\"\($0.urn)\"" }.joined(separator: ","))]},
+            "type":{"type":"string","enum":[\(HTTPProblem.Kind.allCases.map { "\"\($0.urn)\"" }.joined(separator: ","))]},
             "title":{"type":"string"},"status":{"type":"integer"},
             "detail":{"type":"string","description":"What happened and what to do."},
             "errno":{"type":"integer","description":"MariaDB's error number."},"sqlstate":{"type":"string"},
@@ -48,7 +48,7 @@ enum OpenAPISchemas {
             "expect_rows":{"type":"integer","minimum":0,
             "description":"Everything is rolled back, with 409, when another number of rows is affected."}}},
         "Transaction": {"type":"object","additionalProperties":false,"required":["operations"],"properties":{"operations":{"type":"array",
-            "minItems":1,"maxItems":\(WriteOperation.countMax),"items":{"$ref":"#/components/schemas/Operation"}}},
+            "minItems":1,"maxItems":\(APITransactionStep.countMax),"items":{"$ref":"#/components/schemas/Operation"}}},
             "examples":[{"operations":[{"sql":"UPDATE accounts SET balance = balance - ? WHERE id = ? AND balance >= ?",
             "params":[5,1,5],"expect_rows":1},{"insert":{"table":"transfers","values":{"source":1,"amount":5}}}]}]},
         "WriteAnswer": {"type":"object","required":["lsn","gtid","id","affected_rows"],"properties":{

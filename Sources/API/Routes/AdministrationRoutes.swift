@@ -6,11 +6,11 @@ import NIOCore
 /// The routes that call ``ClusterAdministration``: membership, switchover, backups, imports, the bridge and orphans.
 struct AdministrationRoutes {
     let administration: any ClusterAdministration
-    let intake: RequestIntake
+    let intake: HTTPRequestBodyReader
     /// How long a forwarded administrative request may take on the leader.
     private let timeout = Duration.seconds(60)
 
-    func add(to router: RouterGroup<APIContext>) {
+    func add(to router: RouterGroup<APIRequestContext>) {
         router.post("/cluster/members", use: handler(needsBody: true) { .addMember($0) })
         router.delete("/cluster/members/{id}") { request, context in
             let id = try context.parameters.require("id")
@@ -42,21 +42,21 @@ struct AdministrationRoutes {
     }
 
     /// Registers the routes that only report a job's progress, and so need no admin role.
-    func addStatus(to router: RouterGroup<APIContext>) {
+    func addStatus(to router: RouterGroup<APIRequestContext>) {
         router.get("/bridge/reload", use: handler(for: .showSiteReload))
         router.get("/cluster/import", use: handler(for: .importData(ImportRequest(.status))))
     }
 
     /// Registers `/orphans`. The responses contain row data, so even reading them needs the admin role.
-    private func addOrphans(to router: RouterGroup<APIContext>) {
-        @Sendable func export(_ context: APIContext) throws -> String {
+    private func addOrphans(to router: RouterGroup<APIRequestContext>) {
+        @Sendable func export(_ context: APIRequestContext) throws -> String {
             let name = try context.parameters.require("name")
             return name.removingPercentEncoding ?? name
         }
         router.get("/orphans", use: handler(for: .listOrphanExports))
         router.get("/orphans/{name}") { request, context in
             guard let first = Int(request.uri.queryParameters["from"] ?? "0"), first >= 0 else {
-                throw Problem.badRequest("The parameter 'from' must be a whole number, 0 or more.")
+                throw HTTPProblem.badRequest("The parameter 'from' must be a whole number, 0 or more.")
             }
             let name = try export(context)
             return try await respond(to: request) { (_: EmptyBody) in .showOrphans(export: name, from: first) }
@@ -69,7 +69,7 @@ struct AdministrationRoutes {
         }
     }
 
-    private func validate(_ command: AdministrationCommand) throws(Problem) {
+    private func validate(_ command: AdminAPIOperation) throws(HTTPProblem) {
         if case .addMember(let request) = command, request.id.isEmpty || request.address.isEmpty {
             throw .badRequest("The fields 'id' and 'address' must not be empty.")
         }
@@ -84,19 +84,19 @@ struct AdministrationRoutes {
     // MARK: Decoding and forwarding
 
     private struct EmptyBody: Decodable {}
-    private typealias RouteHandler = @Sendable (Request, APIContext) async throws -> Response
+    private typealias RouteHandler = @Sendable (Request, APIRequestContext) async throws -> Response
 
     private func handler<Body: Decodable & Sendable>(
-        needsBody: Bool = false, _ makeCommand: @escaping @Sendable (Body) -> AdministrationCommand
+        needsBody: Bool = false, _ makeCommand: @escaping @Sendable (Body) -> AdminAPIOperation
     ) -> RouteHandler {
         { request, _ in try await respond(to: request, needsBody: needsBody, makeCommand) }
     }
 
-    private func handler(for command: AdministrationCommand) -> RouteHandler { handler { (_: EmptyBody) in command } }
+    private func handler(for command: AdminAPIOperation) -> RouteHandler { handler { (_: EmptyBody) in command } }
 
     /// Runs the request's command, or forwards the request if it needs the leader. An empty body counts as `{}`.
     private func respond<Body: Decodable>(
-        to request: Request, needsBody: Bool = false, _ makeCommand: (Body) throws -> AdministrationCommand
+        to request: Request, needsBody: Bool = false, _ makeCommand: (Body) throws -> AdminAPIOperation
     ) async throws -> Response {
         try await intake.receive(request, needsBody: needsBody) { body in
             let command = try makeCommand(decode(Body.self, body))
@@ -105,26 +105,26 @@ struct AdministrationRoutes {
                 let result = try await administration.perform(command)
                 return APIResponse.json(result)
             } catch {
-                guard case .notLeader(let target?) = error else { throw Problem(error) }
+                guard case .notLeader(let target?) = error else { throw HTTPProblem(error) }
                 return try await forward(request, body: body, to: target)
             }
         }
     }
 
     private func forward(
-        _ request: Request, body: ByteBuffer, to target: ForwardTarget
-    ) async throws(Problem) -> Response {
+        _ request: Request, body: ByteBuffer, to target: LeaderAPITarget
+    ) async throws(HTTPProblem) -> Response {
         do {
             return try await intake.forwarder.forward(request, body: body, to: target, timeout: timeout)
         } catch {
             guard error.kind == .unknownOutcome else { throw error }
             // The forwarder's message advises checking a row, which does not apply to administration.
-            throw Problem(
+            throw HTTPProblem(
                 AdministrationError.timedOut(reason: "The request was sent to the leader, which did not answer."))
         }
     }
 
-    private func decode<Body: Decodable>(_ type: Body.Type, _ body: ByteBuffer) throws(Problem) -> Body {
+    private func decode<Body: Decodable>(_ type: Body.Type, _ body: ByteBuffer) throws(HTTPProblem) -> Body {
         let data = body.readableBytes == 0 ? Data("{}".utf8) : Data(body.readableBytesView)
         do {
             return try JSONDecoder().decode(type, from: data)
@@ -147,17 +147,17 @@ struct AdministrationRoutes {
     }
 }
 
-extension Problem {
+extension HTTPProblem {
     init(_ error: AdministrationError) {
         switch error {
         case .notLeader:
             self = .unavailable("No leader is known, or its API is switched off.", retryAfterSeconds: 2)
         case .invalid(let reason): self = .badRequest(reason)
-        case .notFound(let reason): self = Problem(.notFound, status: 404, reason)
-        case .refused(let reason): self = Problem(.refused, status: 409, reason)
+        case .notFound(let reason): self = HTTPProblem(.notFound, status: 404, reason)
+        case .refused(let reason): self = HTTPProblem(.refused, status: 409, reason)
         case .unavailable(let reason, let seconds): self = .unavailable(reason, retryAfterSeconds: seconds)
         case .timedOut(let reason):
-            self = Problem(
+            self = HTTPProblem(
                 .unknownOutcome, status: 504, "\(reason) It may still take effect: see GET /cluster and GET /events.")
         }
     }

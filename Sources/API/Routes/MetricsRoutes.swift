@@ -4,11 +4,11 @@ import Synchronization
 
 /// `GET /metrics`, for Prometheus.
 struct MetricsRoutes {
-    let cluster: any ClusterInformation
+    let cluster: any ClusterStateProvider
     let metrics: APIMetrics
-    let tokens: SharedTokenRegistry
+    let tokens: LockedAPITokenRegistry
 
-    func add(to router: RouterGroup<APIContext>) {
+    func add(to router: RouterGroup<APIRequestContext>) {
         router.get("/metrics") { _, _ in
             Self.response(await cluster.metrics() + metrics.families + [issued])
         }
@@ -45,7 +45,7 @@ final class APIMetrics: RouterMiddleware {
     private static let seriesMax = 2_000
 
     func handle(
-        _ request: Request, context: APIContext, next: (Request, APIContext) async throws -> Response
+        _ request: Request, context: APIRequestContext, next: (Request, APIRequestContext) async throws -> Response
     ) async throws -> Response {
         let begun = ContinuousClock.now
         state.withLock { $0.inFlight += 1 }

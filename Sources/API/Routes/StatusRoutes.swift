@@ -6,9 +6,9 @@ import Hummingbird
 struct StatusRoutes {
     static let eventsMax = 1000
 
-    let cluster: any ClusterInformation
+    let cluster: any ClusterStateProvider
 
-    func add(to router: RouterGroup<APIContext>) {
+    func add(to router: RouterGroup<APIRequestContext>) {
         router.get("/status") { _, _ in APIResponse.json(await cluster.status()) }
         router.get("/cluster") { _, _ in APIResponse.json(await cluster.cluster()) }
         router.get("/cluster/nodes") { _, _ in APIResponse.json(await cluster.cluster().members) }
@@ -18,7 +18,7 @@ struct StatusRoutes {
                 await cluster.proxyPolled(proxy, drained: query["drained"].flatMap { UInt32($0) } ?? 0)
             }
             guard let route = await cluster.route() else {
-                throw Problem(.notFound, status: 404, "This node has no routing information for proxies.")
+                throw HTTPProblem(.notFound, status: 404, "This node has no routing information for proxies.")
             }
             return APIResponse.json(route)
         }
@@ -26,7 +26,7 @@ struct StatusRoutes {
             var limit = 100
             if let text = request.uri.queryParameters["limit"] {
                 guard let number = Int(text), number > 0 else {
-                    throw Problem.badRequest("limit must be a whole number above 0, not '\(text)'.")
+                    throw HTTPProblem.badRequest("limit must be a whole number above 0, not '\(text)'.")
                 }
                 limit = min(number, StatusRoutes.eventsMax)
             }
@@ -38,10 +38,10 @@ struct StatusRoutes {
 /// `GET /health` and `GET /health/galera`. They need no token, so that load balancers can use them. The reason for a
 /// failure is shown only to callers who may read the status.
 struct HealthRoutes {
-    let cluster: any ClusterInformation
-    let policy: AccessPolicy
+    let cluster: any ClusterStateProvider
+    let policy: APIAccessPolicy
 
-    func add(to router: Router<APIContext>) {
+    func add(to router: Router<APIRequestContext>) {
         router.get("/health") { request, context in
             Self.response(await cluster.health(), showsReason: await policy.mayRead(request, context))
         }
@@ -51,7 +51,7 @@ struct HealthRoutes {
             var endpoints = await cluster.galeraEndpoints()
             if let wanted { endpoints.removeAll { $0.endpoint != wanted } }
             if endpoints.isEmpty {
-                throw Problem(
+                throw HTTPProblem(
                     .notFound, status: 404,
                     wanted.map { "No Galera endpoint \($0) is configured." }
                         ?? "This node bridges no Galera cluster.")
@@ -64,7 +64,7 @@ struct HealthRoutes {
         }
     }
 
-    static func response(_ health: Health, showsReason: Bool) -> Response {
+    static func response(_ health: HealthCheckResult, showsReason: Bool) -> Response {
         switch health {
         case .ok: return APIResponse.json(["status": "ok"])
         case .failing(let reason):
@@ -74,8 +74,8 @@ struct HealthRoutes {
     }
 }
 
-extension AccessPolicy {
-    func mayRead(_ request: Request, _ context: APIContext) async -> Bool {
+extension APIAccessPolicy {
+    func mayRead(_ request: Request, _ context: APIRequestContext) async -> Bool {
         var context = context
         await context.identifyCaller(of: request)
         return refusal(.read, peer: context.peer, authority: request.head.authority, headers: request.headers) == nil

@@ -10,7 +10,7 @@ import Probes
 import ServiceLifecycle
 import TLS
 
-/// Serves a router on the configured TCP address and Unix socket, for both ``HTTPAPI`` and ``StandaloneAPI``.
+/// Serves a router on the configured TCP address and Unix socket, for both ``HTTPAPI`` and ``StandaloneProxyAPI``.
 struct APIListener: CustomStringConvertible {
     let configuration: HTTPAPIConfiguration
     let group: any EventLoopGroup
@@ -21,20 +21,20 @@ struct APIListener: CustomStringConvertible {
     var description: String { "the HTTP API at \(configuration.host):\(configuration.port)" }
 
     /// Builds a router whose routes all get request IDs, metrics and RFC 9457 error responses.
-    static func router(_ addRoutes: (Router<APIContext>, APIMetrics) -> Void) -> Router<APIContext> {
-        let router = Router(context: APIContext.self, options: .autoGenerateHeadEndpoints)
+    static func router(_ addRoutes: (Router<APIRequestContext>, APIMetrics) -> Void) -> Router<APIRequestContext> {
+        let router = Router(context: APIRequestContext.self, options: .autoGenerateHeadEndpoints)
         let metrics = APIMetrics()
-        let allowed = AllowedMethods()
+        let allowed = AllowedHTTPMethods()
         router.add(middleware: RequestIDMiddleware())
         router.add(middleware: metrics)
-        router.add(middleware: ProblemMiddleware(allowed: allowed))
+        router.add(middleware: ErrorResponseMiddleware(allowed: allowed))
         addRoutes(router, metrics)
         allowed.record(from: router)
         return router
     }
 
     /// Serves `router`, and runs `services` alongside it, until graceful shutdown.
-    func run(_ router: Router<APIContext>, services: [any Service] = []) async throws {
+    func run(_ router: Router<APIRequestContext>, services: [any Service] = []) async throws {
         defer { if let socket = configuration.socket { unlink(socket) } }
         let responder = router.buildResponder()
         var application = Application(
@@ -53,15 +53,15 @@ struct APIListener: CustomStringConvertible {
                     eventLoopGroupProvider: .shared(group), logger: logger))
         }
         do { try await application.run() } catch let error as IOError {
-            throw HTTPAPIError.bind(configuration, error)
+            throw APIListenError.bind(configuration, error)
         }
     }
 }
 
-public struct HTTPAPIError: Error, Sendable, CustomStringConvertible {
+public struct APIListenError: Error, Sendable, CustomStringConvertible {
     public let description: String
 
-    static func bind(_ configuration: HTTPAPIConfiguration, _ error: IOError) -> HTTPAPIError {
+    static func bind(_ configuration: HTTPAPIConfiguration, _ error: IOError) -> APIListenError {
         let address = "\(configuration.host):\(configuration.port)"
         let reason =
             switch error.errnoCode {
@@ -70,7 +70,7 @@ public struct HTTPAPIError: Error, Sendable, CustomStringConvertible {
             case EACCES: "the port needs more rights than the agent has"
             default: error.description
             }
-        return HTTPAPIError(description: "cannot listen on \(address): \(reason); change api.bind_address")
+        return APIListenError(description: "cannot listen on \(address): \(reason); change api.bind_address")
     }
 }
 
@@ -120,32 +120,33 @@ final class ExpectContinueHandler: ChannelInboundHandler, RemovableChannelHandle
 }
 
 /// Serves `GET /health` for load balancers, `/status` for people and `/metrics` for Prometheus.
-public struct StandaloneAPI: Service, CustomStringConvertible {
+public struct StandaloneProxyAPI: Service, CustomStringConvertible {
     private let listener: APIListener
-    private let proxy: any ProxyInformation
+    private let proxy: any ProxyStatusProvider
     public var description: String { listener.description }
 
     /// - Parameter configuration: Only the listener, token, loopback role and TLS settings are used.
     /// - Parameter onListening: Called once, with the port that was bound.
     public init(
-        _ configuration: HTTPAPIConfiguration, proxy: any ProxyInformation, group: any EventLoopGroup, logger: Logger,
+        _ configuration: HTTPAPIConfiguration, proxy: any ProxyStatusProvider, group: any EventLoopGroup,
+        logger: Logger,
         onListening: @escaping @Sendable (_ port: Int) async -> Void = { _ in }
     ) {
         listener = APIListener(configuration: configuration, group: group, logger: logger, onListening: onListening)
         self.proxy = proxy
     }
 
-    /// - Throws: ``HTTPAPIError`` when the address cannot be bound.
+    /// - Throws: ``APIListenError`` when the address cannot be bound.
     public func run() async throws { try await listener.run(APIListener.router(addRoutes)) }
 
-    private func addRoutes(to router: Router<APIContext>, metrics: APIMetrics) {
-        let policy = AccessPolicy(
+    private func addRoutes(to router: Router<APIRequestContext>, metrics: APIMetrics) {
+        let policy = APIAccessPolicy(
             token: listener.configuration.token, loopbackRole: listener.configuration.loopbackRole)
         router.get("/health") { [proxy] request, context in
             HealthRoutes.response(await proxy.health(), showsReason: await policy.mayRead(request, context))
         }
         let reading = router.group("").add(
-            middleware: AccessMiddleware(policy: policy, permission: .read, audit: AccessAudit(), limiter: nil))
+            middleware: AccessMiddleware(policy: policy, permission: .read, audit: APIAuditLog(), limiter: nil))
         reading.get("/status") { [proxy] _, _ in
             let status = await proxy.status()
             return APIResponse.json(status)
@@ -154,10 +155,10 @@ public struct StandaloneAPI: Service, CustomStringConvertible {
     }
 }
 
-/// The state that a standalone proxy exposes through ``StandaloneAPI``. Every method must return at once.
-public protocol ProxyInformation: Sendable {
+/// The state that a standalone proxy exposes through ``StandaloneProxyAPI``. Every method must return at once.
+public protocol ProxyStatusProvider: Sendable {
     /// Reports failure if the proxy has no database to send statements to.
-    func health() async -> Health
+    func health() async -> HealthCheckResult
     /// The response body of `GET /status`.
     func status() async -> any Encodable & Sendable
     /// The proxy's Prometheus metrics, excluding those of the HTTP API.

@@ -7,69 +7,69 @@ import TLS
 /// The HTTP API server. On graceful shutdown it finishes the requests in flight and then returns.
 public struct HTTPAPI: Service, CustomStringConvertible {
     private let listener: APIListener
-    private let cluster: any ClusterInformation
+    private let cluster: any ClusterStateProvider
     private let administration: any ClusterAdministration
-    private let consoleFeed: ConsoleFeed
+    private let consoleFeed: WebConsoleFeed
     public var description: String { listener.description }
 
     /// - Parameter group: The event loops for HTTP connections. Must not be the replication loop.
     /// - Parameter onListening: Called once, with the port that was bound.
     public init(
-        _ configuration: HTTPAPIConfiguration, cluster: any ClusterInformation,
+        _ configuration: HTTPAPIConfiguration, cluster: any ClusterStateProvider,
         administration: any ClusterAdministration, group: any EventLoopGroup, logger: Logger,
         onListening: @escaping @Sendable (_ port: Int) async -> Void = { _ in }
     ) {
         listener = APIListener(configuration: configuration, group: group, logger: logger, onListening: onListening)
         self.cluster = cluster
         self.administration = administration
-        consoleFeed = ConsoleFeed(cluster: cluster, logger: logger)
+        consoleFeed = WebConsoleFeed(cluster: cluster, logger: logger)
     }
 
-    /// - Throws: ``HTTPAPIError`` when the address cannot be bound.
+    /// - Throws: ``APIListenError`` when the address cannot be bound.
     public func run() async throws {
         let cleaner = IdempotencyCleaner(
             cluster: cluster, hours: listener.configuration.data.idempotencyHours, logger: listener.logger)
         try await cleaner.run { try await listener.run(router(), services: [consoleFeed]) }
     }
 
-    func router() -> Router<APIContext> { APIListener.router(addRoutes) }
+    func router() -> Router<APIRequestContext> { APIListener.router(addRoutes) }
 
-    private func addRoutes(to router: Router<APIContext>, metrics: APIMetrics) {
+    private func addRoutes(to router: Router<APIRequestContext>, metrics: APIMetrics) {
         let configuration = listener.configuration
-        let policy = AccessPolicy(
+        let policy = APIAccessPolicy(
             token: configuration.token, tokens: configuration.tokens, loopbackRole: configuration.loopbackRole,
             clusterSecret: configuration.clusterSecret, passes: configuration.passes)
-        let intake = RequestIntake(
+        let intake = HTTPRequestBodyReader(
             bodyBytesMax: configuration.bodyBytesMax,
             budget: RequestBodyBudget(
                 bytesMax: configuration.bodyBytesTotalMax, requestsMax: HTTPAPIConfiguration.requestsMax),
-            forwarder: LeaderForwarder(
-                caller: APICaller(
+            forwarder: HTTPLeaderForwarder(
+                caller: AgentHTTPClient(
                     on: listener.group, trust: configuration.trust, members: configuration.members,
                     connectTimeout: configuration.connectTimeout),
                 nodeID: configuration.nodeID,
                 passes: configuration.passes))
         HealthRoutes(cluster: cluster, policy: policy).add(to: router)
-        ConsoleRoutes.addPage(to: router)
-        let audit = AccessAudit(journal: configuration.journal)
+        WebConsoleRoutes.addPage(to: router)
+        let audit = APIAuditLog(journal: configuration.journal)
         let limiter =
-            configuration.requestsPerSecond > 0 ? RateLimiter(perSecond: configuration.requestsPerSecond) : nil
-        func group(_ permission: AccessPolicy.Permission) -> RouterGroup<APIContext> {
+            configuration.requestsPerSecond > 0 ? APIRateLimiter(perSecond: configuration.requestsPerSecond) : nil
+        func group(_ permission: APIAccessPolicy.Permission) -> RouterGroup<APIRequestContext> {
             router.group("").add(
                 middleware: AccessMiddleware(policy: policy, permission: permission, audit: audit, limiter: limiter))
         }
         let reading = group(.read)
         StatusRoutes(cluster: cluster).add(to: reading)
-        ConsoleRoutes(feed: consoleFeed).add(to: reading)
+        WebConsoleRoutes(feed: consoleFeed).add(to: reading)
         MetricsRoutes(cluster: cluster, metrics: metrics, tokens: configuration.tokens).add(to: reading)
         let writing = group(.write)
-        WriteRoutes(
+        WriteAPIRoutes(
             cluster: cluster, intake: intake,
-            executor: WriteExecutor(
-                cluster: cluster, metadata: TableMetadataCache(), timeout: configuration.writeTimeout)
+            executor: APIWriteExecutor(
+                cluster: cluster, metadata: PrimaryKeyMetadataCache(), timeout: configuration.writeTimeout)
         ).add(to: writing)
         SnowflakeIDRoutes(cluster: cluster).add(to: writing)
-        QueryRoutes(service: QueryService(cluster: cluster, settings: configuration.data), intake: intake)
+        QueryAPIRoutes(service: APIQueryDispatcher(cluster: cluster, settings: configuration.data), intake: intake)
             .add(to: group(.query))
         let administrationRoutes = AdministrationRoutes(administration: administration, intake: intake)
         administrationRoutes.add(to: group(.administer))
@@ -86,25 +86,25 @@ public struct HTTPAPIConfiguration: Sendable {
     /// The Unix socket's path, for commands of root and the agent's user, and requests tunnelled by peers.
     public var socket: String?
     /// Opens a connection to another member's API through the peer link.
-    public var members: APICaller.MemberConnector?
+    public var members: AgentHTTPClient.MemberConnector?
     /// The timeout for connecting to the leader when forwarding a request.
     var connectTimeout = Duration.seconds(2)
     /// The secret in `api.token_file`, which grants the admin role.
-    public var token: APIToken?
+    public var token: StaticAPIToken?
     /// The tokens issued by `wolfscale token create`.
-    public var tokens = SharedTokenRegistry()
+    public var tokens = LockedAPITokenRegistry()
     /// The listener's TLS certificate; nil for plain HTTP.
     public var security: ServerCertificate?
     /// The CAs that this node trusts when it forwards a request over HTTPS.
-    public var trust: APITrust?
+    public var trust: APITrustStore?
     /// `api.rate_limit_per_second`, applied per token or IP address; 0 disables the limit.
     public var requestsPerSecond = 0
     /// `api.loopback_role`: the role of local callers that send no token; nil denies them everything.
     public var loopbackRole: APIRole?
     /// The secret that all members share. A request that carries it was authorized by another member.
-    public var clusterSecret: APIToken?
+    public var clusterSecret: StaticAPIToken?
     /// Signs and verifies forwarded requests. If nil, only the shared cluster secret authenticates them.
-    public var passes: MemberAuthenticator?
+    public var passes: ForwardedRequestAuth?
     public var nodeID: String
     /// `api.write_timeout_ms`: how long a client waits for a write to be confirmed.
     public var writeTimeout: Duration
@@ -115,13 +115,13 @@ public struct HTTPAPIConfiguration: Sendable {
     /// The limit on writes, queries and administrative requests in flight.
     static let requestsMax = 1024
     static let connectionsMax = 4096
-    public var data = HTTPDataConfiguration()
+    public var data = APIReadWriteSettings()
     /// Records a line in the node's history for each administrative request, and for denied requests.
     public var journal: @Sendable (String) -> Void = { _ in }
 
     public init(
-        host: String = "127.0.0.1", port: Int = 8080, token: APIToken? = nil, loopbackRole: APIRole? = .admin,
-        clusterSecret: APIToken? = nil, nodeID: String = "", writeTimeout: Duration = .seconds(10),
+        host: String = "127.0.0.1", port: Int = 8080, token: StaticAPIToken? = nil, loopbackRole: APIRole? = .admin,
+        clusterSecret: StaticAPIToken? = nil, nodeID: String = "", writeTimeout: Duration = .seconds(10),
         bodyBytesMax: Int = 16 << 20
     ) {
         self.host = host

@@ -9,7 +9,7 @@ struct RequestIDMiddleware: RouterMiddleware {
     static func isValid(_ id: String) -> Bool { id.isShortName(punctuation: "-_.:") }
 
     func handle(
-        _ request: Request, context: APIContext, next: (Request, APIContext) async throws -> Response
+        _ request: Request, context: APIRequestContext, next: (Request, APIRequestContext) async throws -> Response
     ) async throws -> Response {
         var context = context
         let id = request.headers[.requestID].flatMap { Self.isValid($0) ? $0 : nil } ?? Hexadecimal.randomID()
@@ -25,21 +25,21 @@ struct RequestIDMiddleware: RouterMiddleware {
 }
 
 /// Converts every thrown error, including Hummingbird's own, into an RFC 9457 response.
-struct ProblemMiddleware: RouterMiddleware {
-    let allowed: AllowedMethods
+struct ErrorResponseMiddleware: RouterMiddleware {
+    let allowed: AllowedHTTPMethods
 
     func handle(
-        _ request: Request, context: APIContext, next: (Request, APIContext) async throws -> Response
+        _ request: Request, context: APIRequestContext, next: (Request, APIRequestContext) async throws -> Response
     ) async throws -> Response {
         do {
             return try await next(request, context)
-        } catch let problem as Problem {
+        } catch let problem as HTTPProblem {
             return problem.response
         } catch let error as any HTTPResponseError {
             return problem(error, request)
         } catch {
             context.logger.error("\(request.method) \(request.uri.path) failed", metadata: ["error": "\(error)"])
-            return Problem(.internalError, status: 500, "\(error)").response
+            return HTTPProblem(.internalError, status: 500, "\(error)").response
         }
     }
 
@@ -49,34 +49,34 @@ struct ProblemMiddleware: RouterMiddleware {
         switch code {
         case 404:
             let methods = allowed.methods(for: request.uri.path)
-            guard methods.isEmpty else { return Problem.methodNotAllowed(request, methods) }
-            return Problem(.notFound, status: 404, "There is no \(request.method) \(request.uri.path).").response
+            guard methods.isEmpty else { return HTTPProblem.methodNotAllowed(request, methods) }
+            return HTTPProblem(.notFound, status: 404, "There is no \(request.method) \(request.uri.path).").response
         case 413:
-            return Problem(.tooLarge, status: 413, reason ?? "The body is too large.").response
+            return HTTPProblem(.tooLarge, status: 413, reason ?? "The body is too large.").response
         case 400..<500:
-            return Problem(.badRequest, status: code, reason ?? error.status.reasonPhrase).response
+            return HTTPProblem(.badRequest, status: code, reason ?? error.status.reasonPhrase).response
         default:
-            return Problem(.internalError, status: code, reason ?? error.status.reasonPhrase).response
+            return HTTPProblem(.internalError, status: code, reason ?? error.status.reasonPhrase).response
         }
     }
 }
 
-extension Problem {
+extension HTTPProblem {
     fileprivate static func methodNotAllowed(_ request: Request, _ methods: [String]) -> Response {
         let all = methods.joined(separator: ", ")
         let detail = "There is no \(request.method) \(request.uri.path); the allowed methods are \(all)."
-        var response = Problem(.methodNotAllowed, status: 405, detail).response
+        var response = HTTPProblem(.methodNotAllowed, status: 405, detail).response
         response.headers[.allow] = all
         return response
     }
 }
 
 /// The HTTP methods that each path supports, to tell 405 Method Not Allowed from 404 Not Found.
-final class AllowedMethods: Sendable {
+final class AllowedHTTPMethods: Sendable {
     private let routes = Mutex<[(pattern: [Substring], method: String)]>([])
 
     /// Records the router's routes. Call this after all routes have been added.
-    func record(from router: Router<APIContext>) {
+    func record(from router: Router<APIRequestContext>) {
         let recorded = router.routes.map { (pattern: "\($0.path)".split(separator: "/"), method: $0.method.rawValue) }
         routes.withLock { $0 = recorded }
     }

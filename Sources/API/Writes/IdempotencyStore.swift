@@ -14,14 +14,14 @@ struct IdempotentRequest: Sendable, Hashable {
 
     /// Returns nil if the request has no `Idempotency-Key` header.
     /// - Parameter path: The request's path, without the query string.
-    init?(_ headers: HTTPFields, path: String, body: JSONValue) throws(Problem) {
+    init?(_ headers: HTTPFields, path: String, body: JSONValue) throws(HTTPProblem) {
         guard let text = headers[.idempotencyKey] else { return nil }
         key = try IdempotentRequest.key(text)
-        fingerprint = Digest.sha256(Array("POST \(path)\n\(body.canonical.text)".utf8))
+        fingerprint = CryptoHash.sha256(Array("POST \(path)\n\(body.canonical.text)".utf8))
     }
 
     /// Validates an `Idempotency-Key` value, which may be bare or quoted as an HTTP structured field.
-    static func key(_ text: String) throws(Problem) -> String {
+    static func key(_ text: String) throws(HTTPProblem) -> String {
         var key = text[...]
         if key.count >= 2, key.first == "\"", key.last == "\"" { key = key.dropFirst().dropLast() }
         guard (1...keyBytesMax).contains(key.utf8.count), key.utf8.allSatisfy({ $0 > 0x20 && $0 < 0x7F }) else {
@@ -74,7 +74,7 @@ public enum IdempotencyStore {
     struct StoredResponse: Sendable {
         var fingerprint: [UInt8]
         /// Nil while the outcome is unknown, which happens only for DDL, as it is not transactional.
-        var results: [OperationResult]?
+        var results: [APITransactionStepResult]?
     }
 
     static func isMissing(_ error: SQLError) -> Bool {
@@ -89,7 +89,7 @@ public enum IdempotencyStore {
         var stored = StoredResponse(fingerprint: Hexadecimal.bytes(row[0] ?? "") ?? [])
         if let answer = row[1] {
             do {
-                stored.results = try JSONDecoder().decode([OperationResult].self, from: Data(answer.utf8))
+                stored.results = try JSONDecoder().decode([APITransactionStepResult].self, from: Data(answer.utf8))
             } catch {
                 throw SQLError(
                     kind: .client, message: "the answer kept for this idempotency key can't be read: \(error)")
@@ -108,7 +108,7 @@ public enum IdempotencyStore {
     }
 
     static func save(
-        _ results: [OperationResult], of request: IdempotentRequest, _ session: SQLSession
+        _ results: [APITransactionStepResult], of request: IdempotentRequest, _ session: SQLSession
     ) throws(SQLError) {
         let text: String
         do {
@@ -138,13 +138,13 @@ public enum IdempotencyStore {
 
     // MARK: Error responses
 
-    static let inUse = Problem(
+    static let inUse = HTTPProblem(
         .keyInUse, status: 409, "A request with this Idempotency-Key is still in progress. Repeat it later.",
         retryAfterSeconds: 1)
-    static let reused = Problem(
+    static let reused = HTTPProblem(
         .keyReused, status: 422,
         "This Idempotency-Key belongs to another request: the body or path differs. Nothing was executed.")
-    static let unfinished = Problem(
+    static let unfinished = HTTPProblem(
         .unknownOutcome, status: 409,
         "A request with this Idempotency-Key changed the schema, or was about to, when its leader was lost: whether it was "
             + "executed is not known. Look at the schema, and send what is missing with a new key.")
@@ -157,7 +157,7 @@ struct IdempotencyCleaner: Sendable {
     /// The pause between two delete batches, so that other writes are not starved.
     static let pause = Duration.milliseconds(50)
 
-    let cluster: any ClusterInformation
+    let cluster: any ClusterStateProvider
     let hours: Int
     let logger: Logger
 

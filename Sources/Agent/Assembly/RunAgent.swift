@@ -15,7 +15,7 @@ import UnixSignals
 import WANLink
 
 /// How a new node enters a cluster. An existing member always resumes.
-package enum StartMode: Sendable, Equatable {
+package enum NodeStartMode: Sendable, Equatable {
     /// Makes a new cluster with this node as its first member.
     case bootstrap
     /// Joins through the member at `host:port`. A token first obtains a certificate.
@@ -28,9 +28,9 @@ package enum StartMode: Sendable, Equatable {
 ///
 /// - Parameter stopsOnHangup: SIGHUP stops an agent that runs in a terminal. Otherwise it reloads certificates and
 ///   keys.
-package func runAgent(configuration: Configuration, mode: StartMode, stopsOnHangup: Bool = false) async throws {
+package func runAgent(configuration: Configuration, mode: NodeStartMode, stopsOnHangup: Bool = false) async throws {
     let logger = prepareProcess(stopsOnHangup: stopsOnHangup)
-    let (node, listeners) = try await AgentAssembly(configuration: configuration, logger: logger).assemble(mode)
+    let (node, listeners) = try await AgentBuilder(configuration: configuration, logger: logger).assemble(mode)
     try await serve(node, listeners, stopsOnHangup: stopsOnHangup, logger: logger)
 }
 
@@ -52,14 +52,14 @@ func serve(_ core: any Service, _ listeners: [any Service], stopsOnHangup: Bool 
 }
 
 /// The node as a service: it runs until the shutdown, or until its log fails.
-final class NodeService: Service {
+final class NodeLifecycleService: Service {
     let node: Node
     /// Holds the data directory's lock while the node runs.
-    private let directory: DataDirectory
+    private let directory: AgentDataDirectory
     private let failures: AsyncStream<String>
     private let readiness: ServiceReadiness
 
-    init(node: Node, directory: DataDirectory, failures: AsyncStream<String>, readiness: ServiceReadiness) {
+    init(node: Node, directory: AgentDataDirectory, failures: AsyncStream<String>, readiness: ServiceReadiness) {
         self.node = node
         self.directory = directory
         self.failures = failures
@@ -85,16 +85,16 @@ final class NodeService: Service {
 package func runStandaloneProxy(configuration: Configuration) async throws {
     let logger = prepareProcess()
     for notice in configuration.notices { logger.warning("\(notice)") }
-    let tls = try ServiceTLS(configuration)
+    let tls = try ListenerCertificates(configuration)
     let clock = SystemClock()
     let jobs = await JobRunner(clock: clock, logger: logger)
-    let reloader = await FileReloader(clock: clock, logger: logger)
+    let reloader = await CredentialFileReloader(clock: clock, logger: logger)
     await tls.register(with: reloader)
     await reloader.start(on: jobs)
     // The proxy's number appears only in connection IDs. A high one avoids those of members, which start at 1.
     var settings = try ProxySettings.make(configuration, tls: tls, number: UInt16.random(in: 512...1_023))
     settings.resolvesLoopback = false
-    let accounts = try StandaloneAccounts(configuration)
+    let accounts = try StandaloneProxyAccounts(configuration)
     let readiness = ServiceReadiness(awaiting: configuration.standaloneAPI == nil ? [.proxy] : [.proxy, .api]) {
         SystemdNotifier.send("READY=1\nSTATUS=running")
     }
@@ -103,7 +103,7 @@ package func runStandaloneProxy(configuration: Configuration) async throws {
     ) { _ in readiness.reached(.proxy) }
     // No leader is trusted until one has reported a lease.
     proxy.trustLeader(for: .zero)
-    let poller = try ClusterPoller(
+    let poller = try ProxyTopologyPoller(
         configuration, trust: tls.apiTrust, clock: clock, logger: logger, completedDrain: proxy.completedDrain
     ) { view in
         accounts.use(view)
@@ -123,11 +123,11 @@ package func runStandaloneProxy(configuration: Configuration) async throws {
         // The proxy's own API accepts the token with which it polls the members.
         var settings = HTTPAPIConfiguration(
             host: bind.host == "*" ? "0.0.0.0" : bind.host, port: bind.port,
-            token: try configuration.apiToken().map { APIToken($0) })
+            token: try configuration.apiToken().map { StaticAPIToken($0) })
         settings.security = tls.certificates[.api]
-        let api = StandaloneAPI(
+        let api = StandaloneProxyAPI(
             settings,
-            proxy: StandaloneProxyStatus(proxy: proxy, poller: poller, tls: tls),
+            proxy: ProxyStatusReporter(proxy: proxy, poller: poller, tls: tls),
             group: MultiThreadedEventLoopGroup.singleton, logger: logger
         ) { _ in readiness.reached(.api) }
         listeners.append(api)

@@ -23,12 +23,12 @@ extension Node {
     private func safetyMetrics(_ status: NodeStatus) -> [MetricFamily] {
         var families: [MetricFamily] = []
         if let backups {
-            families += DataProtectionMetrics.backup(
+            families += BackupAndVerifyMetrics.backup(
                 status.backup, backups.schedule, trialDays: configuration.backup.checkDays, failures: backups.failures,
                 now: clock.date)
         }
         if let verification = status.verification {
-            families += DataProtectionMetrics.verification(
+            families += BackupAndVerifyMetrics.verification(
                 verification, everyHours: backend.traits.verifyHours)
         }
         return families
@@ -137,7 +137,7 @@ extension Node {
         [
             .state(
                 "wolfscale_database_state", "1 for the current state of the database.",
-                ServingState.allCases.map(\.rawValue),
+                DatabaseServingState.allCases.map(\.rawValue),
                 is: status.database.state),
             .gauge("wolfscale_database_writable", "1 while the database takes writes.", status.database.writable),
             .gauge(
@@ -255,14 +255,14 @@ extension Node {
     }
 }
 
-enum DataProtectionMetrics {
+enum BackupAndVerifyMetrics {
     /// - Parameter status: The status from the member that takes backups; nil while none does.
     /// - Parameter days: The interval of trial restores; 0 if there are none.
     /// - Parameter failures: The number of failed attempts on this member.
     static func backup(
         _ status: BackupStatus?, _ schedule: BackupSchedule, trialDays days: Int, failures: UInt64, now: Date
     ) -> [MetricFamily] {
-        let copied = status?.lastCopy.flatMap { BackupRecord.time(of: $0) }
+        let copied = status?.lastCopy.flatMap { BaseBackupMetadata.time(of: $0) }
         let logged = time(status?.loggedAt)
         let until = time(status?.restorableUntil)
         return [
@@ -301,7 +301,7 @@ enum DataProtectionMetrics {
     }
 
     /// - Parameter hours: The interval of scheduled verifications; 0 if there are none.
-    static func verification(_ status: VerificationStatus, everyHours hours: Int) -> [MetricFamily] {
+    static func verification(_ status: DataVerificationStatus, everyHours hours: Int) -> [MetricFamily] {
         [
             .gauge(
                 "wolfscale_verification_interval_seconds", "How often all rows are compared (database.verify_hours).",

@@ -78,13 +78,13 @@ extension Node {
     // MARK: Standalone proxies
 
     /// The routing state that standalone proxies poll; nil if the backend does not support them.
-    var route: NodeRoute? {
+    var route: NodeRoutingInfo? {
         guard backend.traits.gatewayRefusal == nil else { return nil }
         let state = backend.routingState
         let isPrimary = state == .primary && cluster.isLeader
         let lease = isPrimary ? cluster.leaderKnownUntil.map { $0.duration(since: clock.now) } ?? .zero : .zero
         let leader = cluster.leader.flatMap { cluster.membership[$0]?.id }
-        return NodeRoute(
+        return NodeRoutingInfo(
             clusterID: identity.clusterID, number: identity.number, node: cluster.membership[identity.number]?.id,
             term: cluster.term,
             // A node that has lost leadership is not reported as the primary, even before its database is fenced.

@@ -56,17 +56,17 @@ extension Node: PeerNetworkDelegate {
     }
 }
 
-extension Node: LocalMember {
+extension Node: PeerMessengerDelegate {
     func apiKey(for member: NodeNumber) -> String { credentials.passes.key(for: member.rawValue) }
 
-    var ownReport: PeerReport {
+    var ownReport: PeerStatusReport {
         var report = peers.makeReport(applied: backend.appliedLSN, database: backend.state)
         (report.drain, report.drained) = (leadership.drain.announced, leadership.drain.completed)
         report.lagSeconds = lagSeconds
         report.condition = condition
         report.orphans = orphanRecords.first?.sqlFile
         report.traffic = ownTraffic
-        report.software = MemberSoftware(agent: AgentVersion.text, mode: backend.status.mode)
+        report.software = MemberSoftwareVersions(agent: AgentVersion.text, mode: backend.status.mode)
         report.tokens = credentials.apiTokens.fingerprint
         report.apiByLink = configuration.apiSocket != nil
         report.renewedKeys = consensus.members.removed.renewed
@@ -82,7 +82,7 @@ extension Node: LocalMember {
         return report
     }
 
-    func received(_ report: PeerReport, from peer: NodeNumber) {
+    func received(_ report: PeerStatusReport, from peer: NodeNumber) {
         let now = clock.now
         timeline.merge((report.story ?? []) + (report.troubles ?? []))
         timeline.observe(report, of: peer, at: now)
@@ -114,15 +114,15 @@ extension Node {
         }
     }
 
-    private func state(of link: LinkState, to peer: NodeNumber) -> ReplicationLinkStatus.State {
+    private func state(of link: PeerLinkStatus, to peer: NodeNumber) -> ReplicationLinkStatus.State {
         if cluster.progress(of: peer)?.state == .needsProvision { return .needsProvision }
         if link.connectedSince == nil { return .down }
         if !link.peerObstacle.isEmpty { return .paused }
         return link.bulkCreditBytes == 0 ? .waiting : .up
     }
 
-    var ownTraffic: MemberTraffic {
-        MemberTraffic(
+    var ownTraffic: MemberTrafficCounters {
+        MemberTrafficCounters(
             commits: consensus.source?.intake.transactions ?? 0,
             commitSeconds: consensus.capture?.intake.commitDurations.seconds ?? 0,
             lagSeconds: lagSeconds,
@@ -132,7 +132,7 @@ extension Node {
     }
 
     /// The traffic counters of all online members, by `node.id`.
-    var traffic: [String: MemberTraffic] {
+    var traffic: [String: MemberTrafficCounters] {
         var traffic = [identity.nodeID: ownTraffic]
         for member in cluster.membership.members {
             if let report = cluster.recentReport(of: member.number) { traffic[member.id] = report.traffic }
@@ -188,7 +188,7 @@ extension Node {
         }
     }
 
-    nonisolated func peerNetwork(_ network: PeerNetwork, copyFor hello: PeerHello) -> CopyStream {
+    nonisolated func peerNetwork(_ network: PeerNetwork, copyFor hello: PeerHello) -> DatabaseCopyResponse {
         NodeLoop.assumeIsolated { unknownMember(hello).map { .refused($0) } ?? backend.openCopy(for: hello.id) }
     }
 
@@ -271,7 +271,7 @@ extension Node {
             return await backend.answer(request) ?? .refused(reason: "\(identity.nodeID) has no database of its own")
         case .recover(_, let request):
             do throws(AdministrationError) {
-                return .recovery(try await MajorityRecovery(consensus).recover(request))
+                return .recovery(try await QuorumLossRecovery(consensus).recover(request))
             } catch {
                 return .refused(reason: error.reason)
             }

@@ -45,7 +45,7 @@ extension Node {
     private static let elections: Set<String> = ["role", "leader"]
 
     /// The five newest events, plus the three newest timeline entries.
-    private var recentEvents: [EventRecord] {
+    private var recentEvents: [ClusterEventRecord] {
         let all = history.recent.filter { !Self.elections.contains($0.kind) }.records
         let timeline = all.indices.filter { all[$0].kind == "cluster" }.prefix(3)
         return all.indices.filter { $0 < 5 || timeline.contains($0) }.map { all[$0] }
@@ -60,15 +60,15 @@ extension Node {
     }
 
     /// The unresolved export of orphans. It is listed until `wolfscale orphans` resolves it, or its folder is removed.
-    var orphanRecords: [OrphanRecord] {
+    var orphanRecords: [OrphanTransactionRecord] {
         guard let orphans = backend.orphans, FileManager.default.fileExists(atPath: orphans.directory) else {
             return []
         }
-        if [.applied, .discarded, .accepted].contains(OrphanFolder(directory: orphans.directory).summary.state) {
+        if [.applied, .discarded, .accepted].contains(OrphanExportFolder(directory: orphans.directory).summary.state) {
             return []
         }
         return [
-            OrphanRecord(
+            OrphanTransactionRecord(
                 gtids: orphans.gtids, transactions: orphans.count, sqlFile: orphans.directory + "/orphans.sql",
                 exportedAt: orphans.exportedAt)
         ]
@@ -101,7 +101,7 @@ extension Node {
         return warnings
     }
 
-    var health: Health {
+    var health: HealthCheckResult {
         guard cluster.leader != nil else { return .failing(reason: "no leader is known") }
         if let obstacle = flow.obstacle ?? environment.logDisk.fault { return .failing(reason: obstacle) }
         if cluster.isLeftBehind { return .failing(reason: "the log no longer reaches back to what this node has") }
@@ -109,13 +109,13 @@ extension Node {
     }
 
     /// Why this node is unhealthy, and since when; nil while it is healthy.
-    var condition: MemberCondition? {
+    var condition: MemberHealthProblem? {
         guard let problem = findProblem() else {
             problemSince = nil
             return nil
         }
         if problemSince?.reason != problem.reason { problemSince = (problem.reason, clock.date) }
-        return MemberCondition(
+        return MemberHealthProblem(
             since: (problemSince?.since ?? clock.date).formatted(.iso8601), reason: problem.reason,
             action: problem.action,
             advice: problem.advice, full: problem.refusesClients,
@@ -177,7 +177,7 @@ extension Node {
     }
 
     /// A standby member's lag: the larger of its transfer lag and its apply lag.
-    private func secondsBehind(_ report: PeerReport) -> Double? {
+    private func secondsBehind(_ report: PeerStatusReport) -> Double? {
         report.logAgeSeconds.map { max($0, report.lagSeconds ?? 0) }
     }
 
@@ -187,7 +187,7 @@ extension Node {
     }
 
     private func state(
-        of member: Member, _ progress: PeerProgress?, _ report: ReceivedReport?, _ contact: Duration?
+        of member: Member, _ progress: PeerProgress?, _ report: ReceivedPeerReport?, _ contact: Duration?
     ) -> MemberState {
         // A member of a standby site stays a learner by design, so it does not count as joining.
         let isJoining = member.promoteTo != nil && !cluster.membership.isStandbySite(member.site)
@@ -201,7 +201,7 @@ extension Node {
         return state(ofDatabase: report.content.database, behind: cluster.committed - report.content.applied)
     }
 
-    private func state(ofDatabase state: ServingState, behind: UInt64) -> MemberState {
+    private func state(ofDatabase state: DatabaseServingState, behind: UInt64) -> MemberState {
         switch state {
         case .diverged, .faulted: .diverged
         case .provisioning: .needsProvision
@@ -215,9 +215,9 @@ extension Node {
     }
 
     /// The condition that is shown for an offline member of a cluster.
-    private func offlineCondition(of member: Member, _ since: String) -> MemberCondition {
+    private func offlineCondition(of member: Member, _ since: String) -> MemberHealthProblem {
         let reason = peers.linkState(of: member.number)?.lastFailure.map { " (\($0))" } ?? ""
-        return MemberCondition(
+        return MemberHealthProblem(
             since: since, reason: "its agent does not answer\(reason)", action: nil, advice: offlineAdvice(reason))
     }
 
@@ -235,9 +235,9 @@ extension Node {
     }
 
     /// The condition that is shown for an offline member of a bridge.
-    private func offlineSiteCondition(of member: Member, _ since: String) -> MemberCondition {
+    private func offlineSiteCondition(of member: Member, _ since: String) -> MemberHealthProblem {
         let leads = primaryMember.map { $0.number == member.number } ?? (member.role == .voter)
-        var condition = MemberCondition(
+        var condition = MemberHealthProblem(
             since: since, reason: "its agent does not answer", action: nil,
             advice: "run `systemctl start wolfscale` there if its host is up")
         guard member.role.hasDatabase else { return condition }
@@ -252,11 +252,11 @@ extension Node {
     }
 }
 
-extension [HistoryEvent] {
+extension [NodeHistoryEvent] {
     /// The events in the API's format, newest first.
-    var records: [EventRecord] {
+    var records: [ClusterEventRecord] {
         reversed().sorted { $0.time > $1.time }.map { event in
-            EventRecord(
+            ClusterEventRecord(
                 time: event.time.formatted(Date.ISO8601FormatStyle(includingFractionalSeconds: true)),
                 kind: event.kind, message: event.reason, term: event.term, lsn: event.lsn)
         }

@@ -25,9 +25,9 @@ final class Node: NodeComponent {
     let environment: NodeEnvironment
     nonisolated let network: PeerNetwork
     let backend: any DatabaseBackend
-    let leadership: Leadership
+    let leadership: LeadershipCoordinator
     let primarySite: PrimarySiteMigration
-    let flow: FlowControl
+    let flow: CommitFlowControl
     let credentials: NodeCredentials
     let address: MemberAddressUpdater
     let timeline: ClusterEventRecorder
@@ -35,26 +35,26 @@ final class Node: NodeComponent {
     let backupCoordinator: BackupCoordinator
     /// Nil without a backup destination.
     let backups: BackupService?
-    let importer: Import?
-    let orphanService: OrphanService
-    let settings: SettingsComparison
+    let importer: DataImportService?
+    let orphanService: OrphanTransactionService
+    let settings: SettingsDriftDetector
     /// This host's proxy, in which other members look for the target of a `KILL`.
     var proxy: MySQLProxy?
     /// The node's current problem, and when it was first seen.
     var problemSince: (reason: String, since: Date)?
-    let raftLog: RaftNoticeLog
+    let raftLog: RaftNoticeLogger
     private let purger: LogPurger
     private var timer: ScheduledTimer?
 
     private static let reconcileInterval = Duration.milliseconds(500)
 
-    init(_ consensus: Consensus, network: PeerNetwork, relayServer: BinlogServer, tls: ServiceTLS) throws {
+    init(_ consensus: Consensus, network: PeerNetwork, relayServer: BinlogServer, tls: ListenerCertificates) throws {
         let (environment, configuration) = (consensus.environment, consensus.configuration)
         self.environment = environment
         self.network = network
-        leadership = Leadership(consensus)
+        leadership = LeadershipCoordinator(consensus)
         primarySite = PrimarySiteMigration(leadership)
-        flow = FlowControl(consensus)
+        flow = CommitFlowControl(consensus)
         purger = LogPurger(consensus)
         credentials = try NodeCredentials(environment, network: network, removed: consensus.members.removed, tls: tls)
         address = MemberAddressUpdater(environment)
@@ -63,7 +63,7 @@ final class Node: NodeComponent {
         backupCoordinator = BackupCoordinator(environment)
         backend =
             switch (configuration.node.role, configuration.replication.mode) {
-            case (.witness, _): Witness(consensus)
+            case (.witness, _): WitnessBackend(consensus)
             case (_, .quorum):
                 try MariaDBBackend(
                     leadership, relayServer: relayServer, flow: flow, timeline: timeline, permits: permits)
@@ -71,10 +71,10 @@ final class Node: NodeComponent {
             }
         backups = backend.jobDatabase.flatMap { [backupCoordinator] in BackupService(environment, $0, backupCoordinator)
         }
-        importer = backend.jobDatabase.map { Import(environment, $0) }
-        orphanService = OrphanService(environment, backend: backend)
-        settings = SettingsComparison(environment, backend: backend)
-        raftLog = RaftNoticeLog(environment)
+        importer = backend.jobDatabase.map { DataImportService(environment, $0) }
+        orphanService = OrphanTransactionService(environment, backend: backend)
+        settings = SettingsDriftDetector(environment, backend: backend)
+        raftLog = RaftNoticeLogger(environment)
         backupCoordinator.own = backups
     }
 

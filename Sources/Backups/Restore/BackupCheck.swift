@@ -5,7 +5,7 @@ import Foundation
 import MariaDBClient
 import Platform
 
-extension ScratchServer {
+extension ScratchRestoreServer {
     /// The outcome of a successful `wolfscale backup check`.
     package struct BackupCheckResult: Encodable {
         package var tables: Int
@@ -20,17 +20,17 @@ extension ScratchServer {
         in catalog: BackupCatalog, of configuration: Configuration, _ progress: @escaping (String) -> Void
     ) async throws -> BackupCheckResult {
         let begun = Date()
-        var (point, sample) = (try RestorePoint.find(.latest, in: catalog), LiveTableChecksums?.none)
+        var (point, sample) = (try BackupRestorePlan.find(.latest, in: catalog), LiveTableChecksums?.none)
         do {
             if let taken = try await LiveTableChecksums.take(configuration) {
-                point = try await RestoreSource(catalog: catalog, target: .gtid(taken.gtid)).point(
+                point = try await RestoreSourceAndTarget(catalog: catalog, target: .gtid(taken.gtid)).point(
                     configuration, progress)
                 sample = taken
             }
         } catch { progress("the rows are not compared with this host's: \(error)") }
         let inventory = try catalog.inventory()
         if let (id, reason) = inventory.unusable.first(where: { $0.key > point.copy.id }) {
-            throw CommandFailure("the backup \(id) cannot be restored: \(reason). Make a new one: wolfscale backup now")
+            throw CLIError("the backup \(id) cannot be restored: \(reason). Make a new one: wolfscale backup now")
         }
         let session = try await restore(point, from: catalog, of: configuration, progress)
         defer { session.close() }
@@ -45,13 +45,13 @@ extension ScratchServer {
             let name = TableName(schema: table[0] ?? "", name: table[1] ?? "").quoted
             let answer = try session.query("CHECK TABLE \(name)").rows.last ?? []
             guard answer.count > 3, answer[2] != "error", answer[3] == "OK" || answer[2] == "note" else {
-                throw CommandFailure(
+                throw CLIError(
                     "the table \(name) is damaged in the backup (\(answer.compactMap { $0 }.joined(separator: " "))). Run CHECK TABLE \(name) on "
                         + "the cluster's hosts, then make a new backup")
             }
         }
         if let table = try sample?.difference(session) {
-            throw CommandFailure(
+            throw CLIError(
                 "the table \(table) has other rows in the backup than at this host, as of \(point.gtid.map { "\($0)" } ?? "then"). Run "
                     + "`wolfscale verify`, which finds the member that is wrong")
         }
@@ -67,7 +67,7 @@ extension ScratchServer {
 /// The checksums of a random sample of live tables at one transaction, for comparison with a restored backup.
 struct LiveTableChecksums {
     let gtid: GTID
-    let tables: [ComparedTable]
+    let tables: [TableChecksumQueries]
     /// The row count and checksum of each table.
     private let sums: [[String?]]
 
@@ -75,18 +75,18 @@ struct LiveTableChecksums {
 
     /// Returns nil if the agent does not manage the database, or the database has no transactions yet.
     static func take(_ configuration: Configuration) async throws -> LiveTableChecksums? {
-        let paths = ServerPaths(dataDirectory: configuration.node.dataDirectory)
+        let paths = MariaDBPaths(dataDirectory: configuration.node.dataDirectory)
         guard configuration.database.managed, FileManager.default.fileExists(atPath: paths.socket) else { return nil }
-        let snapshot = try await RowSnapshot(try RestoredServer(paths: paths).login())
+        let snapshot = try await ConsistentReadSession(try RestoredServerConnector(paths: paths).login())
         defer { snapshot.close() }
         guard let gtid = snapshot.position[0] else { return nil }
         return try await snapshot.read { session throws(SQLError) in
-            let tables = Array(try ComparedTable.find(needsKey: false, session).tables.shuffled().prefix(count))
+            let tables = Array(try TableChecksumQueries.find(needsKey: false, session).tables.shuffled().prefix(count))
             return LiveTableChecksums(gtid: gtid, tables: tables, sums: try Self.sums(of: tables, session))
         }
     }
 
-    private static func sums(of tables: [ComparedTable], _ session: SQLSession) throws(SQLError) -> [[String?]] {
+    private static func sums(of tables: [TableChecksumQueries], _ session: SQLSession) throws(SQLError) -> [[String?]] {
         try tables.map { table throws(SQLError) in try session.query(table.wholeChecksum).rows.first ?? [] }
     }
 

@@ -49,7 +49,7 @@ package final class BackupCoordinator: NodeComponent {
         return Set((others + [request?.id]).compactMap(\.self))
     }
 
-    package func fill(_ report: inout PeerReport) {
+    package func fill(_ report: inout PeerStatusReport) {
         (report.canMakeBackups, report.backup) = (own?.database.isFitForBackup ?? false, own?.report)
         report.backupKeys = own?.keys.ownIDs
         (report.backupKeeper, report.backupAskedMs) = (chosen, request?.id)
@@ -62,7 +62,7 @@ package final class BackupCoordinator: NodeComponent {
         lastKnown?.waiting = nil
         if let newest = status?.lastCopy, newest != request?.after { request = nil }
         guard cluster.isLeader else { return chosen = nil }
-        var candidates = cluster.reports.keys.compactMap { number -> BackupAssignment.Candidate? in
+        var candidates = cluster.reports.keys.compactMap { number -> BackupMemberSelector.Candidate? in
             guard let report = cluster.recentReport(of: number), report.canMakeBackups == true else { return nil }
             return .init(number: number, isPrimary: report.database == .primary, hasKey: hasKey(report.backupKeys))
         }
@@ -73,7 +73,7 @@ package final class BackupCoordinator: NodeComponent {
         let current = chosen ?? cluster.reports.keys.first { cluster.recentReport(of: $0)?.backup != nil }
         if current == nil || candidates.contains(where: { $0.number == current }) { assigneeSeenAt = clock.now }
         let isLost = clock.now - assigneeSeenAt > Self.reassignmentDelay
-        chosen = BackupAssignment.choose(candidates, current: isLost ? nil : current)
+        chosen = BackupMemberSelector.choose(candidates, current: isLost ? nil : current)
     }
 
     private func hasKey(_ ids: [String]?) -> Bool { lastKnown?.key.flatMap { ids?.contains($0) } ?? true }
@@ -97,7 +97,7 @@ package final class BackupCoordinator: NodeComponent {
 }
 
 /// The leader's rule for choosing the one member that takes backups. It keeps the current member where possible.
-enum BackupAssignment {
+enum BackupMemberSelector {
     struct Candidate: Sendable, Equatable {
         var number: NodeNumber
         /// Followers are preferred, because backing up the primary slows its clients down.

@@ -18,11 +18,11 @@ package final class BackupService: NodeComponent {
     package let keys: BackupKeyTracker
     /// The number of failures since the agent started.
     package private(set) var failures: UInt64 = 0
-    let database: any JobDatabase
+    let database: any BackupRestoreDatabase
     /// Opens the destination, and starts the other jobs when they are due.
     let scheduler: Job
-    let archiver: LogArchiver
-    let baseBackup: BaseBackup
+    let archiver: RaftLogArchiver
+    let baseBackup: BaseBackupJob
     private let trial: TrialRestore
     private let coordinator: BackupCoordinator
     private var status = BackupStatus()
@@ -41,7 +41,9 @@ package final class BackupService: NodeComponent {
     private static let recheckDelay = Duration.seconds(5)
 
     /// Returns nil if no backup destination is configured.
-    package init?(_ environment: NodeEnvironment, _ database: any JobDatabase, _ coordinator: BackupCoordinator) {
+    package init?(
+        _ environment: NodeEnvironment, _ database: any BackupRestoreDatabase, _ coordinator: BackupCoordinator
+    ) {
         let settings = environment.configuration.backup
         guard settings.destination != nil, let schedule = BackupSchedule(settings.schedule) else { return nil }
         self.environment = environment
@@ -50,8 +52,8 @@ package final class BackupService: NodeComponent {
         self.coordinator = coordinator
         keys = BackupKeyTracker(environment)
         scheduler = environment.jobs.makeJob("backup scheduling", backoff: .fixed(.seconds(1)))
-        archiver = LogArchiver(environment)
-        baseBackup = BaseBackup(archiver)
+        archiver = RaftLogArchiver(environment)
+        baseBackup = BaseBackupJob(archiver)
         trial = TrialRestore(environment)
     }
 
@@ -95,7 +97,7 @@ package final class BackupService: NodeComponent {
             (servedRequests, status.failure) = (coordinator.requests, nil)
             baseBackup.job.skipBackoff()
         }
-        if isRequested || schedule.isDue(last: newest.flatMap(BackupRecord.time), now: clock.date) {
+        if isRequested || schedule.isDue(last: newest.flatMap(BaseBackupMetadata.time), now: clock.date) {
             baseBackup.job.startIfDue({ try await self.takeBaseBackup(into: catalog) }, onFailure: failed)
         }
         // A trial restore would slow down the primary, so it runs there only if there is no other database.
@@ -112,7 +114,7 @@ package final class BackupService: NodeComponent {
         try await keys.reloadIfUnreadable()
         keys.update()
         let (ring, policy, configuration) = (keys.ring, keys.policy, configuration)
-        let owner = BackupCatalog.Owner(id: identity.clusterID, name: identity.clusterName)
+        let owner = BackupCatalog.OwningCluster(id: identity.clusterID, name: identity.clusterName)
         let (era, state, isRequested) = (cluster.term.era, history.store, !coordinator.requests.isEmpty)
         let (opened, inventory, intervals, lastTrial) = try await BlockingThread.run("backup") {
             let destination = configuration.backup.destination.flatMap { $0.hasPrefix("s3://") ? nil : $0 }
@@ -137,7 +139,7 @@ package final class BackupService: NodeComponent {
         (status.restorableSince, status.restorableUntil) = (interval?.sinceText, interval?.untilText)
         trial.candidate = interval.flatMap { $0.chain.copies.last }.map { ($0, lastTrial?.at) }
         status.provenAt = lastTrial?.at.formatted(.iso8601)
-        let end = ArchivedLogPiece.continuation(of: pieces, from: present.map(\.position.lsn), log: cluster.log.first)
+        let end = ArchivedLogRange.continuation(of: pieces, from: present.map(\.position.lsn), log: cluster.log.first)
         archiver.archivedThrough = end ?? baseBackup.start
         catalog = opened
         catalogExpiry = clock.now + Self.catalogLifetime

@@ -13,7 +13,7 @@ final class TrialRestore: NodeComponent {
     let environment: NodeEnvironment
     let job: Job
     /// The newest restorable backup, and the time of the last successful trial restore.
-    var candidate: (newest: BackupRecord, lastSuccess: Date?)?
+    var candidate: (newest: BaseBackupMetadata, lastSuccess: Date?)?
     /// The time of the first backup seen here. With hourly backups, the newest is never old enough for a first trial.
     private var firstBackup: Date?
 
@@ -36,7 +36,7 @@ final class TrialRestore: NodeComponent {
     /// - Parameter ended: Called after a trial restore, whatever its result.
     func startIfDue(ended: @escaping @NodeLoop () -> Void) {
         guard let (newest, lastSuccess) = candidate else { return }
-        firstBackup = firstBackup ?? BackupRecord.time(of: newest.id)
+        firstBackup = firstBackup ?? BaseBackupMetadata.time(of: newest.id)
         let days = configuration.backup.checkDays
         guard let file = configuration.file, let firstBackup,
             Self.isDue(everyDays: days, lastSuccess: lastSuccess, firstBackup: firstBackup, now: clock.date)
@@ -51,14 +51,14 @@ final class TrialRestore: NodeComponent {
         }
     }
 
-    private func run(_ backup: BackupRecord, configurationFile: String) async throws {
+    private func run(_ backup: BaseBackupMetadata, configurationFile: String) async throws {
         let directory = configuration.backupCheckDirectory
         try DurableFile.makeDirectory(directory)
         guard try DiskSpace(of: directory).fitsSecondDatabase(ofBytes: backup.dataBytes) else {
             throw BackupError(
                 "\(directory) has no room for a second database. Set backup.check_dir to a folder on another disk")
         }
-        let log = ServerPaths(dataDirectory: configuration.node.dataDirectory).run + "/backup-check.log"
+        let log = MariaDBPaths(dataDirectory: configuration.node.dataDirectory).run + "/backup-check.log"
         unlink(log)
         let child = try ChildProcess.spawn(
             [AgentVersion.executable, "backup", "check", "--config", configurationFile], log: log, isOwn: true)

@@ -9,13 +9,13 @@ import Platform
 ///
 ///     cluster             the cluster that owns the backups
 ///     copies/ID/000001    the stream of a copy, in parts
-///     copies/ID/record    ``BackupRecord``; a copy without it is incomplete
+///     copies/ID/record    ``BaseBackupMetadata``; a copy without it is incomplete
 ///     log/ERA-FIRST-LAST  batches of the log
 ///     stored              ``ArchivedLogEnd``
-///     events              ``DisabledEventHistory``
+///     events              ``DisabledSQLEventHistory``
 ///     proof               ``TrialRestoreRecord``
 package struct BackupCatalog: Sendable {
-    struct Owner: Codable, Sendable, Equatable {
+    struct OwningCluster: Codable, Sendable, Equatable {
         var id: String
         var name: String
         /// Whether encryption was turned on after the first backups.
@@ -24,7 +24,7 @@ package struct BackupCatalog: Sendable {
 
     private(set) var store: EncryptingBackupStore
     /// The cluster that owns the destination; nil while the destination is empty.
-    private(set) var owner: Owner?
+    private(set) var owner: OwningCluster?
 
     static let ownerName = "cluster"
     static let endName = "stored"
@@ -40,13 +40,13 @@ package struct BackupCatalog: Sendable {
         store = EncryptingBackupStore(store: objects, keys: keys)
         guard try store.has(Self.ownerName) else { return }
         let (bytes, key, format) = try store.open(Self.ownerName)
-        owner = try JSONDecoder().decode(Owner.self, from: Data(bytes))
+        owner = try JSONDecoder().decode(OwningCluster.self, from: Data(bytes))
         (store.writeKey, store.writesFormat1) = (key, format == 1)
         store.acceptsPlain = key == nil || owner?.hasPlainObjects == true
     }
 
     /// The key that encrypts new objects.
-    package var currentKey: KeyID? { store.writeKey?.id }
+    package var currentKey: MasterKeyID? { store.writeKey?.id }
     package var clusterID: String? { owner?.id }
 
     /// Calls `body` for each unencrypted object that is read from now on.
@@ -55,8 +55,9 @@ package struct BackupCatalog: Sendable {
     /// Prepares the destination for this cluster's backups, and changes its key if the policy says so.
     ///
     /// - Parameter mayBeEmpty: False if there were backups before. Where a disk is not mounted, its mount point looks empty.
-    mutating func claim(for cluster: Owner, policy: BackupKeyPolicy = BackupKeyPolicy(), mayBeEmpty: Bool = true) throws
-    {
+    mutating func claim(
+        for cluster: OwningCluster, policy: BackupKeyPolicy = BackupKeyPolicy(), mayBeEmpty: Bool = true
+    ) throws {
         if let owner, owner.id != cluster.id {
             throw BackupError(
                 "the destination holds backups of another cluster (\(owner.name), \(owner.id)); set another backup.destination"
@@ -86,13 +87,13 @@ package struct BackupCatalog: Sendable {
     /// An id for a new backup. One that starts in the same second as another must not overwrite its parts.
     func unusedID(at time: Date) throws -> String {
         var time = time
-        while try !store.list("copies/\(BackupRecord.id(at: time))/").isEmpty { time += 1 }
-        return BackupRecord.id(at: time)
+        while try !store.list("copies/\(BaseBackupMetadata.id(at: time))/").isEmpty { time += 1 }
+        return BaseBackupMetadata.id(at: time)
     }
 
     func copy(_ id: String) -> StoredBaseBackup { StoredBaseBackup(store: store, folder: "copies/\(id)/") }
 
-    func finish(_ record: BackupRecord, retry: BackupStoreRetry = BackupStoreRetry(for: .zero)) throws {
+    func finish(_ record: BaseBackupMetadata, retry: BackupStoreRetry = BackupStoreRetry(for: .zero)) throws {
         // Somebody may have deleted parts of the backup while it was unfinished.
         let parts = try retry.run { try store.list("copies/\(record.id)/").count }
         guard parts == record.parts else {
@@ -103,8 +104,8 @@ package struct BackupCatalog: Sendable {
 
     // MARK: The log
 
-    func put(_ piece: ArchivedLogPiece, _ bytes: [UInt8]) throws { try store.put(piece.name, bytes) }
-    func get(_ piece: ArchivedLogPiece) throws -> [UInt8] { try store.get(piece.name) }
+    func put(_ piece: ArchivedLogRange, _ bytes: [UInt8]) throws { try store.put(piece.name, bytes) }
+    func get(_ piece: ArchivedLogRange) throws -> [UInt8] { try store.get(piece.name) }
 
     // MARK: Metadata
 
@@ -114,11 +115,11 @@ package struct BackupCatalog: Sendable {
     func put(_ trial: TrialRestoreRecord) throws { try save(trial, as: Self.trialName) }
     func lastTrial() throws -> TrialRestoreRecord? { try load(Self.trialName) }
 
-    func disabledEvents() throws -> DisabledEventHistory { try load(Self.eventsName) ?? DisabledEventHistory() }
+    func disabledEvents() throws -> DisabledSQLEventHistory { try load(Self.eventsName) ?? DisabledSQLEventHistory() }
 
-    func record(_ change: DisabledEventHistory.Change) throws {
+    func record(_ change: DisabledSQLEventHistory.Change) throws {
         // A list of events that is damaged, or needs a former key, must not stop the backups.
-        var events = try ifReadable(disabledEvents) ?? DisabledEventHistory()
+        var events = try ifReadable(disabledEvents) ?? DisabledSQLEventHistory()
         events.record(change)
         // An unchanged list is written too, because the encryption key may have changed.
         try save(events, as: Self.eventsName)
@@ -133,7 +134,9 @@ package struct BackupCatalog: Sendable {
     }
 
     /// Whether the destination is a versioned bucket in which pruning frees no space.
-    package func keepsDeletedObjects() throws -> Bool { try (store.store as? S3Store)?.keepsDeletedObjects() ?? false }
+    package func keepsDeletedObjects() throws -> Bool {
+        try (store.store as? S3BackupStore)?.keepsDeletedObjects() ?? false
+    }
 }
 
 extension Configuration {
@@ -146,23 +149,23 @@ extension Configuration {
         -> BackupCatalog
     {
         guard let destination = place ?? backup.destination else {
-            throw CommandFailure("backup.destination is not set in \(file ?? "the configuration")")
+            throw CLIError("backup.destination is not set in \(file ?? "the configuration")")
         }
         let keys = keys ?? KeyRing(self)
         _ = try keys.backupKeys()
         guard destination.hasPrefix("s3://") else {
             guard versionsUntil == nil else {
-                throw CommandFailure("\(destination) is a folder; only a versioned bucket keeps deleted backups")
+                throw CLIError("\(destination) is a folder; only a versioned bucket keeps deleted backups")
             }
             return try BackupCatalog(FolderBackupStore(destination, marker: BackupCatalog.ownerName), keys: keys.all)
         }
         let client = try S3Client(destination, environment: ProcessInfo.processInfo.environment)
-        guard let versionsUntil else { return try BackupCatalog(S3Store(client: client), keys: keys.all) }
-        return try BackupCatalog(S3VersionStore(client: client, cutoff: versionsUntil), keys: keys.all)
+        guard let versionsUntil else { return try BackupCatalog(S3BackupStore(client: client), keys: keys.all) }
+        return try BackupCatalog(S3PointInTimeView(client: client, cutoff: versionsUntil), keys: keys.all)
     }
 }
 
-/// The data of one base backup: the donor's stream of ``CopyMessage``s, split into numbered objects.
+/// The data of one base backup: the donor's stream of ``PhysicalCopyMessage``s, split into numbered objects.
 struct StoredBaseBackup {
     struct Size: Sendable, Equatable {
         var dataBytes: UInt64 = 0
@@ -177,7 +180,8 @@ struct StoredBaseBackup {
     func name(_ part: Int) -> String { folder + String(format: "%06ld", part) }
 
     /// Stores the donor's stream. Blocks for minutes or hours.
-    func receive(from source: any ByteSource, retry: BackupStoreRetry, progress: (Size) -> Void) throws -> Size {
+    func receive(from source: any BlockingByteReader, retry: BackupStoreRetry, progress: (Size) -> Void) throws -> Size
+    {
         var size = Size()
         var part: [UInt8] = []
         func flush() throws {
@@ -188,16 +192,16 @@ struct StoredBaseBackup {
             progress(size)
         }
         while true {
-            let header = try source.read(exactly: CopyCodec.headerBytes)
+            let header = try source.read(exactly: PhysicalCopyCodec.headerBytes)
             guard !header.isEmpty else { throw BackupError("the copy was interrupted, and will be restarted") }
-            let payload = try source.read(exactly: try CopyCodec.payloadLength(header))
+            let payload = try source.read(exactly: try PhysicalCopyCodec.payloadLength(header))
             part += header
             part += payload
-            if CopyCodec.isData(header) {
+            if PhysicalCopyCodec.isData(header) {
                 if part.count >= Self.partBytes { try flush() }
                 continue
             }
-            switch try CopyCodec.decode(header, payload) {
+            switch try PhysicalCopyCodec.decode(header, payload) {
             case .begin(let beginning): size.dataBytes = beginning.dataBytes
             case .end:
                 try flush()
@@ -208,10 +212,10 @@ struct StoredBaseBackup {
         }
     }
 
-    /// Reads the stored stream back, for ``CopyReceiver``.
-    func source(parts: Int) -> any ByteSource { PartReader(names: (1...max(1, parts)).map(name), store: store) }
+    /// Reads the stored stream back, for ``PhysicalCopyReceiver``.
+    func source(parts: Int) -> any BlockingByteReader { PartReader(names: (1...max(1, parts)).map(name), store: store) }
 
-    private final class PartReader: ByteSource {
+    private final class PartReader: BlockingByteReader {
         private var names: ArraySlice<String>
         private let store: any BackupStore
         private var bytes: ArraySlice<UInt8> = []

@@ -4,14 +4,14 @@ import Foundation
 /// The contents of a backup destination, on which listing, restoring and pruning are based.
 package struct BackupInventory: Sendable {
     /// The copies with a readable record, the oldest first.
-    package var copies: [BackupRecord] = []
+    package var copies: [BaseBackupMetadata] = []
     /// The ids of those copies that lack a part.
     var incomplete: Set<String> = []
     /// Why the record of a copy cannot be read, by its id.
     package var unreadable: [String: String] = [:]
     /// The ids of copies without a record.
     var unfinished: [String] = []
-    var log: [ArchivedLogPiece] = []
+    var log: [ArchivedLogRange] = []
     var storedEnd: ArchivedLogEnd?
 
     /// The copies that have all their parts and their log.
@@ -47,7 +47,7 @@ extension BackupCatalog {
                 continue
             }
             do {
-                let record = try JSONDecoder().decode(BackupRecord.self, from: Data(try store.get(name)))
+                let record = try JSONDecoder().decode(BaseBackupMetadata.self, from: Data(try store.get(name)))
                 inventory.copies.append(record)
                 let parts = stride(from: 1, through: record.parts, by: 1).map(copy(id).name)
                 // The copy may have been finished since the listing.
@@ -60,7 +60,7 @@ extension BackupCatalog {
         }
         // Backups are ordered by log position, because their ids come from the members' clocks, which may be wrong.
         inventory.copies.sort { ($0.era, $0.position.lsn, $0.id) < ($1.era, $1.position.lsn, $1.id) }
-        inventory.log = try store.list(ArchivedLogPiece.folder).compactMap { ArchivedLogPiece(name: $0) }.sorted()
+        inventory.log = try store.list(ArchivedLogRange.folder).compactMap { ArchivedLogRange(name: $0) }.sorted()
         return inventory
     }
 

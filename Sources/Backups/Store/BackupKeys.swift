@@ -11,7 +11,7 @@ struct BackupKeyPolicy: Sendable {
 
     var hasEarlierRelease: Bool { others.values.contains(nil) }
 
-    func members(lacking key: KeyID) -> [String] {
+    func members(lacking key: MasterKeyID) -> [String] {
         others.filter { $0.value?.contains("\(key)") != true }.keys.sorted()
     }
 
@@ -30,9 +30,9 @@ package struct BackupKeyUsage: Sendable {
 
 extension BackupCatalog {
     /// Which objects need which key; nil stands for unencrypted ones. All parts of a copy have the key of its record.
-    package func keyUsage() async throws -> [KeyID?: BackupKeyUsage] {
+    package func keyUsage() async throws -> [MasterKeyID?: BackupKeyUsage] {
         let inventory = try inventory()
-        var usage: [KeyID?: BackupKeyUsage] = [:]
+        var usage: [MasterKeyID?: BackupKeyUsage] = [:]
         for id in (inventory.copies.map(\.id) + inventory.unreadable.keys).sorted() {
             usage[try store.keyID(of: Self.recordName(id)), default: BackupKeyUsage()].copies.append(id)
         }
@@ -46,9 +46,9 @@ extension BackupCatalog {
     }
 
     /// A week of log has 20,000 objects, so their headers are fetched in parallel. The result is in no particular order.
-    private func keyIDs(of names: [String]) async throws -> [KeyID?] {
+    private func keyIDs(of names: [String]) async throws -> [MasterKeyID?] {
         let threads = 32
-        return try await withThrowingTaskGroup(of: [KeyID?].self) { group in
+        return try await withThrowingTaskGroup(of: [MasterKeyID?].self) { group in
             for first in 0..<min(threads, names.count) {
                 group.addTask {
                     try await BlockingThread.run("backup-keys") {

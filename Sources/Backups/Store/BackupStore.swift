@@ -30,7 +30,7 @@ package struct BackupError: Error, CustomStringConvertible, Equatable {
     package var description: String
     /// Whether an object was fetched, but is damaged or needs a missing key. Trying again does not help.
     package var isUnreadable: Bool
-    var missingKey: KeyID?
+    var missingKey: MasterKeyID?
 
     init(_ description: String, isUnreadable: Bool = false) {
         self.description = description

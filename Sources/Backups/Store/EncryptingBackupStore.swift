@@ -48,9 +48,9 @@ struct EncryptingBackupStore: BackupStore {
     func get(_ name: String) throws -> [UInt8] { try open(name).bytes }
 
     /// The key that an object needs; nil if it is not encrypted. Format 1 does not name it, so such an object is read whole.
-    func keyID(of name: String) throws -> KeyID? {
+    func keyID(of name: String) throws -> MasterKeyID? {
         let header = try store.get(name, firstBytes: Self.saltOffset)
-        if header.starts(with: Self.magic + [2, 1]) { return KeyID(bigEndian: header[Self.headerBytes...]) }
+        if header.starts(with: Self.magic + [2, 1]) { return MasterKeyID(bigEndian: header[Self.headerBytes...]) }
         return header.starts(with: Self.magic + [1, 0]) ? nil : try open(name).key?.id
     }
 
@@ -68,7 +68,7 @@ struct EncryptingBackupStore: BackupStore {
                 throw unreadable(
                     "is not encrypted, although this destination always was. Somebody may have replaced it")
             }
-            let bytes = content.dropFirst(Digest.sha256Bytes)
+            let bytes = content.dropFirst(CryptoHash.sha256Bytes)
             guard content.starts(with: Self.digest(name, bytes)) else { throw unreadable("is damaged") }
             onPlainObject()
             return (Array(bytes), nil, 1)
@@ -78,7 +78,7 @@ struct EncryptingBackupStore: BackupStore {
             }
             throw unreadable("is damaged, or encrypted with a key that is missing. \(Self.missingKeyAdvice)")
         case (2, 1):
-            let id = KeyID(bigEndian: content)
+            let id = MasterKeyID(bigEndian: content)
             guard let key = keys.first(where: { $0.id == id }) else {
                 var error = unreadable("is encrypted with the key \(id), which is missing. \(Self.missingKeyAdvice)")
                 error.missingKey = id
@@ -98,6 +98,6 @@ struct EncryptingBackupStore: BackupStore {
         "Add the key as a line of backup.encryption_key_file or node.encryption_key_file; `wolfscale restore` also takes --key-file"
 
     private static func digest(_ name: String, _ bytes: ArraySlice<UInt8>) -> [UInt8] {
-        Digest.sha256(Array(name.utf8)[...], bytes)
+        CryptoHash.sha256(Array(name.utf8)[...], bytes)
     }
 }

@@ -11,7 +11,7 @@ struct S3Client: Sendable {
     private let region: String
     private let keys: S3CredentialProvider
     /// Sends a signed request. Tests replace it with a simulated bucket.
-    var transport: @Sendable (HTTPCall) -> HTTPCall.Response = { $0.run() }
+    var transport: @Sendable (BlockingHTTPRequest) -> BlockingHTTPRequest.Response = { $0.run() }
 
     /// A transfer may belong to a backup that has taken hours, so it is retried for long. Other requests come first in every
     /// command, and report a wrong address quickly.
@@ -44,7 +44,7 @@ struct S3Client: Sendable {
     func request(
         _ method: String, object: String? = nil, query: [String: String] = [:], body: [UInt8]? = nil,
         range: String? = nil, accepting: Set<Int> = [], retryingFor timeout: Duration = .seconds(4)
-    ) throws(BackupError) -> HTTPCall.Response {
+    ) throws(BackupError) -> BlockingHTTPRequest.Response {
         let deadline = ContinuousClock.now + timeout
         var pause = 0.5
         while true {
@@ -70,38 +70,39 @@ struct S3Client: Sendable {
     private func signed(
         _ method: String, _ object: String?, _ parameters: [String: String], _ body: [UInt8]?, key: S3Credentials,
         at date: Date
-    ) -> HTTPCall {
+    ) -> BlockingHTTPRequest {
         let segments = "\(endpoint.path)/\(bucket)/\(object.map { prefix + $0 } ?? "")".split(separator: "/")
-        let path = segments.map { "/" + HTTPCall.encode(String($0)) }.joined()
-        let query = HTTPCall.encode(parameters)
+        let path = segments.map { "/" + BlockingHTTPRequest.encode(String($0)) }.joined()
+        let query = BlockingHTTPRequest.encode(parameters)
         let origin = endpoint.absoluteString.split(separator: "/")
         let time = date.formatted(Date.ISO8601FormatStyle(dateSeparator: .omitted, timeSeparator: .omitted))
-        let contentHash = Digest.sha256(body ?? []).hex
+        let contentHash = CryptoHash.sha256(body ?? []).hex
 
-        var call = HTTPCall(method, "\(origin[0])//\(origin[1])\(path)\(query.isEmpty ? "" : "?")\(query)", body: body)
+        var call = BlockingHTTPRequest(
+            method, "\(origin[0])//\(origin[1])\(path)\(query.isEmpty ? "" : "?")\(query)", body: body)
         call.headers = [
             "host": String(origin[1]), "content-type": "application/octet-stream", "x-amz-date": time,
             "x-amz-content-sha256": contentHash,
         ]
         // Buckets with Object Lock require Content-MD5.
-        call.headers["content-md5"] = body.flatMap(Digest.md5).map { Data($0).base64EncodedString() }
+        call.headers["content-md5"] = body.flatMap(CryptoHash.md5).map { Data($0).base64EncodedString() }
         call.headers["x-amz-security-token"] = key.token.flatMap { $0.isEmpty ? nil : $0 }
 
         let headers = call.headers.sorted { $0.key < $1.key }
         let names = headers.map(\.key).joined(separator: ";")
         let canonical = [method, path, query, headers.map { "\($0.key):\($0.value)\n" }.joined(), names, contentHash]
         let scope = [String(time.prefix(8)), region, "s3", "aws4_request"]
-        let digest = Digest.sha256(Array(canonical.joined(separator: "\n").utf8)).hex
+        let digest = CryptoHash.sha256(Array(canonical.joined(separator: "\n").utf8)).hex
         let text = "AWS4-HMAC-SHA256\n\(time)\n\(scope.joined(separator: "/"))\n\(digest)"
         let signature = (scope + [text]).reduce(Array("AWS4\(key.secret)".utf8)) {
-            Digest.sha256(Array($1.utf8), key: $0)
+            CryptoHash.sha256(Array($1.utf8), key: $0)
         }
         call.headers["authorization"] =
             "AWS4-HMAC-SHA256 Credential=\(key.id)/\(scope.joined(separator: "/")), SignedHeaders=\(names), Signature=\(signature.hex)"
         return call
     }
 
-    private func problem(_ answer: HTTPCall.Response) -> String {
+    private func problem(_ answer: BlockingHTTPRequest.Response) -> String {
         if let failure = answer.failure { return "\(endpoint) does not answer: \(failure)" }
         let wanted = answer.xml?["Region"]
         let isElsewhere = [301, 307].contains(answer.status) || wanted.map { $0 != region } == true

@@ -58,7 +58,7 @@ final class S3CredentialProvider: Sendable {
         /// The IAM role of an EC2 instance.
         case instanceRole
         case container(String)
-        case webIdentity(WebIdentity)
+        case webIdentity(AWSWebIdentity)
     }
 
     private func fetch(from source: Source) throws(BackupError) -> (key: S3Credentials, expiry: Date) {
@@ -138,7 +138,7 @@ final class S3CredentialProvider: Sendable {
             throw BackupError("a web identity token needs a role: set AWS_ROLE_ARN, or role_arn in \(path)")
         }
         return .webIdentity(
-            WebIdentity(tokenFile: file, role: role, sessionName: setting("role_session_name"), region: region))
+            AWSWebIdentity(tokenFile: file, role: role, sessionName: setting("role_session_name"), region: region))
     }
 
     /// The settings of one profile in a credentials file. Lines before the first section belong to `default`.
@@ -159,7 +159,7 @@ final class S3CredentialProvider: Sendable {
     private static func request(_ method: String, _ url: String, _ headers: [String: String]) throws(BackupError)
         -> String
     {
-        var call = HTTPCall(method, url, body: method == "PUT" ? [] : nil)
+        var call = BlockingHTTPRequest(method, url, body: method == "PUT" ? [] : nil)
         call.headers = headers
         call.connectSeconds = 2
         let answer = call.run()
@@ -202,7 +202,7 @@ final class S3CredentialProvider: Sendable {
 }
 
 /// Exchanges an OpenID Connect token, such as that of a Kubernetes service account, for temporary credentials of an AWS role.
-struct WebIdentity {
+struct AWSWebIdentity {
     let tokenFile: String
     let role: String
     let sessionName: String?
@@ -217,12 +217,12 @@ struct WebIdentity {
         let endpoint =
             environment["AWS_ENDPOINT_URL_STS"] ?? environment["AWS_ENDPOINT_URL"]
             ?? "https://sts.\(region).amazonaws.com\(region.hasPrefix("cn-") ? ".cn" : "")"
-        let form = HTTPCall.encode([
+        let form = BlockingHTTPRequest.encode([
             "Action": "AssumeRoleWithWebIdentity", "Version": "2011-06-15", "RoleArn": role,
             "RoleSessionName": sessionName ?? "wolfscale",
             "WebIdentityToken": token.trimmingCharacters(in: .whitespacesAndNewlines),
         ])
-        var call = HTTPCall("POST", endpoint, body: Array(form.utf8))
+        var call = BlockingHTTPRequest("POST", endpoint, body: Array(form.utf8))
         call.headers = ["Content-Type": "application/x-www-form-urlencoded"]
         let answer = call.run()
         guard let result = answer.xml?.all("AssumeRoleWithWebIdentityResult").first?.all("Credentials").first,

@@ -69,11 +69,11 @@ package final class TableRestore: Sendable {
             [.string(table.schema), .string(table.name), .string(unfinished.name)]
         ).rows.compactMap { $0[0] }
         if found.contains(table.name) {
-            throw CopyError(
+            throw DataTransferError(
                 "the table \(table) exists, and nothing is overwritten. Add --as with a new name, as --as \(table)_old")
         }
         if !found.isEmpty {
-            throw CopyError(
+            throw DataTransferError(
                 "\(unfinished) is there: another restore is filling it, or was killed. In the second case, run: DROP TABLE \(unfinished.quoted)"
             )
         }
@@ -81,7 +81,7 @@ package final class TableRestore: Sendable {
 
     private func requireEmptySchema(_ schema: String, _ session: SQLSession) throws {
         guard try Self.isEmpty(schema, session) else {
-            throw CopyError(
+            throw DataTransferError(
                 "the schema \(schema) has tables, and nothing is overwritten. Add --as with the name of a new schema, as --as \(schema)_old"
             )
         }
@@ -108,12 +108,12 @@ package final class TableRestore: Sendable {
     package func run(from source: SQLConfiguration, freeBytes: UInt64, _ progress: (String) -> Void) throws -> Result {
         let old = try SQLSession(source)
         defer { old.close() }
-        let backup = BackedUpTables(session: old, request: request)
+        let backup = TableRestoreDDLBuilder(session: old, request: request)
         let items = try backup.find()
         let bytes = items.reduce(0) { $0 + $1.bytes }
         // The rows take space twice: in the tables, and in the binlog and the replicated log.
         guard freeBytes > bytes * 2 else {
-            throw CopyError(
+            throw DataTransferError(
                 "the tables need about \(bytes * 2 >> 20) MB on each host, and this one has \(freeBytes >> 20) MB free. Make room, and try again"
             )
         }
@@ -131,7 +131,7 @@ package final class TableRestore: Sendable {
         } catch {
             undo()
             guard (error as? SQLError)?.isOutcomeUnknown == true else { throw error }
-            throw CopyError("the connection to the leader was lost during the restore. Run it again (\(error))")
+            throw DataTransferError("the connection to the leader was lost during the restore. Run it again (\(error))")
         }
         // The tables are complete, so an interruption no longer drops them.
         created.withLock { $0 = [] }
@@ -143,7 +143,7 @@ package final class TableRestore: Sendable {
     }
 
     private func createSchemas(
-        _ items: [CatalogTable], _ backup: BackedUpTables, _ session: SQLSession
+        _ items: [TableCatalogEntry], _ backup: TableRestoreDDLBuilder, _ session: SQLSession
     ) throws(SQLError) {
         for schema in Set(items.map(\.schema)).sorted() {
             let new = request.newSchema ?? schema
@@ -165,12 +165,13 @@ package final class TableRestore: Sendable {
     }
 
     private func copyRows(
-        of items: [CatalogTable], _ backup: BackedUpTables, _ session: SQLSession, _ source: SQLConfiguration,
+        of items: [TableCatalogEntry], _ backup: TableRestoreDDLBuilder, _ session: SQLSession,
+        _ source: SQLConfiguration,
         _ progress: (String) -> Void
     ) throws -> [TableResult] {
         guard !items.isEmpty else { return [] }
         var login = source
-        login.initStatements += TableRowReader.settings
+        login.initStatements += TableRowDumper.settings
         let reader = try SQLSession(login)
         defer { reader.close() }
         let writers = try ParallelRowWriter(cluster)
@@ -185,7 +186,7 @@ package final class TableRestore: Sendable {
             let new = request.newName(of: item.tableName)
             let unfinished = TableRestoreRequest.unfinishedName(of: new)
             try create(.table(unfinished), by: try backup.definition(of: item, as: unfinished), session)
-            try TableRowReader(schema: item.schema, name: item.name, isVersioned: item.isVersioned)
+            try TableRowDumper(schema: item.schema, name: item.name, isVersioned: item.isVersioned)
                 .read(reader, into: unfinished.quoted) { statement in
                     try writers.write(statement)
                     sent += UInt64(statement.count)

@@ -20,7 +20,7 @@ package struct TableRestoreRequest: Sendable, Equatable {
     private static let nameLengthMax = 64
 
     /// - Parameter name: `orders_1405` or `shop.orders_1405` for a single table, else a schema.
-    package init(_ selection: Selection, as name: String?) throws(CommandFailure) {
+    package init(_ selection: Selection, as name: String?) throws(CLIError) {
         self.selection = selection
         guard let name else { return }
         let parts = TableName.parts(name) ?? []
@@ -29,12 +29,12 @@ package struct TableRestoreRequest: Sendable, Equatable {
         case (.tables(let tables), 2) where tables.count == 1: (newSchema, newTable) = (parts[0], parts[1])
         case (_, 1): newSchema = parts[0]
         default:
-            throw CommandFailure(
+            throw CLIError(
                 "--as takes a new name: of a table for a single one, as shop.orders_old, and of a schema for several, as shop_old"
             )
         }
         if let long = parts.first(where: { $0.count > Self.nameLengthMax }) {
-            throw CommandFailure("MariaDB takes names of at most \(Self.nameLengthMax) characters, not \(long)")
+            throw CLIError("MariaDB takes names of at most \(Self.nameLengthMax) characters, not \(long)")
         }
     }
 
@@ -87,14 +87,14 @@ extension TableName: CustomStringConvertible {
     public var description: String { "\(schema).\(name)" }
 }
 
-extension JobDatabase {
+extension BackupRestoreDatabase {
     private nonisolated static var restoreUser: String { "wolfscale_restore_" }
     private nonisolated static var restoreSecondsMax: Int { 7 * 86_400 }
 
     /// Makes an account that restores tables through any member's proxy. Unlike the agent's own, it cannot write to a server that no
     /// longer leads.
     package func makeRestoreAccount(_ request: RestoreAccountRequest, at date: Date)
-        async throws(AdministrationError) -> RestoreAccount
+        async throws(AdministrationError) -> TemporaryRestoreAccount
     {
         guard request.isValid else {
             throw .invalid(reason: "The field 'password_hash' must be what MariaDB's function PASSWORD gives.")
@@ -120,7 +120,7 @@ extension JobDatabase {
                 try session.query("REVOKE SUPER, READ_ONLY ADMIN ON *.* FROM \(name)")
             }
         } catch { throw .refused(reason: "the account for the restore cannot be made: \(error)") }
-        return RestoreAccount(user: user)
+        return TemporaryRestoreAccount(user: user)
     }
 
     /// Drops the accounts that killed restore commands have left behind.

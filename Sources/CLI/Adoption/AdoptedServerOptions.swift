@@ -4,7 +4,7 @@ import Platform
 
 /// The `database.server_options` that make a managed server behave like an existing one.
 struct AdoptedServerOptions {
-    private let old: ServerProfile
+    private let old: MariaDBSettingsSnapshot
     private let oldDirectory: String
     private let knownOptions: Set<String>
     private let installedPlugins: [String]
@@ -24,9 +24,9 @@ struct AdoptedServerOptions {
         "character_set_server", "collation_server", "event_scheduler", "lower_case_table_names", "sql_mode",
     ]
 
-    init(_ server: ExistingServer) throws {
+    init(_ server: PreexistingMariaDB) throws {
         (old, oldDirectory) = (server.profile, server.dataDirectory)
-        knownOptions = old.settable.union(ServerProgram.optionNames(of: try ServerProgram.require("mariadbd")))
+        knownOptions = old.settable.union(MariaDBExecutable.optionNames(of: try MariaDBExecutable.require("mariadbd")))
         installedPlugins = try server.installedPlugins().map(\.name)
         verbatim = try server.loadedLibraries().map { OptionFileLine(name: "plugin_load_add", value: $0) }
 
@@ -50,12 +50,12 @@ struct AdoptedServerOptions {
 
     static func optionName(of variable: String) -> String { optionNames[variable] ?? variable }
 
-    func lines(for paths: ServerPaths) -> [String] {
+    func lines(for paths: MariaDBPaths) -> [String] {
         let variables = pinned.map { name -> String in
             var option = OptionFileLine(name: Self.optionName(of: name), value: value(of: name, for: paths))
             // The server must still accept PROXY headers from the agent's proxy.
             if name == "proxy_protocol_networks", let networks = option.value, networks != "*" {
-                option.value = ([networks] + ServerOptions.ownAddresses(old.variables["bind_address"] ?? ""))
+                option.value = ([networks] + MariaDBOptionFileBuilder.ownAddresses(old.variables["bind_address"] ?? ""))
                     .filter { !$0.isEmpty }.joined(separator: ",")
             }
             // Plugin options must be `loose`: a joining host starts once without the `mysql.plugin` rows that load the
@@ -67,7 +67,7 @@ struct AdoptedServerOptions {
     }
 
     /// A variable's value in the running server, with paths rewritten for the new data directory.
-    func value(of name: String, for paths: ServerPaths) -> String {
+    func value(of name: String, for paths: MariaDBPaths) -> String {
         let value = old.variables[name] ?? ""
         if inputFile(of: name) != nil {
             return (value.hasPrefix("FILE:") ? "FILE:" : "") + Self.copy(of: name, in: paths)
@@ -78,7 +78,7 @@ struct AdoptedServerOptions {
     // MARK: Keys and certificates in the data directory
 
     /// Copies key and certificate files out of the data directory, because a rebuild replaces all of it.
-    func copyFiles(to paths: ServerPaths) throws {
+    func copyFiles(to paths: MariaDBPaths) throws {
         for name in pinned {
             guard let file = inputFile(of: name) else { continue }
             try DurableFile.makeDirectory(paths.dataDirectory + Self.filesFolder)
@@ -92,7 +92,7 @@ struct AdoptedServerOptions {
         "file_key_management_filekey",
     ]
 
-    private static func copy(of name: String, in paths: ServerPaths) -> String {
+    private static func copy(of name: String, in paths: MariaDBPaths) -> String {
         "\(paths.dataDirectory)\(filesFolder)/\(name)"
     }
 
@@ -119,7 +119,8 @@ enum ServerVariableOwner {
 
     init(_ name: String) {
         let isGuaranteed =
-            name != "event_scheduler" && ServerOptions.guarantee.contains { OptionFileLine($0.option).name == name }
+            name != "event_scheduler"
+            && MariaDBOptionFileBuilder.guarantee.contains { OptionFileLine($0.option).name == name }
         if Self.layoutNames.contains(name) {
             self = .layout
         } else if Self.agentNames.contains(name) {

@@ -15,15 +15,15 @@ struct SystemdService {
         sockets = try Self.property("TriggeredBy", of: name).split(separator: " ").map(String.init)
     }
 
-    func disable() throws { try ServerProgram.run("/bin/systemctl", ["disable", "--now", name] + sockets) }
+    func disable() throws { try MariaDBExecutable.run("/bin/systemctl", ["disable", "--now", name] + sockets) }
 
     func enable() throws {
-        try ServerProgram.run("/bin/systemctl", ["enable", name] + sockets)
-        try ServerProgram.run("/bin/systemctl", ["start", name])
+        try MariaDBExecutable.run("/bin/systemctl", ["enable", name] + sockets)
+        try MariaDBExecutable.run("/bin/systemctl", ["start", name])
     }
 
     static func property(_ property: String, of name: String) throws -> String {
-        try ServerProgram.run("/bin/systemctl", ["show", "-p", property, "--value", name])
+        try MariaDBExecutable.run("/bin/systemctl", ["show", "-p", property, "--value", name])
             .trimmingCharacters(in: .whitespacesAndNewlines)
     }
 }
@@ -45,26 +45,26 @@ struct AgentSystemdService {
 
     /// Enables and starts the agent's service, and waits until the database is writable.
     func start(_ configuration: Configuration) throws {
-        try SocketDirectory(of: configuration.database.socket)?.take(for: SystemUser.service)
-        try ServerProgram.run("/bin/systemctl", ["enable", "--now", "wolfscale"])
+        try MariaDBSocketDirectory(of: configuration.database.socket)?.take(for: UnixUser.service)
+        try MariaDBExecutable.run("/bin/systemctl", ["enable", "--now", "wolfscale"])
         let login = SQLConfiguration(address: configuration.sqlAddress, user: NSUserName())
-        let log = ServerPaths(dataDirectory: configuration.node.dataDirectory).errorLog
+        let log = MariaDBPaths(dataDirectory: configuration.node.dataDirectory).errorLog
         let deadline = ContinuousClock.now + Self.startTimeout
         while (try? SQLSession(login).query("SELECT \(SQLSession.isReadOnly)").scalar) != "0" {
             // The start can still fail: systemd's sandbox may hide a file that the trial server could read.
             let hasAborted = FileManager.default.text(atPath: log)?.contains("[ERROR] Aborting") == true
             guard !hasAborted, ContinuousClock.now < deadline else {
-                throw CommandFailure("the agent's database takes no writes; see `journalctl -u wolfscale` and \(log)")
+                throw CLIError("the agent's database takes no writes; see `journalctl -u wolfscale` and \(log)")
             }
             usleep(100_000)
         }
     }
 
     /// Stops the agent and its server, and disables the service.
-    func remove(_ paths: ServerPaths) throws {
-        try ServerProgram.run("/bin/systemctl", ["disable", "--now", "wolfscale"])
+    func remove(_ paths: MariaDBPaths) throws {
+        try MariaDBExecutable.run("/bin/systemctl", ["disable", "--now", "wolfscale"])
         // An agent that has crashed leaves its server running.
-        guard let server = ServerProcess.adopt(pidFile: paths.pidFile, marker: paths.marker) else { return }
+        guard let server = MariaDBProcess.adopt(pidFile: paths.pidFile, marker: paths.marker) else { return }
         server.signal(SIGKILL)
         while server.isRunning { usleep(10_000) }
     }
@@ -74,7 +74,7 @@ struct AgentSystemdService {
 ///
 /// MariaDB's tmpfiles rule gives it to the user `mysql` at each boot and each package upgrade. A rule with the same file name in
 /// `/etc` overrides that.
-struct SocketDirectory {
+struct MariaDBSocketDirectory {
     private static let header = "# Written by wolfscale, for database.socket. `wolfscale release` removes it.\n"
 
     private let name: String
@@ -104,6 +104,6 @@ struct SocketDirectory {
     }
 
     private func setOwner(_ user: String) throws {
-        try ServerProgram.run("/usr/bin/install", ["-d", "-m", "0755", "-o", user, root + name])
+        try MariaDBExecutable.run("/usr/bin/install", ["-d", "-m", "0755", "-o", user, root + name])
     }
 }

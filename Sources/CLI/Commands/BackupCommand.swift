@@ -14,11 +14,11 @@ struct BackupCommand: AsyncParsableCommand {
     struct BackUpNow: AsyncParsableCommand {
         static let configuration = CommandConfiguration(commandName: "now", abstract: "Make a full backup now.")
 
-        @OptionGroup var options: ConfigurationOptions
+        @OptionGroup var options: ConfigFileOption
         @Flag(help: "Print the backups' status as JSON when done, and nothing else.") var json = false
 
         func run() async throws {
-            let api = try LocalAPI(options.load())
+            let api = try LocalAgentClient(options.load())
             let before: BackupStatus = try await api.call(.post, "/backup")
             if !json { print("\(before.member) makes the backup; it continues if you interrupt this command") }
             let asked = ContinuousClock.now
@@ -35,10 +35,10 @@ struct BackupCommand: AsyncParsableCommand {
                 if status?.copyingMB == nil, let failure = status?.failure,
                     Self.counts(failure, before: before.failure, hasBegun: hasBegun, after: .now - asked)
                 {
-                    throw CommandFailure(failure)
+                    throw CLIError(failure)
                 }
                 if !hasBegun, ContinuousClock.now - asked > .seconds(60) {
-                    throw CommandFailure("no member has begun; see the log of \(before.member)")
+                    throw CLIError("no member has begun; see the log of \(before.member)")
                 }
             }
         }
@@ -52,8 +52,8 @@ struct BackupCommand: AsyncParsableCommand {
     struct List: ParsableCommand {
         static let configuration = CommandConfiguration(commandName: "list", abstract: "List the backups.")
 
-        @OptionGroup var options: ConfigurationOptions
-        @OptionGroup var versions: BucketVersionOptions
+        @OptionGroup var options: ConfigFileOption
+        @OptionGroup var versions: S3ObjectVersionOptions
         @Flag(help: "Print one JSON object per line.") var json = false
 
         func run() throws {
@@ -98,7 +98,7 @@ struct BackupCommand: AsyncParsableCommand {
         var until: String?
         var dataBytes, storedBytes: UInt64
 
-        init(_ copy: BackupRecord, _ interval: RestorableInterval?) {
+        init(_ copy: BaseBackupMetadata, _ interval: RestorableInterval?) {
             until = interval?.until.formatted(.iso8601)
             (id, since, version, node) = (copy.id, copy.since, copy.version, copy.node)
             (dataBytes, storedBytes) = (copy.dataBytes, copy.storedBytes)
@@ -108,7 +108,7 @@ struct BackupCommand: AsyncParsableCommand {
     struct Delete: ParsableCommand {
         static let configuration = CommandConfiguration(commandName: "delete", abstract: "Delete a backup.")
 
-        @OptionGroup var options: ConfigurationOptions
+        @OptionGroup var options: ConfigFileOption
         @Argument(help: "The backup's ID, as `wolfscale backup list` shows it.") var id: String
         @Flag(help: "Allow deleting the last backup.") var yes = false
         @Flag(help: "Print what was deleted as JSON.") var json = false
@@ -125,7 +125,7 @@ struct BackupCommand: AsyncParsableCommand {
             commandName: "check", abstract: "Restore the newest backup into a scratch server, and check its tables.",
             discussion: "Needs as much free space as the database takes. Everything is removed afterwards.")
 
-        @OptionGroup var options: ConfigurationOptions
+        @OptionGroup var options: ConfigFileOption
         @Option(
             help: ArgumentHelp(
                 "Where the scratch server goes; backup.check_dir if not given.", valueName: "directory"))
@@ -135,9 +135,9 @@ struct BackupCommand: AsyncParsableCommand {
         func run() async throws {
             let configuration = try options.load()
             let catalog = try configuration.openBackups()
-            let server = try ScratchServer(in: directory?.path ?? configuration.backupCheckDirectory)
+            let server = try ScratchRestoreServer(in: directory?.path ?? configuration.backupCheckDirectory)
             defer { server.remove() }
-            StandardErrorLog.bootstrap(level: .error, format: .text)
+            StderrLogHandler.bootstrap(level: .error, format: .text)
             do {
                 let result = try await server.checkNewestBackup(in: catalog, of: configuration) { [json] text in
                     if !json { print(text) }
@@ -145,15 +145,15 @@ struct BackupCommand: AsyncParsableCommand {
                 if json { return try result.printAsJSON() }
                 let compared = result.compared > 0 ? "; \(result.compared) compared with this host's" : ""
                 print("the backup is good: \(result.tables) tables, to \(result.position)\(compared)")
-            } catch let error as CommandFailure { throw error } catch {
-                throw CommandFailure("the backup could not be restored: \(error)")
+            } catch let error as CLIError { throw error } catch {
+                throw CLIError("the backup could not be restored: \(error)")
             }
         }
     }
 }
 
 /// Options that read the old versions of a versioned bucket.
-struct BucketVersionOptions: ParsableArguments {
+struct S3ObjectVersionOptions: ParsableArguments {
     @Flag(help: "In a versioned bucket: also read objects that a delete marker hides.") var includeDeleted = false
     @Option(
         help: ArgumentHelp(

@@ -16,11 +16,11 @@ struct BridgeCommand: AsyncParsableCommand {
             commandName: "conflict", abstract: "Show the row at which this site's applier stopped.",
             discussion: "It prints row data, which logs and `wolfscale status` redact, so it needs the admin role.")
 
-        @OptionGroup var options: RequestOptions
+        @OptionGroup var options: CLIRequestOptions
 
         func run() async throws {
             try await options.show(.get, "/bridge/conflict", timeout: .seconds(60)) {
-                OrphanFormatter.render($0 as BridgeConflict)
+                OrphanTransactionFormatter.render($0 as BridgeApplyConflict)
             }
         }
     }
@@ -32,7 +32,7 @@ struct BridgeCommand: AsyncParsableCommand {
                 "The agent checks the site's transactions again. If none is missing or extra, replication continues."
         )
 
-        @OptionGroup var options: RequestOptions
+        @OptionGroup var options: CLIRequestOptions
         @Flag(help: "Keep the transactions that only this site has. They are never sent to the other site.")
         var acceptOrphans = false
 
@@ -54,7 +54,7 @@ struct BridgeCommand: AsyncParsableCommand {
                 repeated.
                 """)
 
-        @OptionGroup var options: ConfigurationOptions
+        @OptionGroup var options: ConfigFileOption
         @Option(help: "1 at one site, 2 at the other: the GTID domain of the cluster, if it has none yet.")
         var number: UInt32 = 1
         @Option(help: "An administrator's account on the Galera nodes.") var admin = "root"
@@ -68,13 +68,13 @@ struct BridgeCommand: AsyncParsableCommand {
         func run() throws {
             let configuration = try options.load()
             guard !configuration.galera.endpoints.isEmpty else {
-                throw CommandFailure(
+                throw CLIError(
                     "\(configuration.file ?? "the configuration") has no [[galera.endpoint]]; list the nodes of this site"
                 )
             }
             try makePassword(configuration)
             let administrator = try SQLLogin(user: admin, password: adminPassword(), encryptedAs: configuration)
-            let preparation = SitePreparation(
+            let preparation = GaleraSitePreparation(
                 configuration: configuration, administrator: administrator, number: number, say: printError)
             let outcome = try preparation.run()
             if let output {
@@ -121,30 +121,32 @@ struct BridgeCommand: AsyncParsableCommand {
                 Interrupting this command does not stop the copy.
                 """)
 
-        @OptionGroup var options: ConfigurationOptions
+        @OptionGroup var options: ConfigFileOption
         @Flag(help: "Only check whether the reload is possible.") var dryRun = false
         @Flag(help: "Do not wait until the copy is complete.") var noWait = false
         @Flag(help: "Do not ask for confirmation.") var yes = false
         @Flag(help: "Print the result as JSON, and nothing else.") var json = false
 
         func run() async throws {
-            let api = try LocalAPI(options.load())
-            try await api.send(.post, "/bridge/reload", body: SiteReloadRequest(dryRun: true))
+            let api = try LocalAgentClient(options.load())
+            try await api.send(.post, "/bridge/reload", body: SiteDataReloadRequest(dryRun: true))
             if dryRun { return print("this site can be loaded") }
-            if !yes { try Confirmation.ask("All databases of this site will be replaced by those of the other site.") }
+            if !yes {
+                try ConfirmationPrompt.ask("All databases of this site will be replaced by those of the other site.")
+            }
             let body = try await api.send(.post, "/bridge/reload")
             if noWait { return json ? body.printAsIs() : print("the copy has begun; see `wolfscale status`") }
             try await follow(api)
         }
 
-        private func follow(_ api: LocalAPI) async throws {
+        private func follow(_ api: LocalAgentClient) async throws {
             var progress = ProgressPrinter(isQuiet: json)
             while true {
                 let body = try await api.send(.get, "/bridge/reload")
-                let status = try api.decode(SiteReloadStatus.self, from: body)
+                let status = try api.decode(SiteDataReloadStatus.self, from: body)
                 switch status.state {
-                case .none: throw CommandFailure("the agent was restarted; see `wolfscale status`")
-                case .failed: throw CommandFailure(status.failure ?? "the copy failed; see the agent's log")
+                case .none: throw CLIError("the agent was restarted; see `wolfscale status`")
+                case .failed: throw CLIError(status.failure ?? "the copy failed; see the agent's log")
                 case .finished:
                     if json { return body.printAsIs() }
                     for item in status.leftOut { print("not taken over: \(item)") }

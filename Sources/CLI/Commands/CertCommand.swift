@@ -18,9 +18,9 @@ struct CertCommand: ParsableCommand {
             CertRenewCommand.self,
         ])
 
-    static func requireAbsent(_ paths: [String], remedy: String) throws(CommandFailure) {
+    static func requireAbsent(_ paths: [String], remedy: String) throws(CLIError) {
         let existing = paths.filter { FileManager.default.fileExists(atPath: $0) }
-        guard existing.isEmpty else { throw CommandFailure("\(existing.joined(separator: ", ")) exists; \(remedy)") }
+        guard existing.isEmpty else { throw CLIError("\(existing.joined(separator: ", ")) exists; \(remedy)") }
     }
 
     /// Writes a PEM file for the agent's user, and creates its folder if necessary.
@@ -42,7 +42,7 @@ struct CertIssueCommand: ParsableCommand {
         commandName: "issue", abstract: "Issue a node's key and certificate. Needs the CA's key.",
         discussion: "This node's own files are installed directly, and the agent loads them without a restart.")
 
-    @OptionGroup var options: ConfigurationOptions
+    @OptionGroup var options: ConfigFileOption
     @Argument(help: "The node's node.id.") var node: String
     @Option(help: "A host name or address of the node; may be given several times.") var address: [String] = []
     @Flag(help: "For this node's own certificate: drop the names that --address does not repeat.") var replaceNames =
@@ -68,8 +68,8 @@ struct CertIssueCommand: ParsableCommand {
         let target = isOwn ? files : TLSFiles(folder: out ?? files.issued + "/" + node)
         let authority = try files.loadAuthority()
         let hosts = isOwn && !replaceNames ? CertificateHosts.own(configuration, adding: address) : address
-        guard hosts.count < CertificateRequest.hostsMax else {
-            throw CommandFailure("a certificate with \(hosts.count) names could not be renewed; use a wildcard")
+        guard hosts.count < NodeCSR.hostsMax else {
+            throw CLIError("a certificate with \(hosts.count) names could not be renewed; use a wildcard")
         }
         let issued = try authority.issue(node: node, hosts: hosts, days: days)
         if !force {
@@ -92,7 +92,7 @@ struct CertTokenCommand: ParsableCommand {
             The new node runs `wolfscale join HOST:PORT --token TOKEN` with this node's peer address. A token works once.
             """)
 
-    @OptionGroup var options: ConfigurationOptions
+    @OptionGroup var options: ConfigFileOption
     @Option(help: "How long it is valid: 90s, 30m, 1h, 2d; at most a week.") var valid = "1h"
     @Option(help: "The only node that may use it, by its node.id.") var node: String?
 
@@ -110,7 +110,7 @@ struct CertTokenCommand: ParsableCommand {
         let files = configuration.tlsFiles
         _ = try files.loadAuthority()
         guard let pinned = try TLSLoader.load(files, node: configuration.node.id).ownAuthority else {
-            throw CommandFailure("the certificate \(files.certificate) is not signed by a CA of \(files.ca) itself")
+            throw CLIError("the certificate \(files.certificate) is not signed by a CA of \(files.ca) itself")
         }
         let token = JoinToken(authority: pinned.fingerprint)
         let seconds = DurationArgument.seconds(valid, atMost: Self.secondsMax) ?? 3_600
@@ -130,13 +130,13 @@ struct CertRenewCommand: AsyncParsableCommand {
             The agents renew certificates automatically, four months before they expire. The member that has the CA's key must be running.
             """)
 
-    @OptionGroup var options: RequestOptions
+    @OptionGroup var options: CLIRequestOptions
     @Flag(help: "This node's key may be compromised: replace it, and make the members refuse all older certificates.")
     var stolen = false
 
     func run() async throws {
-        let request = CertificateRenewalRequest(stolen: stolen ? true : nil)
-        try await options.show(.post, "/certificate/renew", body: request) { (result: RenewedCertificate) in
+        let request = CertificateRenewalOptions(stolen: stolen ? true : nil)
+        try await options.show(.post, "/certificate/renew", body: request) { (result: CertificateRenewalResult) in
             "the new certificate is in use, and valid until \(result.notAfter)"
                 + (stolen ? "\nthe members refuse the old key" : "")
         }
@@ -151,7 +151,7 @@ struct CertInitCommand: ParsableCommand {
             it no node gets a certificate.
             """)
 
-    @OptionGroup var options: ConfigurationOptions
+    @OptionGroup var options: ConfigFileOption
     @Option(help: "For how many days the node's certificate is valid.") var days = CertificateAuthority.nodeDays
     @Flag(help: "Replace a CA that exists: every node needs a new certificate at once.") var force = false
     @Flag(help: "Make a new CA beside the old one, which stays trusted: the first step of a rotation without downtime.")
@@ -189,7 +189,7 @@ struct CertInitCommand: ParsableCommand {
     private func addAuthority(_ files: TLSFiles, _ configuration: Configuration) throws {
         let old: String
         do { old = try String(contentsOfFile: files.ca, encoding: .utf8) } catch {
-            throw CommandFailure(
+            throw CLIError(
                 "\(files.ca) cannot be read (\(error.localizedDescription)); there is no CA to replace here")
         }
         let authority = try CertificateAuthority.make(cluster: configuration.cluster.name ?? "")

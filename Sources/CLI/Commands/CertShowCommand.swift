@@ -11,7 +11,7 @@ struct CertShowCommand: ParsableCommand {
         commandName: "show", abstract: "Show this host's certificates, and when they expire.",
         discussion: "Exits with 1 when the agent could not use them.")
 
-    @OptionGroup var options: ConfigurationOptions
+    @OptionGroup var options: ConfigFileOption
     @Flag(help: "Print it as JSON.") var json = false
 
     func run() throws {

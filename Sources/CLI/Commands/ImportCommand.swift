@@ -20,7 +20,7 @@ struct ImportCommand: AsyncParsableCommand {
                 import is finished. Without --databases, accounts are taken over as well.
                 """)
 
-        @OptionGroup var options: ConfigurationOptions
+        @OptionGroup var options: ConfigFileOption
         @Option(help: ArgumentHelp("The source.", valueName: "host:port")) var from: String
         @Option(help: "An account there that has all privileges.") var user: String
         @Option(help: "A file with its password.") var passwordFile: String?
@@ -30,11 +30,11 @@ struct ImportCommand: AsyncParsableCommand {
         @Flag(help: "Print the import's status as JSON when done, and nothing else.") var json = false
 
         func run() async throws {
-            let api = try LocalAPI(options.load())
+            let api = try LocalAgentClient(options.load())
             var password: String?
             if let passwordFile {
                 do { password = try String(contentsOfFile: passwordFile, encoding: .utf8) } catch {
-                    throw CommandFailure("cannot read \(passwordFile): \(error.localizedDescription)")
+                    throw CLIError("cannot read \(passwordFile): \(error.localizedDescription)")
                 }
             }
             let names = databases?.split(separator: ",").map { $0.trimmingCharacters(in: .whitespaces) }
@@ -55,11 +55,11 @@ struct ImportCommand: AsyncParsableCommand {
     struct Status: AsyncParsableCommand {
         static let configuration = CommandConfiguration(commandName: "status", abstract: "Show the import's progress.")
 
-        @OptionGroup var options: ConfigurationOptions
+        @OptionGroup var options: ConfigFileOption
         @Flag(help: "Print the API's JSON response.") var json = false
 
         func run() async throws {
-            let api = try LocalAPI(options.load())
+            let api = try LocalAgentClient(options.load())
             let body = try await api.send(.get, ImportCommand.path, timeout: .seconds(20))
             if json { return body.printAsIs() }
             let status = try api.decode(ImportStatus.self, from: body)
@@ -83,15 +83,15 @@ struct ImportCommand: AsyncParsableCommand {
                 stays writable.
                 """)
 
-        @OptionGroup var options: ConfigurationOptions
+        @OptionGroup var options: ConfigFileOption
         @Flag(help: "Do not compare the rows first.") var skipComparison = false
         @Flag(help: "Do not ask for confirmation.") var yes = false
         @Flag(help: "Print the import's status as JSON when done, and nothing else.") var json = false
 
         func run() async throws {
-            let api = try LocalAPI(options.load())
+            let api = try LocalAgentClient(options.load())
             let status = try await ImportCommand.status(api)
-            if !yes { try Confirmation.ask("\(status.from ?? "The source") will take no more writes.") }
+            if !yes { try ConfirmationPrompt.ask("\(status.from ?? "The source") will take no more writes.") }
             let request = ImportRequest(.finish, skipComparison: skipComparison)
             try await api.send(.post, ImportCommand.path, body: request, timeout: .seconds(20))
             let end = try await ImportCommand.follow(api, failing: true, silently: json) { $0.phase == .finished }
@@ -109,15 +109,15 @@ struct ImportCommand: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "abort", abstract: "End the import, and remove from the cluster what was copied.")
 
-        @OptionGroup var options: ConfigurationOptions
+        @OptionGroup var options: ConfigFileOption
         @Flag(help: "Keep the databases that were copied.") var keepData = false
         @Flag(help: "Do not ask for confirmation.") var yes = false
         @Flag(help: "Print the API's JSON.") var json = false
 
         func run() async throws {
-            let api = try LocalAPI(options.load())
+            let api = try LocalAgentClient(options.load())
             if !yes, !keepData {
-                try Confirmation.ask(
+                try ConfirmationPrompt.ask(
                     "This deletes the imported databases from the cluster. The source keeps its data.")
             }
             let status: ImportStatus = try await api.call(
@@ -132,13 +132,13 @@ struct ImportCommand: AsyncParsableCommand {
 
     private static let path = "/cluster/import"
 
-    private static func status(_ api: LocalAPI) async throws -> ImportStatus {
+    private static func status(_ api: LocalAgentClient) async throws -> ImportStatus {
         try await api.call(.get, path, timeout: .seconds(20))
     }
 
     /// Polls the import's status and prints its progress until `isDone`.
     private static func follow(
-        _ api: LocalAPI, failing: Bool = false, silently: Bool, until isDone: (ImportStatus) -> Bool
+        _ api: LocalAgentClient, failing: Bool = false, silently: Bool, until isDone: (ImportStatus) -> Bool
     ) async throws -> ImportStatus {
         var progress = ProgressPrinter(isQuiet: silently)
         while true {
@@ -150,8 +150,8 @@ struct ImportCommand: AsyncParsableCommand {
                 continue
             }
             if isDone(status) { return status }
-            if status.phase == .none { throw CommandFailure("somebody has aborted the import") }
-            if failing, status.isFinishing != true, let failure = status.failure { throw CommandFailure(failure) }
+            if status.phase == .none { throw CLIError("somebody has aborted the import") }
+            if failing, status.isFinishing != true, let failure = status.failure { throw CLIError(failure) }
             progress.show(status.failure.map { "problem: \($0)" } ?? status.description)
         }
     }

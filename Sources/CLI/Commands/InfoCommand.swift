@@ -8,25 +8,25 @@ struct InfoCommand: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "info", abstract: "Show the configuration that this node runs with, without secrets.")
 
-    @OptionGroup var options: ConfigurationOptions
+    @OptionGroup var options: ConfigFileOption
     @Flag(help: "Print it as JSON.") var json = false
     @Flag(help: .hidden) var reference = false
 
     func run() throws {
-        if reference { return print(SettingsReference.render(), terminator: "") }
+        if reference { return print(SettingsReferencePage.render(), terminator: "") }
         let configuration = try options.load()
-        print(json ? try InfoReport.json(configuration) : InfoReport.render(configuration))
+        print(json ? try ConfigurationFormatter.json(configuration) : ConfigurationFormatter.render(configuration))
     }
 }
 
-enum InfoReport {
+enum ConfigurationFormatter {
     /// Lists all settings by section, and marks those that have their default.
     static func render(_ configuration: Configuration) -> String {
         var lines = ["wolfscale \(AgentVersion.text), \(configuration.file ?? "no file")"]
-        let width = Setting.all.map(\.key.count).max() ?? 0
-        for section in Setting.sections {
+        let width = SettingDefinition.all.map(\.key.count).max() ?? 0
+        for section in SettingDefinition.sections {
             lines.append("")
-            for setting in Setting.all where setting.section == section {
+            for setting in SettingDefinition.all where setting.section == section {
                 let key = setting.key.padding(toLength: width, withPad: " ", startingAt: 0)
                 let mark = configuration.given.contains(setting.key) ? "" : "  (default)"
                 lines.append("\(key)  \(shown(setting, configuration))\(mark)")
@@ -43,7 +43,7 @@ enum InfoReport {
     /// The output of `wolfscale info --json`.
     static func json(_ configuration: Configuration) throws -> String {
         var sections: [String: [String: Any]] = [:]
-        for setting in Setting.all {
+        for setting in SettingDefinition.all {
             sections[setting.section, default: [:]][setting.name] = plain(setting, configuration)
         }
         sections["galera", default: [:]]["endpoint"] = configuration.galera.endpoints.map {
@@ -60,7 +60,7 @@ enum InfoReport {
         return String(decoding: data, as: UTF8.self)
     }
 
-    private static func shown(_ setting: Setting, _ configuration: Configuration) -> String {
+    private static func shown(_ setting: SettingDefinition, _ configuration: Configuration) -> String {
         guard let value = setting.read(configuration) else { return "-" }
         return setting.kind == .secret ? "(set)" : value.description
     }
@@ -69,7 +69,7 @@ enum InfoReport {
         configuration.galera.endpoints.map { "galera.endpoint  \($0.host):\($0.port), weight \($0.weight)" }
     }
 
-    private static func plain(_ setting: Setting, _ configuration: Configuration) -> Any {
+    private static func plain(_ setting: SettingDefinition, _ configuration: Configuration) -> Any {
         guard let value = setting.read(configuration) else { return NSNull() }
         if setting.kind == .secret { return "(set)" }
         switch value {

@@ -40,11 +40,11 @@ struct InitCommand: ParsableCommand {
     var yes = false
 
     func run() throws {
-        let server = try adopt.map { try ExistingServer(on: $0, socket: socket) }
-        if dryRun, server == nil { throw CommandFailure("--dry-run needs --adopt DIRECTORY") }
+        let server = try adopt.map { try PreexistingMariaDB(on: $0, socket: socket) }
+        if dryRun, server == nil { throw CLIError("--dry-run needs --adopt DIRECTORY") }
         let nodeId = nodeId ?? String(ProcessInfo.processInfo.hostName.prefix { $0 != "." })
         if !force, !dryRun, FileManager.default.fileExists(atPath: output) {
-            throw CommandFailure("\(output) exists; --force overwrites it, --output writes elsewhere")
+            throw CLIError("\(output) exists; --force overwrites it, --output writes elsewhere")
         }
         var values: [String: SettingValue] = [
             "node.id": .text(nodeId), "node.bind_address": .text("0.0.0.0:7654"),
@@ -59,13 +59,13 @@ struct InitCommand: ParsableCommand {
         values["api.loopback_role"] = .text("monitor")
         values["api.enabled"] = .boolean(true)
         values["proxy.enabled"] = .boolean(true)
-        for setting in Setting.all where setting.name == "bind_address" {
+        for setting in SettingDefinition.all where setting.name == "bind_address" {
             if let address = ProcessInfo.processInfo.environment[setting.variable] {
                 values[setting.key] = .text(address)
             }
         }
         do { _ = try ConfigurationReader.read(text: ConfigurationTemplate.render(values), file: output) } catch {
-            throw CommandFailure(error.description)
+            throw CLIError(error.description)
         }
         if let server { return try adopt(server, &values) }
         try write(values)
@@ -87,11 +87,11 @@ struct InitCommand: ParsableCommand {
         for path in [output, token] { DurableFile.giveToOwnerOfFolder(path) }
     }
 
-    private func adopt(_ server: ExistingServer, _ values: inout [String: SettingValue]) throws {
+    private func adopt(_ server: PreexistingMariaDB, _ values: inout [String: SettingValue]) throws {
         func list(_ title: String, _ lines: [String]) {
             if !lines.isEmpty { print(([title] + lines).joined(separator: "\n- ") + "\n") }
         }
-        var adoption = try Adoption(server, values: &values, file: output, owner: agentUser)
+        var adoption = try MariaDBAdoption(server, values: &values, file: output, owner: agentUser)
         list("This command will:", try adoption.describe())
         let comparison = try adoption.compare(values: &values)
         list("The agent changes these settings, for replication and for its own connections:", comparison.agentChanges)
@@ -100,7 +100,7 @@ struct InitCommand: ParsableCommand {
         if dryRun { return }
         if !yes {
             print("Type yes to accept this and stop the server now: ", terminator: "")
-            guard readLine() == "yes" else { throw CommandFailure("nothing was done") }
+            guard readLine() == "yes" else { throw CLIError("nothing was done") }
         }
         let previous = FileManager.default.contents(atPath: output)
         try write(values)
@@ -113,7 +113,7 @@ struct InitCommand: ParsableCommand {
         }
     }
 
-    private var agentUser: String? { owner ?? (getpwnam(SystemUser.service) == nil ? nil : SystemUser.service) }
+    private var agentUser: String? { owner ?? (getpwnam(UnixUser.service) == nil ? nil : UnixUser.service) }
 
     private var tokenPath: String {
         URL(fileURLWithPath: output).deletingPathExtension().appendingPathExtension("token").relativePath

@@ -14,7 +14,7 @@ struct KeysCommand: AsyncParsableCommand {
             remove a key. Exits with 1 if a key is missing.
             """)
 
-    @OptionGroup var options: ConfigurationOptions
+    @OptionGroup var options: ConfigFileOption
     @Flag(help: "Print one JSON object per line.") var json = false
 
     /// The usage of one encryption key, or the data that is stored unencrypted.
@@ -56,15 +56,15 @@ struct KeysCommand: AsyncParsableCommand {
     private static func rows(_ configuration: Configuration) async throws -> [KeyUsageRow] {
         let ring = KeyRing(configuration)
         if let problem = ring.problems.values.first { throw problem }
-        guard AgentLock.holder(dataDirectory: configuration.node.dataDirectory) != .unreadable else {
-            throw CommandFailure("this user may not read the log; run the command with sudo")
+        guard AgentLockProbe.holder(dataDirectory: configuration.node.dataDirectory) != .unreadable else {
+            throw CLIError("this user may not read the log; run the command with sudo")
         }
         let catalog = configuration.makesBackups ? try configuration.openBackups(keys: ring) : nil
         let (log, backups) = (try ring.logUsage(.allSegments), try await catalog?.keyUsage() ?? [:])
         let (logKey, nextBackupKey) = (try ring.logKey()?.id, try ring.backupKeys().first?.id)
         let stored = (Array(log.keys) + backups.keys).sorted { $0?.rawValue ?? .max < $1?.rawValue ?? .max }
 
-        var seen: Set<KeyID?> = []
+        var seen: Set<MasterKeyID?> = []
         return (ring.entries.filter { !$0.isLegacy }.map(\.key.id) + stored).compactMap { id in
             guard seen.insert(id).inserted else { return nil }
             let (entry, usage) = (ring.entries.first { $0.key.id == id }, backups[id])

@@ -12,10 +12,10 @@ struct MembersCommand: AsyncParsableCommand {
     struct List: AsyncParsableCommand {
         static let configuration = CommandConfiguration(commandName: "list", abstract: "List the members.")
 
-        @OptionGroup var options: RequestOptions
+        @OptionGroup var options: CLIRequestOptions
 
         func run() async throws {
-            try await options.show(.get, "/cluster", render: MembersReport.render)
+            try await options.show(.get, "/cluster", render: MemberListFormatter.render)
         }
     }
 
@@ -24,14 +24,15 @@ struct MembersCommand: AsyncParsableCommand {
             commandName: "role", abstract: "Make a learner a voter, or a voter a learner.",
             discussion: "A new voter votes when it has caught up. Its database and its data stay as they are.")
 
-        @OptionGroup var options: RequestOptions
+        @OptionGroup var options: CLIRequestOptions
         @Argument(help: "The member's node.id.") var id: String
         @Argument(help: "voter or learner.") var role: String
 
         func run() async throws {
             guard let role = Role(rawValue: role) else { throw ValidationError("\(role): voter or learner") }
-            let path = LocalAPI.path(ofMember: id) + "/role"
-            try await options.show(.post, path, body: RoleChangeRequest(role: role)) { (change: MembershipChange) in
+            let path = LocalAgentClient.path(ofMember: id) + "/role"
+            try await options.show(.post, path, body: RoleChangeRequest(role: role)) {
+                (change: MembershipChangeResult) in
                 let member = change.member
                 return member.promoteTo == nil
                     ? "\(member.id) is a \(member.role.rawValue) now" : "\(member.id) votes as soon as it has caught up"
@@ -44,23 +45,23 @@ struct MembersCommand: AsyncParsableCommand {
             commandName: "remove", abstract: "Remove a member from the cluster.",
             discussion: "Its data stays where it is. To come back it must join again with an empty data directory.")
 
-        @OptionGroup var options: ConfigurationOptions
+        @OptionGroup var options: ConfigFileOption
         @Argument(help: "The member's node.id.") var id: String
         @Flag(help: "Do not ask for confirmation.") var yes = false
         @Flag(help: "Print the API's JSON response.") var json = false
 
         func run() async throws {
-            let api = try LocalAPI(options.load())
-            if !yes { try Confirmation.askAtTerminal("\(id) will be removed, and its certificate be invalid.") }
-            let body = try await api.send(.delete, LocalAPI.path(ofMember: id))
+            let api = try LocalAgentClient(options.load())
+            if !yes { try ConfirmationPrompt.askAtTerminal("\(id) will be removed, and its certificate be invalid.") }
+            let body = try await api.send(.delete, LocalAgentClient.path(ofMember: id))
             if json { return body.printAsIs() }
-            let change = try api.decode(MembershipChange.self, from: body)
+            let change = try api.decode(MembershipChangeResult.self, from: body)
             print("removed \(change.member.id) (member \(change.member.number)), as entry \(change.lsn)")
         }
     }
 }
 
-enum MembersReport {
+enum MemberListFormatter {
     static func render(_ cluster: ClusterStatus) -> String {
         var table = TextTable(
             ["MEMBER", "NO", "ROLE", "STATE", "SITE", "ADDRESS", "API", "MATCH", "APPLIED", "LAST CONTACT"],

@@ -12,15 +12,15 @@ struct OrphansCommand: AsyncParsableCommand {
     struct ExportSelection: ParsableArguments {
         @Argument(help: "An export from `wolfscale orphans list`. Default: all that are open or partial.")
         var export: String?
-        @OptionGroup var options: ConfigurationOptions
+        @OptionGroup var options: ConfigFileOption
         @Flag(help: "Print the result as JSON, and nothing else.") var json = false
 
         /// The chosen exports, the oldest first.
-        func exports(_ api: LocalAPI) async throws -> [OrphanExportSummary] {
+        func exports(_ api: LocalAgentClient) async throws -> [OrphanExportSummary] {
             let all: [OrphanExportSummary] = try await api.call(.get, "/orphans")
             let chosen = all.filter { summary in export.map { $0 == summary.name } ?? summary.state.isPending }
             if let export, chosen.isEmpty {
-                throw CommandFailure("there is no export \(export) here; see `wolfscale orphans list`")
+                throw CLIError("there is no export \(export) here; see `wolfscale orphans list`")
             }
             if chosen.isEmpty, !json {
                 print(all.isEmpty ? "there are no orphans here" : "no export is open; see `wolfscale orphans list`")
@@ -29,13 +29,16 @@ struct OrphansCommand: AsyncParsableCommand {
         }
 
         /// Sends `action` for each export, and prints the reports. Fails if anything is left to do.
-        func resolve(_ exports: [OrphanExportSummary], action: String, dryRun: Bool, _ api: LocalAPI) async throws {
-            var reports: [OrphanReport] = []
+        func resolve(_ exports: [OrphanExportSummary], action: String, dryRun: Bool, _ api: LocalAgentClient)
+            async throws
+        {
+            var reports: [OrphanResolutionReport] = []
             for export in exports {
-                let report: OrphanReport = try await api.call(
-                    .post, "\(export.path)/\(action)", body: OrphanRequest(dryRun: dryRun), timeout: .seconds(86_400))
+                let report: OrphanResolutionReport = try await api.call(
+                    .post, "\(export.path)/\(action)", body: OrphanResolutionRequest(dryRun: dryRun),
+                    timeout: .seconds(86_400))
                 reports.append(report)
-                if !json { print(OrphanFormatter.render(report, wasDiscarded: action == "discard")) }
+                if !json { print(OrphanTransactionFormatter.render(report, wasDiscarded: action == "discard")) }
             }
             if json { try reports.printAsJSON() }
             if reports.contains(where: { $0.conflicts + $0.unsupported > 0 || $0.rejoins == false }) {
@@ -47,10 +50,10 @@ struct OrphansCommand: AsyncParsableCommand {
     struct List: AsyncParsableCommand {
         static let configuration = CommandConfiguration(abstract: "List this member's exports.")
 
-        @OptionGroup var options: RequestOptions
+        @OptionGroup var options: CLIRequestOptions
 
         func run() async throws {
-            try await options.show(.get, "/orphans") { OrphanFormatter.render($0 as [OrphanExportSummary]) }
+            try await options.show(.get, "/orphans") { OrphanTransactionFormatter.render($0 as [OrphanExportSummary]) }
         }
     }
 
@@ -65,20 +68,20 @@ struct OrphansCommand: AsyncParsableCommand {
         }
 
         func run() async throws {
-            let api = try LocalAPI(selection.options.load())
+            let api = try LocalAgentClient(selection.options.load())
             var exports: [Export] = []
             for summary in try await selection.exports(api) {
                 var export = Export(name: summary.name)
                 if !selection.json { print("export \(summary.name) (\(summary.state.rawValue))") }
                 var next: Int? = 0
                 while let from = next {
-                    let page: OrphanPage = try await api.call(
+                    let page: OrphanTransactionPage = try await api.call(
                         .get, "\(summary.path)?from=\(from)", timeout: .seconds(600))
                     next = page.next
                     if selection.json {
                         export.transactions += page.transactions
                     } else {
-                        for transaction in page.transactions { print(OrphanFormatter.render(transaction)) }
+                        for transaction in page.transactions { print(OrphanTransactionFormatter.render(transaction)) }
                     }
                 }
                 exports.append(export)
@@ -100,7 +103,7 @@ struct OrphansCommand: AsyncParsableCommand {
         @Flag(help: "Only report what would happen.") var dryRun = false
 
         func run() async throws {
-            let api = try LocalAPI(selection.options.load())
+            let api = try LocalAgentClient(selection.options.load())
             // An export that is refused must not hold up the others.
             let exports = try await selection.exports(api)
             let ordered = exports.filter { $0.obstacle == nil } + exports.filter { $0.obstacle != nil }
@@ -118,10 +121,10 @@ struct OrphansCommand: AsyncParsableCommand {
         @Flag(help: "Do not ask for confirmation.") var yes = false
 
         func run() async throws {
-            let api = try LocalAPI(selection.options.load())
+            let api = try LocalAgentClient(selection.options.load())
             let exports = try await selection.exports(api)
             if !yes, !dryRun, !exports.isEmpty {
-                try Confirmation.ask(
+                try ConfirmationPrompt.ask(
                     "The transactions in \(exports.map(\.name).joined(separator: ", ")) that the primary lacks will remain "
                         + "only in the export.")
             }
@@ -137,7 +140,7 @@ extension OrphanExportSummary {
     }
 }
 
-enum OrphanFormatter {
+enum OrphanTransactionFormatter {
     static func render(_ exports: [OrphanExportSummary]) -> String {
         if exports.isEmpty { return "there are no orphans here" }
         var table = TextTable(["EXPORT", "STATE", "TRANSACTIONS", "FOLDER"], rightAligned: [2])
@@ -159,7 +162,7 @@ enum OrphanFormatter {
         return lines.joined(separator: "\n")
     }
 
-    static func render(_ report: OrphanReport, wasDiscarded: Bool) -> String {
+    static func render(_ report: OrphanResolutionReport, wasDiscarded: Bool) -> String {
         var lines = report.unapplied.flatMap { Self.lines(of: $0) }
         let unapplied = report.conflicts + report.unsupported
         if unapplied > report.unapplied.count { lines.append("and \(unapplied - report.unapplied.count) more") }
@@ -184,14 +187,14 @@ enum OrphanFormatter {
         return lines.joined(separator: "\n")
     }
 
-    static func render(_ conflict: BridgeConflict) -> String {
+    static func render(_ conflict: BridgeApplyConflict) -> String {
         var lines = ["The applier on \(conflict.node) stopped: \(conflict.error)"]
         if let transaction = conflict.transaction { lines += ["", render(transaction)] }
         if let outcome = conflict.conflict { lines += [""] + Self.lines(of: outcome) }
         return lines.joined(separator: "\n")
     }
 
-    private static func lines(of outcome: OrphanOutcome) -> [String] {
+    private static func lines(of outcome: OrphanApplyOutcome) -> [String] {
         ["\(outcome.gtid)  \(outcome.result.rawValue): \(outcome.reason ?? "")"]
             + (outcome.change.map { lines(of: $0) } ?? [])
     }

@@ -12,7 +12,7 @@ struct RecoverCommand: AsyncParsableCommand {
             If a lost host comes back, it stops taking writes, and keeps its data until you run `wolfscale rebuild` for it.
             """)
 
-    @OptionGroup var options: ConfigurationOptions
+    @OptionGroup var options: ConfigFileOption
     @Option(help: ArgumentHelp("Every voter that does not answer, separated by commas.", valueName: "nodes")) var lost:
         String?
     @Option(help: "Instead: this host's site. All hosts elsewhere that do not answer are lost, and those here vote.")
@@ -33,19 +33,19 @@ struct RecoverCommand: AsyncParsableCommand {
     }
 
     func run() async throws {
-        let api = try LocalAPI(options.load())
+        let api = try LocalAgentClient(options.load())
         if trustDatabase { return try await trust(api) }
-        let body = try await api.send(.post, "/cluster/recover", body: RecoveryRequest(site: site, dryRun: true))
+        let body = try await api.send(.post, "/cluster/recover", body: QuorumRecoveryRequest(site: site, dryRun: true))
         if json, lost == nil, site == nil { return body.printAsIs() }
-        let plan = try api.decode(RecoveryPlan.self, from: body)
+        let plan = try api.decode(QuorumRecoveryPlan.self, from: body)
         if !json { print(Self.text(plan)) }
         guard lost != nil || site != nil else {
             let voters = plan.absent.filter(\.role.votes).map(\.id).joined(separator: ",")
             return print("\nNothing was changed. If these hosts are lost for good: wolfscale recover --lost \(voters)")
         }
-        if !yes { try Confirmation.ask("\nThe cluster will continue with the data of \(plan.node).") }
+        if !yes { try ConfirmationPrompt.ask("\nThe cluster will continue with the data of \(plan.node).") }
         let names = lost?.split(separator: ",").map { $0.trimmingCharacters(in: .whitespaces) }
-        let answer = try await api.send(.post, "/cluster/recover", body: RecoveryRequest(lost: names, site: site))
+        let answer = try await api.send(.post, "/cluster/recover", body: QuorumRecoveryRequest(lost: names, site: site))
         if json { return answer.printAsIs() }
         let advice =
             site == nil
@@ -53,9 +53,10 @@ struct RecoverCommand: AsyncParsableCommand {
         print("\(plan.node) is the cluster now; `wolfscale members` shows it. \(advice)")
     }
 
-    private func trust(_ api: LocalAPI) async throws {
+    private func trust(_ api: LocalAgentClient) async throws {
         if !yes {
-            try Confirmation.ask("This host's database will replace the others, although it may lack confirmed writes.")
+            try ConfirmationPrompt.ask(
+                "This host's database will replace the others, although it may lack confirmed writes.")
         }
         let answer = try await api.send(.post, "/cluster/trust-database")
         if json { return answer.printAsIs() }
@@ -65,7 +66,7 @@ struct RecoverCommand: AsyncParsableCommand {
         )
     }
 
-    static func text(_ plan: RecoveryPlan) -> String {
+    static func text(_ plan: QuorumRecoveryPlan) -> String {
         var lines = ["\(plan.node) has the log through entry \(plan.lastLSN), GTID \(plan.gtid)"]
         if let time = plan.lastWrittenAt { lines.append("The last entry was written at \(time).") }
         for member in plan.absent {

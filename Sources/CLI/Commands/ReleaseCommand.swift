@@ -16,7 +16,7 @@ struct ReleaseCommand: ParsableCommand {
             that you name. The log stays in node.data_dir.
             """)
 
-    @OptionGroup var options: ConfigurationOptions
+    @OptionGroup var options: ConfigFileOption
     @Option(help: ArgumentHelp("Where the server's data goes; it must be empty.", valueName: "directory"))
     var to = "/var/lib/mysql"
     @Option(help: "The OS user that will run the server.") var owner = "mysql"
@@ -24,27 +24,27 @@ struct ReleaseCommand: ParsableCommand {
 
     func run() throws {
         let configuration = try options.load()
-        let paths = ServerPaths(dataDirectory: configuration.node.dataDirectory)
+        let paths = MariaDBPaths(dataDirectory: configuration.node.dataDirectory)
         guard configuration.database.managed else {
-            throw CommandFailure(
+            throw CLIError(
                 "this server is not the agent's: stop the agent, and run STOP SLAVE, RESET SLAVE ALL and SET GLOBAL read_only = OFF"
             )
         }
         guard FileManager.default.fileExists(atPath: paths.data + "/mysql") else {
-            throw CommandFailure("\(paths.data) holds no database")
+            throw CLIError("\(paths.data) holds no database")
         }
         // Hold the data directory's lock, so that no agent starts meanwhile.
-        let directory = try DataDirectory.open(paths.dataDirectory)
+        let directory = try AgentDataDirectory.open(paths.dataDirectory)
         defer { withExtendedLifetime(directory) {} }
-        guard !ServerProcess.isRunning(pidFile: paths.pidFile, marker: paths.marker) else {
-            throw CommandFailure(
+        guard !MariaDBProcess.isRunning(pidFile: paths.pidFile, marker: paths.marker) else {
+            throw CLIError(
                 "the database still runs: start the agent and stop it cleanly (SIGTERM), then try again")
         }
         if !force { try requireEverythingApplied(directory, configuration) }
         try forgetReplication(paths.data)
         let serverFiles = paths.dataDirectory + AdoptedServerOptions.filesFolder
         try copyFiles(from: serverFiles, to: paths.data)
-        if geteuid() == 0 { try SocketDirectory(of: configuration.database.socket)?.restoreOwner(to: owner) }
+        if geteuid() == 0 { try MariaDBSocketDirectory(of: configuration.database.socket)?.restoreOwner(to: owner) }
         try move(paths.data)
         print("the data is in \(to). Put these lines under [mariadb] in the server's option file, and start it:")
         for option in configuration.database.serverOptions where option != "event_scheduler=OFF" {
@@ -57,21 +57,21 @@ struct ReleaseCommand: ParsableCommand {
         print("afterwards you can remove the agent's account: DROP USER \(AgentAccount.name)@localhost")
     }
 
-    private func requireEverythingApplied(_ directory: DataDirectory, _ configuration: Configuration) throws {
-        let stored = try StoredLog.open(
+    private func requireEverythingApplied(_ directory: AgentDataDirectory, _ configuration: Configuration) throws {
+        let stored = try OpenedRaftLog.open(
             directory.wal, options: try configuration.logOptions(), logger: Logger(label: "wolfscale")
         ) { _ in }
         let log = stored.entries
         defer { log.close() }
-        let applied = min(try StateStore.open(in: directory).loadApplied().lsn, log.last)
+        let applied = min(try NodeStateStore.open(in: directory).loadApplied().lsn, log.last)
         let held = try log.state(through: max(applied, log.first.previous))
         if try held == log.state(through: log.last) { return }
         if try held == log.state(through: max(stored.committed, log.first.previous)) {
-            throw CommandFailure(
+            throw CLIError(
                 "the last writes in this host's log were not confirmed when it stopped. If this host led last, no client was told that they "
                     + "succeeded: add --force. If another host led last, release that one instead")
         }
-        throw CommandFailure(
+        throw CLIError(
             "this node's database lacks writes that are in its log. Start the agent, wait until `wolfscale members` shows it as "
                 + "active, stop it again and repeat this; or add --force")
     }
@@ -97,12 +97,12 @@ struct ReleaseCommand: ParsableCommand {
         let files = FileManager.default
         let source = URL(fileURLWithPath: data).resolvingSymlinksInPath().path
         let target = URL(fileURLWithPath: to).resolvingSymlinksInPath().path
-        if NestedDataDirectory.isFolder(source, of: target) {
-            try NestedDataDirectory.moveUp(target)
+        if DatadirSubfolderMover.isFolder(source, of: target) {
+            try DatadirSubfolderMover.moveUp(target)
         } else if source != target {
             if files.fileExists(atPath: to) {
                 guard try files.contentsOfDirectory(atPath: to).isEmpty else {
-                    throw CommandFailure("\(to) is not empty; move its files away, or name another directory with --to")
+                    throw CLIError("\(to) is not empty; move its files away, or name another directory with --to")
                 }
                 try files.removeItem(atPath: to)
             }
@@ -111,7 +111,7 @@ struct ReleaseCommand: ParsableCommand {
             try DurableFile.move(source, to: target)
         }
         if source != data { try files.removeItem(atPath: data) }
-        if geteuid() == 0, getpwnam(owner) != nil { try ServerProgram.run("/bin/chown", ["-R", "\(owner):", to]) }
+        if geteuid() == 0, getpwnam(owner) != nil { try MariaDBExecutable.run("/bin/chown", ["-R", "\(owner):", to]) }
         try DurableFile.syncFileSystem(of: to)
     }
 }

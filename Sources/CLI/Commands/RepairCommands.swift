@@ -12,7 +12,7 @@ struct RebuildCommand: AsyncParsableCommand {
             not stop the copy.
             """)
 
-    @OptionGroup var options: ConfigurationOptions
+    @OptionGroup var options: ConfigFileOption
     @Argument(help: "The member's node.id.") var node: String
     @Option(help: "The node.id of the member to copy; the nearest good follower if not given.") var from: String?
     @Option(help: "The highest rate of the transfer, in MB a second.") var rate: Double?
@@ -21,10 +21,10 @@ struct RebuildCommand: AsyncParsableCommand {
     @Flag(help: "Print the member as JSON when done, and nothing else.") var json = false
 
     func run() async throws {
-        let api = try LocalAPI(options.load())
-        if !yes { try Confirmation.askAtTerminal("The database of \(node) will be replaced by a copy.") }
-        let request = RebuildRequest(from: from, rateMB: rate)
-        let body = try await api.send(.post, LocalAPI.path(ofMember: node) + "/rebuild", body: request)
+        let api = try LocalAgentClient(options.load())
+        if !yes { try ConfirmationPrompt.askAtTerminal("The database of \(node) will be replaced by a copy.") }
+        let request = MemberRebuildRequest(from: from, rateMB: rate)
+        let body = try await api.send(.post, LocalAgentClient.path(ofMember: node) + "/rebuild", body: request)
         let asked = try api.decode(MemberStatus.self, from: body)
         if noWait, json { return body.printAsIs() }
         if noWait { return print("\(node) was asked to replace its database; `wolfscale members` shows how far it is") }
@@ -32,7 +32,7 @@ struct RebuildCommand: AsyncParsableCommand {
     }
 
     /// Prints the rebuild's progress until it ends. `previous` is the time of the member's previous rebuild.
-    private func follow(_ api: LocalAPI, since previous: String?) async throws {
+    private func follow(_ api: LocalAgentClient, since previous: String?) async throws {
         var progress = ProgressPrinter(isQuiet: json)
         var hasBegun = false
         let asked = ContinuousClock.now
@@ -40,9 +40,9 @@ struct RebuildCommand: AsyncParsableCommand {
             try await Task.sleep(for: .milliseconds(500))
             let cluster = try await api.cluster()
             guard let member = cluster.members.first(where: { $0.id == node }) else {
-                throw CommandFailure("\(node) is not a member any more")
+                throw CLIError("\(node) is not a member any more")
             }
-            if let failure = member.rebuild?.failure { throw CommandFailure("\(node) keeps its database: \(failure)") }
+            if let failure = member.rebuild?.failure { throw CLIError("\(node) keeps its database: \(failure)") }
             // A small database may be rebuilt entirely between two polls.
             hasBegun = hasBegun || member.state == .rebuilding || member.copiedAt != previous
             if hasBegun, member.state == .active, member.condition == nil {
@@ -50,7 +50,7 @@ struct RebuildCommand: AsyncParsableCommand {
                 return print("\(node) has a new database and follows the log")
             }
             if !hasBegun, member.state == .active, ContinuousClock.now - asked > .seconds(30) {
-                throw CommandFailure("\(node) has not begun; see its log")
+                throw CLIError("\(node) has not begun; see its log")
             }
             let text =
                 member.rebuild?.description ?? member.condition?.action ?? member.condition?.reason
@@ -68,14 +68,15 @@ struct PauseCommand: AsyncParsableCommand {
             leader is still replaced. `wolfscale resume` ends the pause; it also expires automatically.
             """)
 
-    @OptionGroup var options: RequestOptions
+    @OptionGroup var options: CLIRequestOptions
     @Option(name: .customLong("for"), help: "For how long: 90s, 30m, 1h; at most 7d.") var duration = "1h"
 
     func run() async throws {
         guard let seconds = DurationArgument.seconds(duration, atMost: 7 * 86_400) else {
             throw ValidationError("--for takes a time like 90s, 30m or 1h, at most 7d")
         }
-        try await options.show(.post, "/cluster/pause", body: PauseRequest(seconds: seconds)) { (result: PauseResult) in
+        try await options.show(.post, "/cluster/pause", body: AutoRepairPauseRequest(seconds: seconds)) {
+            (result: AutoRepairPauseResult) in
             "repairs are paused until \(result.pausedUntil ?? "now"); `wolfscale resume` ends that"
         }
     }
@@ -85,10 +86,11 @@ struct ResumeCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "resume", abstract: "Let the agents repair databases again, after `wolfscale pause`.")
 
-    @OptionGroup var options: RequestOptions
+    @OptionGroup var options: CLIRequestOptions
 
     func run() async throws {
-        try await options.show(.post, "/cluster/pause", body: PauseRequest(seconds: 0)) { (_: PauseResult) in
+        try await options.show(.post, "/cluster/pause", body: AutoRepairPauseRequest(seconds: 0)) {
+            (_: AutoRepairPauseResult) in
             "the agents repair databases again"
         }
     }

@@ -20,7 +20,7 @@ struct RestoreCommand: AsyncParsableCommand {
             was lost; Ctrl-C ends it.
             """)
 
-    @OptionGroup var options: ConfigurationOptions
+    @OptionGroup var options: ConfigFileOption
     @Option(
         help: ArgumentHelp("A folder or s3://BUCKET/PREFIX; backup.destination if not given.", valueName: "destination")
     )
@@ -33,7 +33,7 @@ struct RestoreCommand: AsyncParsableCommand {
     @Option(help: ArgumentHelp("The last transaction to restore, as 0-1-42.", valueName: "gtid"))
     var toGtid: String?
     @Flag(help: "If the end of the stored log is missing, restore as far as possible.") var allowIncomplete = false
-    @OptionGroup var versions: BucketVersionOptions
+    @OptionGroup var versions: S3ObjectVersionOptions
     @OptionGroup var tables: TableRestoreOptions
     @Option(
         help: ArgumentHelp(
@@ -46,14 +46,14 @@ struct RestoreCommand: AsyncParsableCommand {
         false
 
     func run() async throws {
-        var target = try RestoreTarget(to: to, gtid: toGtid)
+        var target = try RestoreTargetPoint(to: to, gtid: toGtid)
         if allowIncomplete, target == .latest { target = .latestAvailable }
         if let request = try tables.request(options) {
             if inspect {
-                throw CommandFailure("--inspect starts a server for all data; leave out --table and --schema")
+                throw CLIError("--inspect starts a server for all data; leave out --table and --schema")
             }
             let configuration = try options.load()
-            let backup = RestoreSource(catalog: try catalog(for: configuration), target: target)
+            let backup = RestoreSourceAndTarget(catalog: try catalog(for: configuration), target: target)
             return try await tables.run(request, backup, configuration, directory: dataDir?.path)
         }
         // The scratch server needs the original server options, such as the page size.
@@ -64,22 +64,22 @@ struct RestoreCommand: AsyncParsableCommand {
             configuration.node.dataDirectory = URL(fileURLWithPath: dataDir.path).standardizedFileURL.path
         }
         let catalog = try catalog(for: inspect && from == nil ? try options.load() : known ?? configuration)
-        StandardErrorLog.bootstrap(level: .warning, format: .text)
+        StderrLogHandler.bootstrap(level: .warning, format: .text)
         let isSilent = tables.json && !inspect
-        let point: RestorePoint
+        let point: BackupRestorePlan
         do {
-            point = try RestorePoint.find(target, in: catalog)
+            point = try BackupRestorePlan.find(target, in: catalog)
             let moment = point.time.map { ", written at \(RestoreTimeFormat.show($0))" } ?? ""
             if !isSilent {
                 printUnbuffered("restoring the copy \(point.copy.id) and the log to entry \(point.end)\(moment)")
             }
             let logger = Logger(label: "wolfscale")
-            try Restore(catalog: catalog, configuration: configuration, logger: logger) {
+            try ClusterRestore(catalog: catalog, configuration: configuration, logger: logger) {
                 if !isSilent { printUnbuffered($0) }
             }
             .run(to: point, runsEvents: !inspect)
-        } catch let error as CommandFailure { throw error } catch {
-            throw CommandFailure("nothing was restored: \(error)")
+        } catch let error as CLIError { throw error } catch {
+            throw CLIError("nothing was restored: \(error)")
         }
         if isSilent {
             return try ["data_dir": configuration.node.dataDirectory, "copy": point.copy.id, "lsn": "\(point.end)"]
@@ -88,10 +88,10 @@ struct RestoreCommand: AsyncParsableCommand {
         guard inspect else {
             return print("restored to \(configuration.node.dataDirectory); now start the agent: wolfscale start")
         }
-        let paths = ServerPaths(dataDirectory: configuration.node.dataDirectory)
+        let paths = MariaDBPaths(dataDirectory: configuration.node.dataDirectory)
         printUnbuffered("applying the log")
         let ready = Task {
-            let session = try await RestoredServer(paths: paths).whenComplete()
+            let session = try await RestoredServerConnector(paths: paths).whenComplete()
             session.close()
             printUnbuffered("everything is there. Ask the server: mariadb -S \(paths.socket)\nCtrl-C ends it")
         }

@@ -11,8 +11,8 @@ struct StartCommand: AsyncParsableCommand {
             "A member returns to its cluster. A new node joins the cluster of the hosts in cluster.peers."
     )
 
-    @OptionGroup var options: ConfigurationOptions
-    @OptionGroup var logging: LogOptions
+    @OptionGroup var options: ConfigFileOption
+    @OptionGroup var logging: LogLevelOption
 
     @Flag(help: "Create a new cluster with this node as its first member. Use it once, on the first node.")
     var bootstrap = false
@@ -27,8 +27,8 @@ struct JoinCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "join", abstract: "Join an existing cluster, and run the agent.")
 
-    @OptionGroup var options: ConfigurationOptions
-    @OptionGroup var logging: LogOptions
+    @OptionGroup var options: ConfigFileOption
+    @OptionGroup var logging: LogLevelOption
 
     @Argument(help: ArgumentHelp("The peer address of any member.", valueName: "host:port"))
     var member: String
@@ -46,7 +46,7 @@ struct JoinCommand: AsyncParsableCommand {
         guard PeerAddressArgument.isValid(member) else {
             throw ValidationError("\(member) is not HOST:PORT, as db1:7654")
         }
-        do { _ = try givenToken.map { text throws(SecurityError) in try JoinToken(text) } } catch {
+        do { _ = try givenToken.map { text throws(TLSCredentialError) in try JoinToken(text) } } catch {
             throw ValidationError("--token: \(error)")
         }
     }
@@ -60,7 +60,7 @@ struct JoinCommand: AsyncParsableCommand {
 }
 
 /// `--log-level`, for long-running commands.
-struct LogOptions: ParsableArguments {
+struct LogLevelOption: ParsableArguments {
     @Option(name: .long, help: "Overrides log.level: trace, debug, info, notice, warning, error or critical.")
     var logLevel: String?
 
@@ -75,7 +75,7 @@ struct LogOptions: ParsableArguments {
     func apply(to configuration: Configuration) -> Configuration {
         var configuration = configuration
         if let level = logLevel.flatMap({ Configuration.LogLevel(rawValue: $0) }) { configuration.log.level = level }
-        StandardErrorLog.bootstrap(level: configuration.log.level, format: configuration.log.format)
+        StderrLogHandler.bootstrap(level: configuration.log.level, format: configuration.log.format)
         return configuration
     }
 }
@@ -89,8 +89,8 @@ struct ProxyCommand: AsyncParsableCommand {
             asks that node and the hosts of cluster.peers.
             """)
 
-    @OptionGroup var options: ConfigurationOptions
-    @OptionGroup var logging: LogOptions
+    @OptionGroup var options: ConfigFileOption
+    @OptionGroup var logging: LogLevelOption
 
     @Option(help: ArgumentHelp("Where to listen; overrides proxy.bind_address.", valueName: "host:port"))
     var listen: String?

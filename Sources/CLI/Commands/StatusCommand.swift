@@ -10,18 +10,18 @@ struct StatusCommand: AsyncParsableCommand {
         commandName: "status", abstract: "Show the status of this node and the cluster.",
         discussion: "Exits with 1 when no agent answers.")
 
-    @OptionGroup var options: ConfigurationOptions
+    @OptionGroup var options: ConfigFileOption
     @Flag(help: "Print the API's JSON response.") var json = false
     @Flag(help: "Refresh every second, until you press Ctrl-C.") var watch = false
 
     private static let clear = "\u{1B}[H\u{1B}[2J"
 
     func run() async throws {
-        let api = try LocalAPI(options.load())
+        let api = try LocalAgentClient(options.load())
         print(try await render(api))
         while watch {
             try await Task.sleep(for: .seconds(1))
-            do throws(CommandFailure) {
+            do throws(CLIError) {
                 let text = try await render(api)
                 // Clear the screen only once the new status is complete.
                 print((json ? "" : Self.clear) + text)
@@ -32,20 +32,20 @@ struct StatusCommand: AsyncParsableCommand {
         }
     }
 
-    private func render(_ api: LocalAPI) async throws(CommandFailure) -> String {
+    private func render(_ api: LocalAgentClient) async throws(CLIError) -> String {
         let body = try await api.send(.get, "/status")
         if json { return String(decoding: body, as: UTF8.self) }
         let status = try api.decode(NodeStatus.self, from: body)
         let cluster = try await api.cluster()
-        var parts = [StatusReport.render(status)]
+        var parts = [NodeStatusFormatter.render(status)]
         if let bridge = status.bridge {
-            parts.append(BridgeReport.render(bridge, unapplied: status.log.committed - status.log.applied))
+            parts.append(BridgeStatusFormatter.render(bridge, unapplied: status.log.committed - status.log.applied))
         }
-        return ([MembersReport.render(cluster)] + parts).joined(separator: "\n\n")
+        return ([MemberListFormatter.render(cluster)] + parts).joined(separator: "\n\n")
     }
 }
 
-enum StatusReport {
+enum NodeStatusFormatter {
     static func render(_ status: NodeStatus) -> String {
         let node = status.node
         let site = node.site.isEmpty ? "" : ", site \(node.site)"
@@ -55,8 +55,8 @@ enum StatusReport {
             ("raft", raft(status.raft)), ("log", log(status.log)), ("database", database(status.database)),
             ("lag", status.raft.leaderID == nil ? "unknown" : lag(status.lag)),
         ]
-        if let catchUp = status.catchUp { rows.append(("catching up", LinksReport.progress(catchUp))) }
-        rows += status.links.map { ("link", LinksReport.line($0)) }
+        if let catchUp = status.catchUp { rows.append(("catching up", PeerLinkStatusFormatter.progress(catchUp))) }
+        rows += status.links.map { ("link", PeerLinkStatusFormatter.line($0)) }
         if let tls = status.tls { rows.append(("tls", Self.tls(tls))) }
         if let backup = status.backup { rows.append(("backup", Self.backup(backup))) }
         rows += status.warnings.map { ("warning", $0) }
@@ -85,7 +85,7 @@ enum StatusReport {
         return parts.joined(separator: ", ")
     }
 
-    private static func orphans(_ orphans: OrphanRecord) -> String {
+    private static func orphans(_ orphans: OrphanTransactionRecord) -> String {
         "\(orphans.gtids) (\(orphans.transactions) \(orphans.transactions == 1 ? "transaction" : "transactions"), "
             + "in \(orphans.sqlFile)): only this host had that. Run `wolfscale orphans show`, then `apply` or `discard`"
     }
@@ -115,13 +115,13 @@ enum StatusReport {
     }
 
     private static func lag(_ lag: NodeStatus.Lag) -> String {
-        let seconds = lag.seconds.map { ", \(BridgeReport.tenths($0)) s" } ?? ""
+        let seconds = lag.seconds.map { ", \(BridgeStatusFormatter.tenths($0)) s" } ?? ""
         return lag.entries == 0 ? "none" : "\(lag.entries) \(lag.entries == 1 ? "entry" : "entries")\(seconds)"
     }
 
 }
 
-enum LinksReport {
+enum PeerLinkStatusFormatter {
     private static let barWidth = 20
 
     static func line(_ link: ReplicationLinkStatus) -> String {
@@ -155,7 +155,7 @@ enum LinksReport {
 }
 
 /// Formats both sites of a bridge for `wolfscale status`: Galera nodes, replica channel, capture and link.
-enum BridgeReport {
+enum BridgeStatusFormatter {
     /// - Parameter unapplied: How many log entries the local Galera cluster has not applied.
     static func render(_ bridge: BridgeStatus, unapplied: UInt64) -> String {
         var table = TextTable(

@@ -7,7 +7,7 @@ struct SwitchoverCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "switchover", abstract: "Move the leader to another member. No write is lost.")
 
-    @OptionGroup var options: ConfigurationOptions
+    @OptionGroup var options: ConfigFileOption
     @Option(help: "The next leader's node.id; the best member if not given.") var to: String?
     @Option(help: "Instead: the site whose hosts vote and lead from now on; the others stand by.") var site: String?
     @Flag(help: "Take over although transactions may be lost. For a Galera bridge.") var force =
@@ -23,13 +23,13 @@ struct SwitchoverCommand: AsyncParsableCommand {
     }
 
     func run() async throws {
-        let api = try LocalAPI(options.load())
+        let api = try LocalAgentClient(options.load())
         if force, !dryRun {
             // Do a dry run first, so that the user is not asked to confirm a switchover that would be refused.
             let trial = SwitchoverRequest(to: to, site: site, force: true, dryRun: true)
             let preview: SwitchoverResult = try await api.call(.post, "/cluster/switchover", body: trial)
             printError((preview.risk ?? "The other site may lose writes.") + "\n")
-            if !yes { try Confirmation.ask("The other site may lose writes.") }
+            if !yes { try ConfirmationPrompt.ask("The other site may lose writes.") }
         }
         let request = SwitchoverRequest(to: to, site: site, force: force ? true : nil, dryRun: dryRun ? true : nil)
         let body = try await move(request, api)
@@ -42,13 +42,13 @@ struct SwitchoverCommand: AsyncParsableCommand {
 
     /// Requests the switchover. If the answer to a site switchover is lost, polls for its outcome: it is recorded in
     /// the log, so the next leader completes it.
-    private func move(_ request: SwitchoverRequest, _ api: LocalAPI) async throws -> Data {
+    private func move(_ request: SwitchoverRequest, _ api: LocalAgentClient) async throws -> Data {
         do {
             return try await api.send(.post, "/cluster/switchover", body: request, timeout: .seconds(90))
         } catch {
             guard error.isOutcomeUnknown, site != nil, !dryRun else { throw error }
             guard var now = try? await api.cluster() else {
-                throw CommandFailure("\(error). The move may still complete: run `wolfscale status` on another host")
+                throw CLIError("\(error). The move may still complete: run `wolfscale status` on another host")
             }
             guard now.bridge != true else { throw error }
             let deadline = ContinuousClock.now + .seconds(60)

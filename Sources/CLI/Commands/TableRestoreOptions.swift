@@ -26,20 +26,20 @@ struct TableRestoreOptions: ParsableArguments {
     @Flag(help: "Print what was restored as JSON, and nothing else.") var json = false
 
     /// The tables to restore; nil for a restore of the whole data directory.
-    func request(_ options: ConfigurationOptions) throws -> TableRestoreRequest? {
+    func request(_ options: ConfigFileOption) throws -> TableRestoreRequest? {
         let selection: TableRestoreRequest.Selection
         switch (table.isEmpty, schema) {
         case (true, nil):
-            guard newName == nil else { throw CommandFailure("--as needs --table or --schema") }
+            guard newName == nil else { throw CLIError("--as needs --table or --schema") }
             return nil
-        case (false, _?): throw CommandFailure("give --table or --schema, not both")
+        case (false, _?): throw CLIError("give --table or --schema, not both")
         case (true, let schema?): selection = .schema(schema)
         case (false, nil):
             let usual = try options.loadIfPresent()?.database.database
             selection = .tables(
                 try table.map { text in
                     guard let name = TableName(text, in: usual) else {
-                        throw CommandFailure("--table takes a schema and a table, as shop.orders, not \(text)")
+                        throw CLIError("--table takes a schema and a table, as shop.orders, not \(text)")
                     }
                     return name
                 })
@@ -48,19 +48,20 @@ struct TableRestoreOptions: ParsableArguments {
     }
 
     func run(
-        _ request: TableRestoreRequest, _ backup: RestoreSource, _ configuration: Configuration, directory: String?
+        _ request: TableRestoreRequest, _ backup: RestoreSourceAndTarget, _ configuration: Configuration,
+        directory: String?
     ) async throws {
-        StandardErrorLog.bootstrap(level: .error, format: .text)
+        StderrLogHandler.bootstrap(level: .error, format: .text)
         let say: @Sendable (String) -> Void = { [json] text in if !json { printUnbuffered(text) } }
         do {
-            let login = try await TemporaryClusterAccount.make(configuration)
+            let login = try await TemporarySQLAccount.make(configuration)
             defer { login.end() }
             let restore = TableRestore(request, cluster: login.login)
             try restore.check()
             let point = try await backup.point(configuration, say)
             let moment = point.moment(backup.target)
             say("restoring what was there at \(moment)")
-            let server = try ScratchServer(in: directory ?? configuration.backupCheckDirectory)
+            let server = try ScratchRestoreServer(in: directory ?? configuration.backupCheckDirectory)
             server.whenInterrupted {
                 restore.undo()
                 login.end()
@@ -75,15 +76,15 @@ struct TableRestoreOptions: ParsableArguments {
                 say("\(table.restoredAs) has the \(table.rows) rows of \(table.table) as of \(moment)")
             }
             for note in result.notes { say(note) }
-        } catch let error as CommandFailure { throw error } catch {
-            throw CommandFailure("nothing was restored: \(error)")
+        } catch let error as CLIError { throw error } catch {
+            throw CLIError("nothing was restored: \(error)")
         }
     }
 }
 
-extension RestorePoint {
+extension BackupRestorePlan {
     /// Describes the restore point for messages.
-    fileprivate func moment(_ target: RestoreTarget) -> String {
+    fileprivate func moment(_ target: RestoreTargetPoint) -> String {
         if case .time(let time) = target { return RestoreTimeFormat.show(time) }
         let time = time.map { RestoreTimeFormat.show($0) }
         return gtid.map { gtid in "GTID \(gtid)" + (time.map { ", written at \($0)" } ?? "") } ?? time ?? "the end"
@@ -92,14 +93,14 @@ extension RestorePoint {
 
 /// A temporary SQL account with which a command writes to the leader through the proxy. Without a proxy it connects to
 /// the local database, which is writable only on the leader.
-struct TemporaryClusterAccount {
+struct TemporarySQLAccount {
     let login: SQLConfiguration
 
-    static func make(_ configuration: Configuration) async throws -> TemporaryClusterAccount {
+    static func make(_ configuration: Configuration) async throws -> TemporarySQLAccount {
         let password = "Ws1-" + (0..<24).map { _ in String(UInt8.random(in: 0...255), radix: 16) }.joined()
         let request = RestoreAccountRequest(passwordHash: NativePassword.stored(password))
-        let api = try LocalAPI(configuration)
-        let account: RestoreAccount = try await api.call(
+        let api = try LocalAgentClient(configuration)
+        let account: TemporaryRestoreAccount = try await api.call(
             .post, "/cluster/restore-account", body: request, timeout: .seconds(60))
         var login = SQLConfiguration(
             address: configuration.sqlAddress, user: account.user, password: password, connectTimeout: .seconds(30))
@@ -110,12 +111,12 @@ struct TemporaryClusterAccount {
             let session = try SQLSession(login)
             defer { session.close() }
             guard try session.query("SELECT \(SQLSession.isReadOnly)").scalar == "0" else {
-                throw CommandFailure(
+                throw CLIError(
                     "this host does not lead, and has no proxy. Run the command on the leader's host, or set proxy.enabled = true"
                 )
             }
         }
-        return TemporaryClusterAccount(login: login)
+        return TemporarySQLAccount(login: login)
     }
 
     /// Drops the temporary account. Safe to call from any thread.

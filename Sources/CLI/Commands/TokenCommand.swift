@@ -17,7 +17,7 @@ struct TokenCommand: ParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "create", abstract: "Create a token. It is printed only once.")
 
-        @OptionGroup var options: ConfigurationOptions
+        @OptionGroup var options: ConfigFileOption
         @Option(
             help:
                 "monitor: see status and metrics. read: also run queries. write: also change rows and tables. admin: also manage the cluster."
@@ -49,7 +49,7 @@ struct TokenCommand: ParsableCommand {
             let name = name ?? "\(role.rawValue)-\(String(UInt32.random(in: 0 ... .max), radix: 16))"
             let made = try file.update { try $0.create(name: name, role: role, expires: end, now: now) }.value
             if json {
-                var shown = TokenListing(made.record, now: now)
+                var shown = APITokenListEntry(made.record, now: now)
                 shown.token = made.token.text
                 return try shown.printAsJSON(pretty: true)
             }
@@ -62,13 +62,13 @@ struct TokenCommand: ParsableCommand {
     struct List: ParsableCommand {
         static let configuration = CommandConfiguration(commandName: "list", abstract: "List the tokens.")
 
-        @OptionGroup var options: ConfigurationOptions
+        @OptionGroup var options: ConfigFileOption
         @Flag(help: "Print them as JSON.") var json = false
 
         func run() throws {
             let file = APITokenFile(dataDirectory: try options.load().node.dataDirectory)
             let now = Date()
-            let tokens = try file.read(now: now).records.map { TokenListing($0, now: now) }
+            let tokens = try file.read(now: now).records.map { APITokenListEntry($0, now: now) }
             if json { return try tokens.printAsJSON(pretty: true) }
             if tokens.isEmpty { return print("no tokens; `wolfscale token create --role write` makes one") }
             var table = TextTable(["NAME", "ROLE", "STATE", "CREATED", "EXPIRES", "ID"])
@@ -83,7 +83,7 @@ struct TokenCommand: ParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "revoke", abstract: "Revoke a token on all members. This cannot be undone.")
 
-        @OptionGroup var options: ConfigurationOptions
+        @OptionGroup var options: ConfigFileOption
         @Argument(help: "The token's name or ID.") var name: String
         @Flag(help: "Print what was revoked as JSON.") var json = false
 
@@ -91,7 +91,7 @@ struct TokenCommand: ParsableCommand {
             let file = APITokenFile(dataDirectory: try options.load().node.dataDirectory)
             let now = Date()
             let revoked = try file.update { try $0.revoke(name, now: now) }.value
-            if json { return try revoked.map { TokenListing($0, now: now) }.printAsJSON(pretty: true) }
+            if json { return try revoked.map { APITokenListEntry($0, now: now) }.printAsJSON(pretty: true) }
             for record in revoked { print("revoked \(record.name) (\(record.id))") }
         }
     }
@@ -99,7 +99,7 @@ struct TokenCommand: ParsableCommand {
 }
 
 /// A token as `--json` prints it: never its digest.
-private struct TokenListing: Encodable {
+private struct APITokenListEntry: Encodable {
     var name: String
     var id: String
     var role: String
@@ -110,7 +110,7 @@ private struct TokenListing: Encodable {
     /// The token's secret, which is only available when it is created.
     var token: String?
 
-    init(_ record: TokenRecord, now: Date) {
+    init(_ record: APITokenRecord, now: Date) {
         name = record.name
         id = record.id
         role = record.role.rawValue

@@ -10,19 +10,19 @@ struct VerifyCommand: AsyncParsableCommand {
         abstract: "Check that all members hold the same rows, accounts and definitions, while clients write.",
         discussion: "Exits with 1 when members differ, or the comparison failed. Ctrl-C stops the comparison.")
 
-    @OptionGroup var options: ConfigurationOptions
+    @OptionGroup var options: ConfigFileOption
     @Option(help: ArgumentHelp("Only this table.", valueName: "schema.table")) var table: String?
     @Flag(help: "Give members that differ the leader's accounts and routines, and rebuild them for all else.")
     var repair = false
     @Flag(help: "Print the API's JSON response.") var json = false
 
     func run() async throws {
-        let api = try LocalAPI(options.load())
-        let request = VerificationRequest(table: table, repair: repair)
-        let before: VerificationStatus = try await api.call(.post, "/cluster/verify", body: request)
+        let api = try LocalAgentClient(options.load())
+        let request = DataVerificationRequest(table: table, repair: repair)
+        let before: DataVerificationStatus = try await api.call(.post, "/cluster/verify", body: request)
         let interruptions = AsyncStream<Void>.makeStream()
         SignalTrap.install([SIGINT, SIGTERM, SIGHUP]) { interruptions.continuation.yield() }
-        let status = try await withThrowingTaskGroup(of: VerificationStatus?.self) { group in
+        let status = try await withThrowingTaskGroup(of: DataVerificationStatus?.self) { group in
             group.addTask { try await follow(api, from: before) }
             group.addTask {
                 for await _ in interruptions.stream { break }
@@ -33,12 +33,14 @@ struct VerifyCommand: AsyncParsableCommand {
         }
         if let status { return try finish(status, ofBridge: await api.status().bridge != nil) }
         do { try await api.send(.delete, "/cluster/verify") } catch {
-            throw CommandFailure("the comparison continues, because the leader does not stop it: \(error)")
+            throw CLIError("the comparison continues, because the leader does not stop it: \(error)")
         }
-        throw CommandFailure("the comparison was stopped")
+        throw CLIError("the comparison was stopped")
     }
 
-    private func follow(_ api: LocalAPI, from before: VerificationStatus) async throws -> VerificationStatus {
+    private func follow(_ api: LocalAgentClient, from before: DataVerificationStatus) async throws
+        -> DataVerificationStatus
+    {
         var progress = ProgressPrinter(isQuiet: json)
         var hasBegun = false
         while true {
@@ -55,7 +57,7 @@ struct VerifyCommand: AsyncParsableCommand {
         }
     }
 
-    func finish(_ status: VerificationStatus, ofBridge: Bool = false) throws {
+    func finish(_ status: DataVerificationStatus, ofBridge: Bool = false) throws {
         if json {
             try status.printAsJSON()
             if status.failure != nil { throw ExitCode.failure }
@@ -65,7 +67,7 @@ struct VerifyCommand: AsyncParsableCommand {
             for one in status.differences {
                 print("\(one.node) differs in \(one.table), at the keys: \(one.keys.joined(separator: " "))")
             }
-            if let failure = status.failure { throw CommandFailure(failure) }
+            if let failure = status.failure { throw CLIError(failure) }
             if !status.differs {
                 let isWhole = status.skipped.isEmpty
                 return print(
@@ -89,7 +91,7 @@ struct VerifyCommand: AsyncParsableCommand {
     }
 
     /// Names what was compared besides rows. A leader of an earlier release compares only rows.
-    private func others(_ status: VerificationStatus) -> String {
+    private func others(_ status: DataVerificationStatus) -> String {
         guard status.definitions != nil else { return "" }
         return table == nil ? ", accounts and definitions" : " and definitions"
     }

@@ -15,7 +15,7 @@ struct WALCommand: AsyncParsableCommand {
             commandName: "inspect", abstract: "List the log's segments, or its batches, and check every checksum.",
             discussion: "Reads only; the agent may run meanwhile. Exits with 1 when something is damaged.")
 
-        @OptionGroup var options: ConfigurationOptions
+        @OptionGroup var options: ConfigFileOption
         @Flag(help: "List every batch, not only the segments.") var batches = false
         @Option(
             help: ArgumentHelp("List the statements with these words, with their time and GTID.", valueName: "words"))
@@ -26,11 +26,11 @@ struct WALCommand: AsyncParsableCommand {
             let configuration = try options.load()
             let directory = configuration.node.dataDirectory + "/wal"
             guard FileManager.default.fileExists(atPath: directory) else {
-                throw CommandFailure("\(directory) does not exist: this node has not been started yet")
+                throw CLIError("\(directory) does not exist: this node has not been started yet")
             }
             let cipher = try KeyRing(configuration).logCipher()
             let inspector = LogInspector(directory: directory, cipher: cipher)
-            if let find { return try StatementSearch(find).run(inspector, json: json) }
+            if let find { return try WALStatementSearch(find).run(inspector, json: json) }
             var table = TextTable(
                 ["FIRST", "LAST", "TERM", "KIND", "ENTRIES", "BYTES", "GTIDS"], rightAligned: [0, 1, 2, 4, 5])
             let segments = try inspector.inspect { _, batch in
@@ -41,21 +41,21 @@ struct WALCommand: AsyncParsableCommand {
             if segments.contains(where: { $0.damage != nil }) { throw ExitCode.failure }
         }
 
-        private func row(_ header: BatchHeader) -> [String] {
+        private func row(_ header: LogBatchHeader) -> [String] {
             [
                 "\(header.first)", "\(header.last)", "\(header.term)", "\(header.kind)", "\(header.count)",
                 "\(header.batchBytes)", gtids(header),
             ]
         }
 
-        private func gtids(_ header: BatchHeader) -> String {
+        private func gtids(_ header: LogBatchHeader) -> String {
             header.gtidRanges.map { range in
                 let first = "\(range.domain)-\(range.server)-\(range.first)"
                 return range.first == range.last ? first : "\(first)…\(range.last)"
             }.joined(separator: ",")
         }
 
-        private func line(_ header: BatchHeader) -> String {
+        private func line(_ header: LogBatchHeader) -> String {
             """
             {"first_lsn":\(header.first),"last_lsn":\(header.last),"term":\(header.term),"kind":"\(header.kind)",\
             "entries":\(header.count),"bytes":\(header.batchBytes),"gtids":"\(gtids(header))"}
@@ -92,15 +92,15 @@ struct WALCommand: AsyncParsableCommand {
 }
 
 /// Finds a statement in the log, so that an administrator can restore to the point just before it.
-struct StatementSearch {
+struct WALStatementSearch {
     private let words: [String]
     /// The search words for row events, which have no SQL text: `DELETE FROM orders WHERE …` becomes `DELETE orders`.
     private let rowWords: [String]
 
-    init(_ text: String) throws(CommandFailure) {
+    init(_ text: String) throws(CLIError) {
         words = Self.words(text)
         rowWords = Self.rowWords(words)
-        if words.isEmpty { throw CommandFailure("--find takes words of a statement, as 'DROP TABLE orders'") }
+        if words.isEmpty { throw CLIError("--find takes words of a statement, as 'DROP TABLE orders'") }
     }
 
     func run(_ inspector: LogInspector, json: Bool) throws {
@@ -111,7 +111,7 @@ struct StatementSearch {
             guard let entries = try? batch.entries() else { return }
             for (index, entry) in entries.enumerated() {
                 guard let gtid = entry.gtid else { continue }
-                for line in TransactionSummary.lines(of: entry.body) where isMatch(line) {
+                for line in ReadableTransactionSummary.lines(of: entry.body) where isMatch(line) {
                     count += 1
                     show(line, gtid, at: batch.first + index, in: batch, after: previous, json: json)
                 }
@@ -121,7 +121,8 @@ struct StatementSearch {
         if count == 0, !json { print("nothing in this node's log has these words") }
     }
 
-    private func show(_ line: String, _ gtid: GTID, at lsn: LSN, in batch: Batch, after previous: GTID?, json: Bool) {
+    private func show(_ line: String, _ gtid: GTID, at lsn: LSN, in batch: LogBatch, after previous: GTID?, json: Bool)
+    {
         let date = batch.header.appendedMs.map { Date(timeIntervalSince1970: Double($0) / 1_000) }
         let time = date?.formatted(.iso8601) ?? "?"
         if json {

@@ -5,7 +5,7 @@ import Platform
 import WANLink
 
 /// `--config`, which every command takes.
-struct ConfigurationOptions: ParsableArguments {
+struct ConfigFileOption: ParsableArguments {
     @Option(
         name: .long,
         help: "The configuration file; if not given, the first of ./wolfscale.toml, /opt/wolfscale and /etc/wolfscale.")
@@ -14,22 +14,22 @@ struct ConfigurationOptions: ParsableArguments {
     static let places = ["wolfscale.toml", "/opt/wolfscale/wolfscale.toml", "/etc/wolfscale/wolfscale.toml"]
 
     /// The path of the configuration file. Throws if none exists.
-    func path() throws(CommandFailure) -> String {
+    func path() throws(CLIError) -> String {
         if config?.hasPrefix("/") ?? true { Self.leaveInaccessibleDirectory() }
         if let firstInaccessible = Self.firstInaccessible(config.map { [$0] } ?? Self.places) {
-            throw CommandFailure("this user may not read \(firstInaccessible); run the command with sudo")
+            throw CLIError("this user may not read \(firstInaccessible); run the command with sudo")
         }
         if let config {
             guard FileManager.default.fileExists(atPath: config) else {
-                throw CommandFailure(
+                throw CLIError(
                     "\(config) does not exist; `wolfscale init --node-id ID --output \(config)` makes one")
             }
             return config
         }
-        guard let found = ConfigurationOptions.places.first(where: { FileManager.default.fileExists(atPath: $0) })
+        guard let found = ConfigFileOption.places.first(where: { FileManager.default.fileExists(atPath: $0) })
         else {
-            throw CommandFailure(
-                "there is no configuration (looked for \(ConfigurationOptions.places.joined(separator: ", "))); "
+            throw CLIError(
+                "there is no configuration (looked for \(ConfigFileOption.places.joined(separator: ", "))); "
                     + "`wolfscale init --node-id ID` makes one, --config names one elsewhere")
         }
         return found
@@ -58,30 +58,30 @@ struct ConfigurationOptions: ParsableArguments {
     }
 
     /// Loads the configuration. Returns nil if `--config` is absent and no default file exists.
-    func loadIfPresent() throws(CommandFailure) -> Configuration? {
+    func loadIfPresent() throws(CLIError) -> Configuration? {
         let isPresent = config != nil || Self.places.contains { FileManager.default.fileExists(atPath: $0) }
         return isPresent ? try load() : nil
     }
 
-    func load(for use: Configuration.ProcessKind = .node) throws(CommandFailure) -> Configuration {
+    func load(for use: Configuration.ProcessKind = .node) throws(CLIError) -> Configuration {
         let path = try path()
         do { return try ConfigurationReader.read(path: path, for: use) } catch {
-            throw CommandFailure("the configuration has errors:\n\(error.description)")
+            throw CLIError("the configuration has errors:\n\(error.description)")
         }
     }
 }
 
 /// The options of a command that sends one request to the local agent and prints the response.
-struct RequestOptions: ParsableArguments {
-    @OptionGroup var file: ConfigurationOptions
+struct CLIRequestOptions: ParsableArguments {
+    @OptionGroup var file: ConfigFileOption
     @Flag(help: "Print the API's JSON response.") var json = false
 
     /// Sends the request. Prints the response unchanged with `--json`, and otherwise as `render` formats it.
     func show<Response: Decodable>(
-        _ method: LocalAPI.Method, _ path: String, body: (any Encodable & Sendable)? = nil,
+        _ method: LocalAgentClient.Method, _ path: String, body: (any Encodable & Sendable)? = nil,
         timeout: Duration = .seconds(30), render: (Response) -> String
     ) async throws {
-        let api = try LocalAPI(file.load())
+        let api = try LocalAgentClient(file.load())
         let response = try await api.send(method, path, body: body, timeout: timeout)
         json ? response.printAsIs() : print(render(try api.decode(Response.self, from: response)))
     }

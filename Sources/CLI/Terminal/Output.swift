@@ -2,14 +2,14 @@ import Foundation
 import Platform
 
 /// Asks the user to confirm an action. The prompt goes to standard error, so that `--json` output stays parseable.
-enum Confirmation {
-    static func ask(_ question: String) throws(CommandFailure) {
+enum ConfirmationPrompt {
+    static func ask(_ question: String) throws(CLIError) {
         FileHandle.standardError.write(Data("\(question) Type yes to continue: ".utf8))
-        guard readLine() == "yes" else { throw CommandFailure("nothing was done") }
+        guard readLine() == "yes" else { throw CLIError("nothing was done") }
     }
 
     /// Asks only if stdin is a terminal, so scripts need no `--yes`. For actions that do not interrupt service.
-    static func askAtTerminal(_ question: String) throws(CommandFailure) {
+    static func askAtTerminal(_ question: String) throws(CLIError) {
         if isatty(STDIN_FILENO) == 1 { try ask(question) }
     }
 }

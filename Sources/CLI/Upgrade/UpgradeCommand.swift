@@ -13,13 +13,13 @@ struct UpgradeCommand: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "plan", abstract: "Show which host is next, what to run there, and what blocks the upgrade.")
 
-        @OptionGroup var options: ConfigurationOptions
+        @OptionGroup var options: ConfigFileOption
         @Flag(help: "Print the plan as JSON.") var json = false
 
         func run() async throws {
-            let plan = try await HostUpgrade(api: LocalAPI(options.load())).plan()
+            let plan = try await HostUpgradeRunner(api: LocalAgentClient(options.load())).plan()
             if json { return try plan.printAsJSON() }
-            print(UpgradeReport.render(plan))
+            print(UpgradePlanFormatter.render(plan))
         }
     }
 
@@ -31,12 +31,13 @@ struct UpgradeCommand: AsyncParsableCommand {
                 interrupted, run it again.
                 """)
 
-        @OptionGroup var options: ConfigurationOptions
+        @OptionGroup var options: ConfigFileOption
         @Flag(help: "Do not ask for confirmation.") var yes = false
         @Flag(help: "Print the plan as JSON when done, and nothing else.") var json = false
 
         func run() async throws {
-            let step = HostUpgrade(api: try LocalAPI(options.load()), needsConfirmation: !yes, isQuiet: json)
+            let step = HostUpgradeRunner(
+                api: try LocalAgentClient(options.load()), needsConfirmation: !yes, isQuiet: json)
             let plan = try await step.run()
             if json { try plan.printAsJSON() }
         }
@@ -44,8 +45,8 @@ struct UpgradeCommand: AsyncParsableCommand {
 }
 
 /// Runs `wolfscale upgrade next`. Each step checks the state first, so it can be interrupted and rerun.
-struct HostUpgrade {
-    let api: LocalAPI
+struct HostUpgradeRunner {
+    let api: LocalAgentClient
     var needsConfirmation = true
     var isQuiet = false
 
@@ -56,7 +57,7 @@ struct HostUpgrade {
 
     func plan() async throws -> UpgradePlan {
         if try await api.status().bridge != nil {
-            throw CommandFailure(
+            throw CLIError(
                 "this agent bridges a Galera cluster. Upgrade the nodes of that cluster as usual, and the agents one after another"
             )
         }
@@ -84,7 +85,7 @@ struct HostUpgrade {
             after = try await self.plan()
         }
         guard let now = after.hosts.first(where: { $0.id == own }), !after.needsRestart(own) else {
-            throw CommandFailure(
+            throw CLIError(
                 "MariaDB runs on \(own), but not as it should. See why in the agent's log (journalctl -u wolfscale), then run this again"
             )
         }
@@ -94,7 +95,7 @@ struct HostUpgrade {
     }
 
     private static func nextSteps(_ plan: UpgradePlan) -> String {
-        plan.next.map { UpgradeReport.toDo($0, isNext: true) }
+        plan.next.map { UpgradePlanFormatter.toDo($0, isNext: true) }
             ?? "All members run the same releases. There is nothing more to do."
     }
 
@@ -108,7 +109,7 @@ struct HostUpgrade {
             let plan = try await plan()
             if let obstacle = plan.obstacles.first(where: { !$0.isTransient }) ?? plan.obstacles.first {
                 guard obstacle.isTransient, ContinuousClock.now < deadline else {
-                    throw CommandFailure("no host may be interrupted now. \(obstacle.member): \(obstacle.reason)")
+                    throw CLIError("no host may be interrupted now. \(obstacle.member): \(obstacle.reason)")
                 }
                 progress.show("waiting for \(obstacle.member): \(obstacle.reason)")
             } else if plan.next?.id == own && plan.needsRestart(own)
@@ -131,13 +132,13 @@ struct HostUpgrade {
                 ? " \(host.id) leads: another member takes over first, and writes pause for a moment."
                 : " It is the only one: nobody can read or write meanwhile."
         }
-        try Confirmation.ask(text)
+        try ConfirmationPrompt.ask(text)
     }
 
     private func transferLeadership(_ own: String) async throws {
         let body = try await api.send(.post, "/cluster/switchover", body: SwitchoverRequest(), timeout: .seconds(90))
         let result = try api.decode(SwitchoverResult.self, from: body)
-        guard result.leaderID != own else { throw CommandFailure("\(own) still leads; run this again") }
+        guard result.leaderID != own else { throw CLIError("\(own) still leads; run this again") }
         report("\(result.leaderID) leads" + (result.pauseMS.map { "; writes paused for \($0) ms" } ?? ""))
         try await awaitDatabase(own, through: .zero)
     }
@@ -154,7 +155,7 @@ struct HostUpgrade {
             if let reason = member?.condition?.sentence { progress.show("\(own): \(reason)") }
             try await Task.sleep(for: .milliseconds(200))
         }
-        throw CommandFailure("the database of \(own) is not back yet; see `wolfscale status`, then run this again")
+        throw CLIError("the database of \(own) is not back yet; see `wolfscale status`, then run this again")
     }
 
     private func report(_ text: String) { if !isQuiet { print(text) } }

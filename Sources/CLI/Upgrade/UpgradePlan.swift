@@ -19,7 +19,7 @@ struct UpgradePlan: Equatable, Sendable {
         var leads: Bool
         var state: MemberState
         /// The member's software versions; nil if it does not report them.
-        var software: MemberSoftware?
+        var software: MemberSoftwareVersions?
         var steps: [Step]
         /// The shell commands that upgrade this host.
         var commands: [String]
@@ -70,7 +70,7 @@ struct UpgradePlan: Equatable, Sendable {
             .sorted { Self.rank($0) < Self.rank($1) }
         obstacles = Self.obstacles(cluster.members)
         warnings = Self.warnings(cluster.members)
-        rollbackAdvice = RollbackPlan.describe(hosts)
+        rollbackAdvice = UpgradeRollbackPlan.describe(hosts)
     }
 
     private static func rank(_ host: Host) -> Int {
@@ -111,7 +111,7 @@ struct UpgradePlan: Equatable, Sendable {
         return steps
     }
 
-    private static func problem(_ software: MemberSoftware?) -> String? {
+    private static func problem(_ software: MemberSoftwareVersions?) -> String? {
         guard let installed = software?.installedVersion, let running = software?.runningVersion, installed != running
         else { return nil }
         if installed.series < running.series {
@@ -157,7 +157,7 @@ struct UpgradePlan: Equatable, Sendable {
     }
 }
 
-extension MemberSoftware {
+extension MemberSoftwareVersions {
     var runningVersion: ServerVersion? { mariadb.flatMap { ServerVersion($0) } }
     var installedVersion: ServerVersion? { installed.flatMap { ServerVersion($0) } }
     /// Whether the system tables are from an older series, which means that `mariadb-upgrade` failed.
@@ -179,7 +179,7 @@ extension MemberState {
 
 /// Explains how to roll back a MariaDB upgrade. A server cannot read a newer series' files, and is never rebuilt from
 /// one, so a member of the older series must remain.
-enum RollbackPlan {
+enum UpgradeRollbackPlan {
     static func describe(_ hosts: [UpgradePlan.Host]) -> String {
         let running = hosts.compactMap { host in
             host.software?.runningVersion.map { (id: host.id, series: $0.series) }

@@ -10,60 +10,63 @@ import WANLink
 struct CredentialChecks {
     let configuration: Configuration
 
-    func run() -> [Check] {
-        var checks = Check.failure("database.password_file") { _ = try configuration.databasePassword() }
-        checks += Check.failure("api.token_file") { _ = try configuration.apiToken() }
+    func run() -> [DiagnosticCheck] {
+        var checks = DiagnosticCheck.failure("database.password_file") { _ = try configuration.databasePassword() }
+        checks += DiagnosticCheck.failure("api.token_file") { _ = try configuration.apiToken() }
         checks += listeners() + permissions()
         guard configuration.use == .node else { return checks }
-        checks += Check.failure("api.tokens") {
+        checks += DiagnosticCheck.failure("api.tokens") {
             _ = try APITokenFile(dataDirectory: configuration.node.dataDirectory).read()
         }
         return checks + TLSChecks(configuration: configuration).run() + keys()
     }
 
-    private func listeners() -> [Check] {
+    private func listeners() -> [DiagnosticCheck] {
         do {
-            var checks = try ServiceTLS(configuration).expiryWarnings(now: Date()).map { Check("tls", .warning, $0) }
+            var checks = try ListenerCertificates(configuration).expiryWarnings(now: Date()).map {
+                DiagnosticCheck("tls", .warning, $0)
+            }
             if configuration.use == .node, configuration.api.enabled, let files = configuration.apiCertificate {
-                checks.append(Check("api.tls", .ok, "the HTTP API speaks TLS with \(files.certificate)"))
+                checks.append(DiagnosticCheck("api.tls", .ok, "the HTTP API speaks TLS with \(files.certificate)"))
             }
             return checks
         } catch {
             let setting = ["api.tls_ca", "api.tls"].first(where: "\(error)".contains)
-            return [Check(setting ?? "tls", .failed, "\(error)")]
+            return [DiagnosticCheck(setting ?? "tls", .failed, "\(error)")]
         }
     }
 
-    private func keys() -> [Check] {
+    private func keys() -> [DiagnosticCheck] {
         let ring = KeyRing(configuration)
         let problems = KeyRing.Source.allCases.compactMap { source in
-            ring.problems[source].map { Check(source.rawValue, .failed, $0.description) }
+            ring.problems[source].map { DiagnosticCheck(source.rawValue, .failed, $0.description) }
         }
         guard problems.isEmpty else { return problems }
-        return Check.failure("keys") { try ring.checkLog(.newestSegment) } + backups(ring)
+        return DiagnosticCheck.failure("keys") { try ring.checkLog(.newestSegment) } + backups(ring)
     }
 
     /// Checks the backup destination. An unreachable one is only a warning, because the agent starts without it.
-    private func backups(_ ring: KeyRing) -> [Check] {
+    private func backups(_ ring: KeyRing) -> [DiagnosticCheck] {
         guard configuration.makesBackups else { return [] }
         do {
             let catalog = try configuration.openBackups(keys: ring)
-            let own = try? StoredLog.metadata(in: configuration.node.dataDirectory + "/wal")?.identity.clusterID
+            let own = try? OpenedRaftLog.metadata(in: configuration.node.dataDirectory + "/wal")?.identity.clusterID
             if let own, let owner = catalog.clusterID, owner != own {
                 return [
-                    Check("backups", .warning, "backup.destination holds backups of another cluster: set another one")
+                    DiagnosticCheck(
+                        "backups", .warning, "backup.destination holds backups of another cluster: set another one")
                 ]
             }
             return try catalog.inventory().unusable.sorted(by: <).map {
-                Check("backups", .warning, "the backup \($0.key) cannot be restored: \($0.value)")
+                DiagnosticCheck("backups", .warning, "the backup \($0.key) cannot be restored: \($0.value)")
             }
         } catch {
             let isUnreadable = (error as? BackupError)?.isUnreadable == true
-            return [Check("backups", isUnreadable ? .failed : .warning, "backup.destination: \(error)")]
+            return [DiagnosticCheck("backups", isUnreadable ? .failed : .warning, "backup.destination: \(error)")]
         }
     }
 
-    private func permissions() -> [Check] {
+    private func permissions() -> [DiagnosticCheck] {
         var secrets = [
             configuration.database.passwordFile, configuration.api.tokenFile, configuration.api.tlsPrivateKey,
             configuration.proxy.tlsPrivateKey, configuration.relay.tlsPrivateKey, configuration.node.encryptionKeyFile,
@@ -82,25 +85,27 @@ struct CredentialChecks {
             files += [tls.ca, tls.certificate, tls.privateKey]
         }
         let exposed = secrets.filter { (FileStatus($0)?.permissions ?? 0) & 0o077 != 0 }
-        let checks = exposed.map { Check("permissions", .warning, "\($0) can be read by others; chmod 600 \($0)") }
+        let checks = exposed.map {
+            DiagnosticCheck("permissions", .warning, "\($0) can be read by others; chmod 600 \($0)")
+        }
 
         // Root can read everything, so `sudo wolfscale validate` would miss the usual reason for a failed start.
         let folder = configuration.use == .node ? configuration.node.dataDirectory : configuration.file ?? "/"
-        guard geteuid() == 0, let agent = SystemUser(owning: folder), agent.name != "root" else { return checks }
+        guard geteuid() == 0, let agent = UnixUser(owning: folder), agent.name != "root" else { return checks }
         return checks
             + files.filter { FileManager.default.fileExists(atPath: $0) && !agent.may(.read, $0) }.map {
-                Check(
-                    "permissions", agent.name == SystemUser.service ? .failed : .warning,
+                DiagnosticCheck(
+                    "permissions", agent.name == UnixUser.service ? .failed : .warning,
                     "the user \(agent.name) cannot read \($0); run `chown \(agent.name): \($0)`, and check the folders above it"
                 )
             }
     }
 }
 
-extension Check {
+extension DiagnosticCheck {
     /// A failed check if `body` throws, and otherwise none.
-    static func failure(_ name: String, _ body: () throws -> Void) -> [Check] {
-        do { try body() } catch { return [Check(name, .failed, "\(error)")] }
+    static func failure(_ name: String, _ body: () throws -> Void) -> [DiagnosticCheck] {
+        do { try body() } catch { return [DiagnosticCheck(name, .failed, "\(error)")] }
         return []
     }
 }
@@ -109,9 +114,9 @@ struct TLSChecks {
     let configuration: Configuration
     var now = Date()
 
-    func run() -> [Check] {
+    func run() -> [DiagnosticCheck] {
         if let problem = configuration.bindingProblem {
-            return [Check("node.bind_address", .failed, "node.bind_address: \(problem)")]
+            return [DiagnosticCheck("node.bind_address", .failed, "node.bind_address: \(problem)")]
         }
         guard configuration.usesTLS else { return [] }
         let files = configuration.tlsFiles
@@ -119,8 +124,8 @@ struct TLSChecks {
             let material = try TLSLoader.load(files, node: configuration.node.id, now: now)
             let left = material.certificate.daysLeft(at: now)
             let text = "the members talk TLS; the certificate of \(configuration.node.id) expires in \(left) days"
-            let warning = CertificateExpiry.warning(material, now: now)
-            return [Check("tls", warning == nil ? .ok : .warning, warning ?? text)]
-        } catch { return [Check("tls", .failed, error.description)] }
+            let warning = CertificateExpiryWarning.warning(material, now: now)
+            return [DiagnosticCheck("tls", warning == nil ? .ok : .warning, warning ?? text)]
+        } catch { return [DiagnosticCheck("tls", .failed, error.description)] }
     }
 }

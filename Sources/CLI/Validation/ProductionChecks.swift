@@ -13,27 +13,30 @@ struct ProductionChecks {
 
     init(_ configuration: Configuration) { self.configuration = configuration }
 
-    func run() async -> [Check] { memory() + disk() + backups() + authority() + (await cluster()) }
+    func run() async -> [DiagnosticCheck] { memory() + disk() + backups() + authority() + (await cluster()) }
 
     // MARK: This host
 
     /// Warns if the InnoDB buffer pool takes nearly all memory, or so little that it causes needless disk reads.
-    func memory() -> [Check] {
+    func memory() -> [DiagnosticCheck] {
         guard configuration.node.role.hasDatabase, configuration.database.managed else { return [] }
-        let text = ServerOptions.value(of: "innodb_buffer_pool_size", in: configuration.database.serverOptions)
+        let text = MariaDBOptionFileBuilder.value(
+            of: "innodb_buffer_pool_size", in: configuration.database.serverOptions)
         guard let bytes = text.map(Self.bytes) ?? 128 << 20 else { return [] }
         let (used, all) = ("\(bytes >> 20) MB", "\(memoryBytes >> 20) MB")
         if bytes >= memoryBytes / 8 * 7 {
             return [
-                Check(
+                DiagnosticCheck(
                     "memory", .warning,
                     "InnoDB may take \(used) of this host's \(all): the kernel may kill the database. Lower innodb_buffer_pool_size in database.server_options"
                 )
             ]
         }
-        guard bytes < memoryBytes / 4 else { return [Check("memory", .ok, "InnoDB may take \(used) of \(all)")] }
+        guard bytes < memoryBytes / 4 else {
+            return [DiagnosticCheck("memory", .ok, "InnoDB may take \(used) of \(all)")]
+        }
         return [
-            Check(
+            DiagnosticCheck(
                 "memory", .warning,
                 "InnoDB takes only \(used) of this host's \(all). If little else runs here, add \"innodb_buffer_pool_size=\(memoryBytes >> 21)M\" to database.server_options"
             )
@@ -46,15 +49,15 @@ struct ProductionChecks {
         return UInt64(shift == nil ? text : String(text.dropLast())).map { $0 << (shift ?? 0) }
     }
 
-    private func disk() -> [Check] {
+    private func disk() -> [DiagnosticCheck] {
         let disk: DiskSpace
         do { disk = try DiskSpace(of: configuration.node.dataDirectory) } catch {
-            return [Check("disk", .warning, "the disk was not checked: \(error)")]
+            return [DiagnosticCheck("disk", .warning, "the disk was not checked: \(error)")]
         }
         let wanted = UInt64(configuration.wal.maxSizeMB) << 20
         let isEnough = disk.totalBytes > wanted * 2
         return [
-            Check(
+            DiagnosticCheck(
                 "disk", isEnough ? .ok : .warning,
                 "the disk of \(configuration.node.dataDirectory) has \(disk.totalBytes >> 30) GB"
                     + (isEnough
@@ -64,24 +67,28 @@ struct ProductionChecks {
         ]
     }
 
-    private func backups() -> [Check] {
+    private func backups() -> [DiagnosticCheck] {
         guard configuration.node.role.hasDatabase else { return [] }
         guard configuration.replication.mode == .quorum else {
-            return [Check("backups", .warning, "a Galera bridge makes no backups: back up a node with mariadb-backup")]
+            return [
+                DiagnosticCheck(
+                    "backups", .warning, "a Galera bridge makes no backups: back up a node with mariadb-backup")
+            ]
         }
         guard let destination = configuration.backup.destination else {
-            return [Check("backups", .warning, "there are no backups: set backup.destination on all hosts")]
+            return [DiagnosticCheck("backups", .warning, "there are no backups: set backup.destination on all hosts")]
         }
         guard configuration.backup.encryptionKeyFile != nil || configuration.node.encryptionKeyFile != nil else {
             let text =
                 "backups are not encrypted: set backup.encryption_key_file. Make the key once with `openssl rand -hex 32`, and "
                 + "copy it to all hosts"
-            return [Check("backups", .warning, text)] + bucket()
+            return [DiagnosticCheck("backups", .warning, text)] + bucket()
         }
-        return [Check("backups", .ok, "backups go to \(destination); keep a copy of their key elsewhere")] + bucket()
+        return [DiagnosticCheck("backups", .ok, "backups go to \(destination); keep a copy of their key elsewhere")]
+            + bucket()
     }
 
-    private func bucket() -> [Check] {
+    private func bucket() -> [DiagnosticCheck] {
         // `CredentialChecks` reports a destination that cannot be opened.
         guard let catalog = try? configuration.openBackups() else { return [] }
         let page = "see /usr/share/doc/wolfscale/docs/backup.md"
@@ -89,55 +96,60 @@ struct ProductionChecks {
             guard try catalog.keepsDeletedObjects() else { return [] }
             let text =
                 "the bucket is versioned, so pruning frees no space: add a lifecycle rule for noncurrent versions; \(page)"
-            return [Check("bucket", .warning, text)]
+            return [DiagnosticCheck("bucket", .warning, text)]
         } catch {
             return [
-                Check("bucket", .warning, "cannot check whether the bucket needs a lifecycle rule (\(error)); \(page)")
+                DiagnosticCheck(
+                    "bucket", .warning, "cannot check whether the bucket needs a lifecycle rule (\(error)); \(page)")
             ]
         }
     }
 
-    private func authority() -> [Check] {
+    private func authority() -> [DiagnosticCheck] {
         let key = configuration.tlsFiles.caKey
         guard FileManager.default.fileExists(atPath: key) else { return [] }
-        return [Check("ca.key", .ok, "\(key) is here; keep a copy elsewhere, since no host can be added without it")]
+        return [
+            DiagnosticCheck(
+                "ca.key", .ok, "\(key) is here; keep a copy elsewhere, since no host can be added without it")
+        ]
     }
 
     // MARK: The cluster
 
-    private func cluster() async -> [Check] {
-        do throws(CommandFailure) {
-            let api = try LocalAPI(configuration)
+    private func cluster() async -> [DiagnosticCheck] {
+        do throws(CLIError) {
+            let api = try LocalAgentClient(configuration)
             let members: [MemberStatus] = try await api.call(.get, "/cluster/nodes")
             let metrics = String(decoding: try await api.send(.get, "/metrics"), as: UTF8.self)
             return (configuration.replication.mode == .quorum ? [hosts(members)] : []) + [monitoring(metrics)]
         } catch {
-            return [Check("cluster", .warning, "the cluster was not checked: \(error.description)")]
+            return [DiagnosticCheck("cluster", .warning, "the cluster was not checked: \(error.description)")]
         }
     }
 
-    func hosts(_ members: [MemberStatus]) -> Check {
+    func hosts(_ members: [MemberStatus]) -> DiagnosticCheck {
         let voters = members.filter { $0.role.votes }
         guard voters.count > 2 else {
-            return Check(
+            return DiagnosticCheck(
                 "hosts", .warning,
                 "\(voters.count == 1 ? "one host votes" : "two hosts vote"), so the cluster can lose none: add hosts until there are three. The last may be a witness"
             )
         }
         let away = members.filter { $0.state != .active }.map(\.id)
         guard away.isEmpty else {
-            return Check("hosts", .warning, "not active: \(away.joined(separator: ", ")); see `wolfscale members`")
+            return DiagnosticCheck(
+                "hosts", .warning, "not active: \(away.joined(separator: ", ")); see `wolfscale members`")
         }
-        return Check("hosts", .ok, "\(voters.count) hosts vote, and all are active")
+        return DiagnosticCheck("hosts", .ok, "\(voters.count) hosts vote, and all are active")
     }
 
     /// Checks that something scrapes `/metrics`. Prometheus does so every few seconds.
-    func monitoring(_ metrics: String) -> Check {
+    func monitoring(_ metrics: String) -> DiagnosticCheck {
         let requests = metrics.split(separator: "\n")
             .filter { $0.hasPrefix("wolfscale_api_requests_total{") && $0.contains(#"route="/metrics""#) }
             .compactMap { $0.split(separator: " ").last.flatMap { Double($0) } }.reduce(0, +)
-        guard requests < 10 else { return Check("alerts", .ok, "the metrics are being scraped") }
-        return Check(
+        guard requests < 10 else { return DiagnosticCheck("alerts", .ok, "the metrics are being scraped") }
+        return DiagnosticCheck(
             "alerts", .warning,
             "no monitoring has read the metrics since the agent started, so nobody is alerted when a host fails. To set it up, see /usr/share/doc/wolfscale/docs/METRICS.md"
         )

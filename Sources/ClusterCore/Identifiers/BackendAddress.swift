@@ -14,7 +14,7 @@ public enum BackendAddress: Sendable, Hashable, CustomStringConvertible {
     }
 }
 
-public struct KillTargetQuery: Codable, Sendable {
+public struct KillTargetLookup: Codable, Sendable {
     /// The connection id from a proxy's greeting, or the leader database's thread id as `CONNECTION_ID()` returns it.
     public var connection: UInt32
     /// KILL CONNECTION: the client's session ends with its database connection.
@@ -27,7 +27,7 @@ public struct KillTargetQuery: Codable, Sendable {
 }
 
 /// The database thread on which a proxy session's statement runs.
-public struct SessionLocation: Codable, Sendable {
+public struct SessionBackendThread: Codable, Sendable {
     /// The connection's thread id on that database.
     public var thread: UInt32
     public var isAtLeader: Bool

@@ -82,7 +82,7 @@ public struct NodeNumber: RawRepresentable, Hashable, Sendable, Codable, Compara
 /// The permanent, unique id of one node's log. A host that lost its disk returns with a new id.
 ///
 /// A vote belongs to a log: its acknowledgements count towards a quorum only while it exists.
-public struct LogID: Hashable, Sendable, Codable, CustomStringConvertible {
+public struct LogIncarnationID: Hashable, Sendable, Codable, CustomStringConvertible {
     /// The id as 16 hexadecimal digits.
     public let description: String
 

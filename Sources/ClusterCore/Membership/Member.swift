@@ -31,17 +31,17 @@ public struct Member: Sendable, Hashable, Codable {
     /// The role to which this learner is promoted once it has caught up.
     public var promoteTo: Role?
     /// The Galera cluster that this member serves, if it belongs to a bridge.
-    public var galera: GaleraIdentity?
+    public var galera: GaleraClusterIdentity?
     /// Set on a bridge learner that votes temporarily, while leadership moves between sites.
     public var voteIsLent: Bool?
     /// The site's write lease on a bridge with automatic failover. Present while its Galera nodes may be writable.
-    public var lease: LeaseRecord?
+    public var lease: SiteLeaseRecord?
     /// The id of the member's log, to which its vote is tied; nil if an older release added the member.
-    public var log: LogID?
+    public var log: LogIncarnationID?
 
     public init(
         id: String, number: NodeNumber, role: Role, site: String = "", address: String, api: String = "",
-        promoteTo: Role? = nil, galera: GaleraIdentity? = nil, log: LogID? = nil
+        promoteTo: Role? = nil, galera: GaleraClusterIdentity? = nil, log: LogIncarnationID? = nil
     ) {
         self.id = id
         self.number = number
@@ -77,7 +77,7 @@ extension Member {
 }
 
 /// Identifies the Galera cluster that a bridge member serves. Recorded in the membership when it joins.
-public struct GaleraIdentity: Sendable, Hashable, Codable {
+public struct GaleraClusterIdentity: Sendable, Hashable, Codable {
     /// The cluster's `wsrep_cluster_state_uuid`, which changes if it is rebuilt.
     public var stateID: String
     /// The cluster's `wsrep_gtid_domain_id`: the GTID domain of its own writes.
@@ -116,10 +116,10 @@ extension Membership {
 }
 
 /// Records in the membership that the Galera nodes of a member's site may be writable.
-public struct LeaseRecord: Sendable, Hashable, Codable {
+public struct SiteLeaseRecord: Sendable, Hashable, Codable {
     /// How long the nodes stay writable after their agent last heard from a majority.
     public var durationMS: UInt64
-    /// The term in which the agent announced a clean restart, which extends the lease by ``SiteLease/restartGrace``.
+    /// The term in which the agent announced a clean restart, which extends the lease by ``SiteWriteLease/restartGrace``.
     public var restartTerm: Term?
 
     var duration: Duration { .milliseconds(durationMS) }

@@ -1,5 +1,5 @@
 /// The leader's replication mode for one peer, as in etcd.
-public enum ReplicationState: String, Sendable, Hashable, Codable {
+public enum RaftProgressState: String, Sendable, Hashable, Codable {
     /// The last matching entry is unknown, so the leader sends one append at a time.
     case probe
     /// The logs agree: appends are sent without waiting for answers.
@@ -13,7 +13,7 @@ public struct PeerProgress: Sendable {
     public let peer: NodeNumber
     /// Whether the peer counts towards the quorum.
     public internal(set) var votes: Bool
-    public internal(set) var state: ReplicationState = .probe
+    public internal(set) var state: RaftProgressState = .probe
     /// Raft's matchIndex: the peer's log is durable and equal to the leader's up to this LSN.
     public internal(set) var match: LSN = .zero
     /// Raft's nextIndex: the next entry to send to the peer.
@@ -42,7 +42,7 @@ public struct PeerProgress: Sendable {
     var repeatsProbe = false
     /// Whether to send an empty append to detect lost appends.
     var checksArrival = false
-    var standby = ForwardingProgress()
+    var standby = LogForwardingProgress()
 
     init(peer: NodeNumber, votes: Bool, next: LSN, now: Instant) {
         self.peer = peer

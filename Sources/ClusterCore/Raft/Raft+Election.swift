@@ -21,7 +21,7 @@ extension Raft {
     }
 
     /// Falls back to follower in the present term, with no leader known.
-    mutating func becomeFollower(reason: RoleChangeReason, _ now: Instant, _ effects: inout RaftEffects) {
+    mutating func becomeFollower(reason: RaftRoleChangeReason, _ now: Instant, _ effects: inout RaftEffects) {
         if let target = transferTarget, reason != .laterTerm(from: target) {
             effects.note(.transferAborted(to: target, .leadershipLost))
         }
@@ -47,14 +47,14 @@ extension Raft {
     }
 
     private mutating func becomeLeader(_ won: Election, _ now: Instant, _ effects: inout RaftEffects) {
-        let reason: RoleChangeReason = !canServe ? .caretaker : won.kind == .transfer ? .transferred : .majority
+        let reason: RaftRoleChangeReason = !canServe ? .caretaker : won.kind == .transfer ? .transferred : .majority
         lead(firstEntry: appendOwn(count: 1, bytes: 0, membership: nil), reason: reason, now, &effects)
         if won.overtakesLease { leadership?.confirmsFrom = now.advanced(byNanoseconds: timing.leaseWait) }
     }
 
     /// Starts to lead the present term, whose first entry has just been added to the log.
     mutating func lead(
-        firstEntry: BatchDescriptor, reason: RoleChangeReason, _ now: Instant, _ effects: inout RaftEffects
+        firstEntry: LogBatchDescriptor, reason: RaftRoleChangeReason, _ now: Instant, _ effects: inout RaftEffects
     ) {
         election = nil
         follower.forgetLeader()
@@ -82,7 +82,7 @@ extension Raft {
         effects.note(.leaderChanged(new, term: term))
     }
 
-    private mutating func changeRole(to new: RaftRole, reason: RoleChangeReason, _ effects: inout RaftEffects) {
+    private mutating func changeRole(to new: RaftRole, reason: RaftRoleChangeReason, _ effects: inout RaftEffects) {
         guard role != new else { return }
         effects.note(.roleChanged(from: role, to: new, term: term, reason: reason))
         role = new
@@ -139,7 +139,7 @@ extension Raft {
         countVotes(now, &effects)
     }
 
-    private func reason(of kind: Election.Kind, _ isPreVote: Bool) -> RoleChangeReason {
+    private func reason(of kind: Election.Kind, _ isPreVote: Bool) -> RaftRoleChangeReason {
         switch kind {
         case .timeout: isPreVote ? .electionTimeout : .majority
         case .forced: .forced
@@ -285,7 +285,7 @@ extension Raft {
     ///
     /// A leader counts the lease from the send time of heartbeats that a majority answered. A successor either waits
     /// for an election timeout or acknowledges nothing until the lease expires (``mayConfirm(_:)``). A follower uses
-    /// ``Heartbeat/trustedUntil``.
+    /// ``RaftHeartbeat/trustedUntil``.
     public var leaderKnownUntil: Instant? {
         guard leadership == nil else { return quorumContact?.advanced(byNanoseconds: timing.lease) }
         guard leader != nil, let contact = follower.leaderContact else { return nil }

@@ -1,7 +1,7 @@
 /// The follower's side of log replication (Raft, section 5.3).
 extension Raft {
     mutating func receive(
-        _ heartbeat: Heartbeat, from peer: NodeNumber, _ now: Instant, _ effects: inout RaftEffects
+        _ heartbeat: RaftHeartbeat, from peer: NodeNumber, _ now: Instant, _ effects: inout RaftEffects
     ) {
         if accept(leader: peer, of: heartbeat.term, now, &effects) {
             follower.leaderCommit = max(follower.leaderCommit, heartbeat.commit)
@@ -10,7 +10,7 @@ extension Raft {
         } else if heartbeat.term == term {
             return
         }
-        let reply = HeartbeatReply(
+        let reply = RaftHeartbeatReply(
             term: term, sentAt: heartbeat.sentAt, durable: durableMatch, received: follower.matched, mayLead: mayLead,
             clock: heartbeat.trustedUntil == nil ? nil : now)
         effects.send(.heartbeatReply(reply), to: peer)
@@ -72,13 +72,15 @@ extension Raft {
 
     /// The first LSN at which the append conflicts with a locally committed entry, meaning that the logs have diverged.
     private func contradiction(_ append: AppendEntries) -> LSN? {
-        func contradicts(_ position: LogPosition) -> Bool {
+        func contradicts(_ position: RaftLogPosition) -> Bool {
             guard position.lsn <= committed, let term = log.term(at: position.lsn) else { return false }
             return term != position.term
         }
         if contradicts(append.prev) { return append.prev.lsn }
-        return append.batches.first { contradicts($0.end) || contradicts(LogPosition(lsn: $0.first, term: $0.term)) }?
-            .first
+        return append.batches.first {
+            contradicts($0.end) || contradicts(RaftLogPosition(lsn: $0.first, term: $0.term))
+        }?
+        .first
     }
 
     private func reject(_ append: AppendEntries, from peer: NodeNumber, _ effects: inout RaftEffects) {
@@ -175,7 +177,7 @@ struct FollowerState: Sendable {
     private(set) var lastLeader: Instant?
     /// Whether the leader's process appears to have exited, with no message from it since.
     var leaderIsGone = false
-    var standby = ForwardingState()
+    var standby = LogForwardingState()
 
     init(matched: LSN, heard: Instant) {
         self.matched = matched
@@ -187,7 +189,7 @@ struct FollowerState: Sendable {
         self.matched = matched
         leaderCommit = .zero
         settlesAt = nil
-        standby = ForwardingState()
+        standby = LogForwardingState()
         forgetLeader()
     }
 

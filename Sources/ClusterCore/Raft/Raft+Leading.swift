@@ -2,7 +2,7 @@
 extension Raft {
     /// Assigns the next LSNs to `count` entries. The caller writes them as one batch, reports when it is durable, and
     /// replicates it (``nextAppend(to:)``).
-    public mutating func propose(count: Int, bytes: Int) throws(ProposeError) -> BatchDescriptor {
+    public mutating func propose(count: Int, bytes: Int) throws(ProposeError) -> LogBatchDescriptor {
         precondition(count > 0 && count <= Int(Int32.max), "a batch has 1 to 2^31 - 1 entries, not \(count)")
         try checkProposable()
         return appendOwn(count: count, bytes: bytes, membership: nil)
@@ -14,8 +14,8 @@ extension Raft {
         if let transfer = leadership.transfer { throw .transferInProgress(to: transfer.target) }
     }
 
-    mutating func appendOwn(count: Int, bytes: Int, membership: Membership?) -> BatchDescriptor {
-        let batch = BatchDescriptor(
+    mutating func appendOwn(count: Int, bytes: Int, membership: Membership?) -> LogBatchDescriptor {
+        let batch = LogBatchDescriptor(
             first: log.last.next, count: count, term: term, bytes: bytes, membership: membership)
         log.append(count: count, term: term)
         return batch
@@ -47,7 +47,7 @@ extension Raft {
         // The follower's lease counts from an earlier reading of its clock, so it expires before the leader's however
         // long the heartbeat is delayed.
         let trustedUntil = lease == 0 ? .zero : peer.clock?.advanced(byNanoseconds: lease) ?? .zero
-        let heartbeat = Heartbeat(term: term, commit: committed, sentAt: now, trustedUntil: trustedUntil)
+        let heartbeat = RaftHeartbeat(term: term, commit: committed, sentAt: now, trustedUntil: trustedUntil)
         effects.send(.heartbeat(heartbeat), to: peer.peer)
         guard peer.isProbing else { return }
         leadership?.peers[index].isProbing = false
@@ -76,7 +76,7 @@ extension Raft {
     ///
     /// If allowed, the caller attaches as many batches after `prev` as the link can take, possibly none. It sends the
     /// append, calls ``sent(_:to:through:)``, and asks again.
-    public func nextAppend(to peer: NodeNumber) -> AppendRequest? {
+    public func nextAppend(to peer: NodeNumber) -> AppendEntriesPlan? {
         guard let progress = progress(of: peer) else { return nextAppend(toNeighbour: peer) }
         let needsEntries = progress.next <= log.last && !progress.standby.isFed
         let mayCarryEntries: Bool
@@ -91,8 +91,8 @@ extension Raft {
         }
         let prev = progress.next.previous
         guard let prevTerm = log.term(at: prev) else { return nil }
-        return AppendRequest(
-            term: term, prev: LogPosition(lsn: prev, term: prevTerm), commit: committed,
+        return AppendEntriesPlan(
+            term: term, prev: RaftLogPosition(lsn: prev, term: prevTerm), commit: committed,
             mayCarryEntries: mayCarryEntries)
     }
 
@@ -100,7 +100,7 @@ extension Raft {
     ///
     /// Returns false and changes nothing if the request is stale. Sending a stale request is harmless.
     @discardableResult
-    public mutating func sent(_ request: AppendRequest, to peer: NodeNumber, through: LSN) -> Bool {
+    public mutating func sent(_ request: AppendEntriesPlan, to peer: NodeNumber, through: LSN) -> Bool {
         if request.forwardsThrough != nil { return sent(request, toNeighbour: peer, through: through) }
         guard request.term == term, let index = index(of: peer), let progress = leadership?.peers[index],
             progress.next.previous == request.prev.lsn, through >= request.prev.lsn, through <= log.last
@@ -146,7 +146,7 @@ extension Raft {
     }
 
     mutating func receive(
-        _ reply: HeartbeatReply, from peer: NodeNumber, _ now: Instant, _ effects: inout RaftEffects
+        _ reply: RaftHeartbeatReply, from peer: NodeNumber, _ now: Instant, _ effects: inout RaftEffects
     ) {
         guard let index = recordReply(peer, term: reply.term, now, &effects), let progress = leadership?.peers[index]
         else { return }
@@ -210,7 +210,7 @@ extension Raft {
     }
 
     private mutating func rejected(
-        _ index: Int, prev: LSN, runs: [TermRun], last: LSN, _ effects: inout RaftEffects
+        _ index: Int, prev: LSN, runs: [RaftTermStart], last: LSN, _ effects: inout RaftEffects
     ) {
         guard let progress = leadership?.peers[index] else { return }
         // Ignore stale rejections.

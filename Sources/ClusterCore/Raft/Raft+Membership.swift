@@ -17,7 +17,7 @@ extension Raft {
     }
 
     mutating func enter(_ membership: Membership, at lsn: LSN, _ effects: inout RaftEffects) {
-        let position = LogPosition(lsn: lsn, term: log.term(at: lsn) ?? term)
+        let position = RaftLogPosition(lsn: lsn, term: log.term(at: lsn) ?? term)
         memberships.append(MembershipRecord(position: position, membership: membership))
         effects.note(.membershipChanged(membership, at: lsn))
     }
@@ -30,7 +30,7 @@ extension Raft {
                 old.first { $0.peer == member.number }
                 ?? PeerProgress(peer: member.number, votes: false, next: log.last, now: now)
             peer.votes = member.role.votes
-            if member.role.votes { peer.standby = ForwardingProgress() }
+            if member.role.votes { peer.standby = LogForwardingProgress() }
             return peer
         }
         leadership?.peers = peers
@@ -46,7 +46,7 @@ extension Raft {
         return memberships.previous?[node]?.role ?? ownRole
     }
 
-    /// Unsafe recovery: see ``RaftEvent/forceMembership(_:bytes:)``.
+    /// Unsafe recovery: see ``RaftInput/forceMembership(_:bytes:)``.
     mutating func forceMembership(
         _ membership: Membership, bytes: Int, _ now: Instant, _ effects: inout RaftEffects
     ) {
@@ -59,9 +59,9 @@ extension Raft {
     }
 
     mutating func leadAlone(
-        _ membership: Membership, bytes: Int, reason: RoleChangeReason, _ now: Instant, _ effects: inout RaftEffects
+        _ membership: Membership, bytes: Int, reason: RaftRoleChangeReason, _ now: Instant, _ effects: inout RaftEffects
     ) {
-        follower.standby = ForwardingState()
+        follower.standby = LogForwardingState()
         let batch = appendOwn(count: 1, bytes: bytes, membership: membership)
         enter(membership, at: batch.first, &effects)
         lead(firstEntry: batch, reason: reason, now, &effects)
@@ -75,7 +75,8 @@ extension Raft {
     /// none of its entries after `base` can be committed. The node adopts the term in which `base` was known to be
     /// committed, because an earlier leader may lack it.
     mutating func provision(
-        _ base: LogPosition, _ record: MembershipRecord, asOf known: Term, _ now: Instant, _ effects: inout RaftEffects
+        _ base: RaftLogPosition, _ record: MembershipRecord, asOf known: Term, _ now: Instant,
+        _ effects: inout RaftEffects
     ) {
         guard base.lsn >= committed || divergedAt != nil else { return }
         becomeFollower(reason: .provisioned, now, &effects)
@@ -83,7 +84,7 @@ extension Raft {
         if divergedAt == nil, log.contains(base) {
             if base.lsn > committed { setCommitted(base.lsn, &effects) }
         } else {
-            log = LogSummary(base: base)
+            log = LogTermMap(base: base)
             durable = base.lsn
             divergedAt = nil
             effects.restartLogAfter = base
@@ -98,10 +99,10 @@ extension Raft {
 
 public struct MembershipRecord: Sendable, Hashable, Codable {
     /// The membership entry's LSN and term. The term distinguishes a truncated entry from its replacement.
-    public var position: LogPosition
+    public var position: RaftLogPosition
     public var membership: Membership
 
-    public init(position: LogPosition, membership: Membership) {
+    public init(position: RaftLogPosition, membership: Membership) {
         self.position = position
         self.membership = membership
     }

@@ -9,7 +9,7 @@ extension Raft {
     public var feeder: NodeNumber? { follower.standby.isFed ? follower.standby.feeder : nil }
 
     mutating func receive(
-        _ message: StandbyMessage, from peer: NodeNumber, _ now: Instant, _ effects: inout RaftEffects
+        _ message: LogForwardingMessage, from peer: NodeNumber, _ now: Instant, _ effects: inout RaftEffects
     ) {
         guard message.term == term else { return }
         switch message.content {
@@ -32,8 +32,8 @@ extension Raft {
         }
     }
 
-    private func send(_ content: StandbyMessage.Content, to peer: NodeNumber, _ effects: inout RaftEffects) {
-        effects.send(.standby(StandbyMessage(term: term, content)), to: peer)
+    private func send(_ content: LogForwardingMessage.Content, to peer: NodeNumber, _ effects: inout RaftEffects) {
+        effects.send(.standby(LogForwardingMessage(term: term, content)), to: peer)
     }
 
     // MARK: The leader
@@ -93,19 +93,19 @@ extension Raft {
 
     // MARK: The feeder
 
-    func nextAppend(toNeighbour peer: NodeNumber) -> AppendRequest? {
+    func nextAppend(toNeighbour peer: NodeNumber) -> AppendEntriesPlan? {
         guard divergedAt == nil, let neighbour = follower.standby.neighbours.first(where: { $0.peer == peer }) else {
             return nil
         }
         let limit = min(committed, follower.matched)
         let prev = min(neighbour.sent, limit)
         guard prev < limit || neighbour.awaitsAnswer, let prevTerm = log.term(at: prev) else { return nil }
-        return AppendRequest(
-            term: term, prev: LogPosition(lsn: prev, term: prevTerm), commit: follower.leaderCommit,
+        return AppendEntriesPlan(
+            term: term, prev: RaftLogPosition(lsn: prev, term: prevTerm), commit: follower.leaderCommit,
             mayCarryEntries: prev < limit, forwardsThrough: limit)
     }
 
-    mutating func sent(_ request: AppendRequest, toNeighbour peer: NodeNumber, through: LSN) -> Bool {
+    mutating func sent(_ request: AppendEntriesPlan, toNeighbour peer: NodeNumber, through: LSN) -> Bool {
         guard request.term == term, let index = follower.standby.neighbours.firstIndex(where: { $0.peer == peer })
         else { return false }
         let sent = follower.standby.neighbours[index].sent
@@ -151,7 +151,7 @@ extension Raft {
 }
 
 /// Coordinates log forwarding within a standby site. Older releases do not support these messages.
-public struct StandbyMessage: Sendable, Hashable {
+public struct LogForwardingMessage: Sendable, Hashable {
     public enum Content: Sendable, Hashable {
         /// From the leader: which member forwards the log at the site, and the commit index.
         case order(feeder: NodeNumber?, commit: LSN)
@@ -171,7 +171,7 @@ public struct StandbyMessage: Sendable, Hashable {
 }
 
 /// The leader's record of log forwarding for one member of a standby site.
-struct ForwardingProgress: Sendable {
+struct LogForwardingProgress: Sendable {
     /// The member's standby site; nil if it is not in one.
     var site: String?
     var answeredAt: Instant?
@@ -183,7 +183,7 @@ struct ForwardingProgress: Sendable {
 }
 
 /// A standby member's state for forwarding the log within its site. Reset in each term.
-struct ForwardingState: Sendable {
+struct LogForwardingState: Sendable {
     struct DownstreamPeer: Sendable {
         let peer: NodeNumber
         var sent: LSN

@@ -6,7 +6,7 @@
 ///   without a leader, and thereby enter a new era of terms.
 ///
 /// These two quorums always intersect, so two sites never acknowledge commits at once. Entries that had not reached the
-/// standby site are lost, as after ``RaftEvent/forceMembership(_:bytes:)``.
+/// standby site are lost, as after ``RaftInput/forceMembership(_:bytes:)``.
 extension Raft {
     /// A standby site that lags by more than this does not take over automatically.
     public static let takeoverLagMax = Duration.seconds(60)

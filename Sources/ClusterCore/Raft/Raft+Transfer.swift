@@ -14,7 +14,7 @@ extension Raft {
         }
     }
 
-    private func transferTarget(_ wanted: NodeNumber?, _ now: Instant) -> Result<NodeNumber, TransferObstacle> {
+    private func transferTarget(_ wanted: NodeNumber?, _ now: Instant) -> Result<NodeNumber, LeaderTransferObstacle> {
         guard let leadership else { return .failure(.notLeader) }
         if let transfer = leadership.transfer { return .failure(.alreadyTransferring(to: transfer.target)) }
         if let wanted {

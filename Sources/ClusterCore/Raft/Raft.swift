@@ -4,8 +4,8 @@
 /// 2014) as *Raft*, and D. Ongaro: "Consensus: Bridging Theory and Practice" (2014) as *thesis*. Specific to this
 /// implementation:
 ///
-/// - The log's unit is the batch (``BatchDescriptor``). Raft never sees payloads, and remembers only where terms begin.
-/// - Only entries reported as durable (``RaftEvent/durable(_:)``) count towards a quorum, on followers and the leader
+/// - The log's unit is the batch (``LogBatchDescriptor``). Raft never sees payloads, and remembers only where terms begin.
+/// - Only entries reported as durable (``RaftInput/durable(_:)``) count towards a quorum, on followers and the leader
 ///   alike. So a leader may send a batch while still writing it (thesis, section 10.2.1).
 /// - Replication is pulled: when a link has capacity, the caller asks for the next append, attaches batches and reports
 ///   what it sent.
@@ -19,7 +19,7 @@ public struct Raft: Sendable {
     public internal(set) var role = RaftRole.follower
     /// The current term's leader, if known.
     public internal(set) var leader: NodeNumber?
-    public internal(set) var log: LogSummary
+    public internal(set) var log: LogTermMap
     /// The last LSN that is synced to the local disk.
     public internal(set) var durable: LSN
     public internal(set) var committed: LSN
@@ -44,7 +44,7 @@ public struct Raft: Sendable {
     /// - Parameter committed: A lower bound of the commit index as of `hardState`'s term; may be zero.
     /// - Parameter now: Counts as contact with a leader, since there may have been one just before the restart.
     public init(
-        configuration: RaftConfiguration, hardState: HardState, log: LogSummary, memberships: [MembershipRecord],
+        configuration: RaftConfiguration, hardState: HardState, log: LogTermMap, memberships: [MembershipRecord],
         committed: LSN, now: Instant
     ) {
         node = configuration.node
@@ -90,7 +90,7 @@ public struct Raft: Sendable {
     public var isCaretaker: Bool { role == .leader && !canServe }
     public var transferTarget: NodeNumber? { leadership?.transfer?.target }
 
-    /// When the next ``RaftEvent/tick`` is due, unless another event comes first.
+    /// When the next ``RaftInput/tick`` is due, unless another event comes first.
     public var nextDeadline: Instant {
         if let leadership { return leadership.heartbeatDue }
         if let election { return min(election.retryAt, electionDeadline) }
@@ -98,7 +98,7 @@ public struct Raft: Sendable {
     }
 
     /// Processes an event and returns the effects that the caller must execute. `now` must never decrease.
-    public mutating func handle(_ event: RaftEvent, now: Instant) -> RaftEffects {
+    public mutating func handle(_ event: RaftInput, now: Instant) -> RaftEffects {
         var effects = RaftEffects()
         switch event {
         case .tick: tick(now, &effects)
@@ -148,7 +148,7 @@ public struct Raft: Sendable {
     }
 
     /// Records that the local log is synced up to `position`.
-    private mutating func advanceDurable(to position: LogPosition, _ now: Instant, _ effects: inout RaftEffects) {
+    private mutating func advanceDurable(to position: RaftLogPosition, _ now: Instant, _ effects: inout RaftEffects) {
         guard position.lsn > durable, log.contains(position) else { return }
         durable = position.lsn
         if role == .leader { advanceCommit(now, &effects) } else { reportDurable(&effects) }

@@ -8,7 +8,7 @@ public struct RaftConfiguration: Sendable, Hashable {
     public var electionTimeoutMax: Duration
     /// The maximum time between heartbeats, well below `electionTimeoutMin`. Shortened if the leader lease requires it.
     public var heartbeatInterval: Duration
-    /// If set, elections start only through ``RaftEvent/campaign`` or a leadership transfer.
+    /// If set, elections start only through ``RaftInput/campaign`` or a leadership transfer.
     public var disableAutoElection: Bool
     /// Seeds the randomised election timeouts. Must differ between nodes and between restarts.
     public var seed: UInt64

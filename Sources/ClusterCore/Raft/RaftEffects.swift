@@ -1,4 +1,4 @@
-public enum RaftEvent: Sendable, Hashable {
+public enum RaftInput: Sendable, Hashable {
     /// Runs Raft's timers. Due by ``Raft/nextDeadline``, and every 5 to 10 ms under load so that idle followers learn
     /// of commits.
     case tick
@@ -9,16 +9,16 @@ public enum RaftEvent: Sendable, Hashable {
     /// without waiting for the election timeout. A firewall can look the same, so the new leader waits out the old
     /// lease (``Raft/mayConfirm(_:)``).
     case processEnded(NodeNumber)
-    /// The local log is on disk up to and including this entry (a batch's ``BatchDescriptor/end``), and so are all
+    /// The local log is on disk up to and including this entry (a batch's ``LogBatchDescriptor/end``), and so are all
     /// truncations before it. Reports come in the order of the writes. One for an entry that has been truncated
     /// meanwhile is recognised by its term.
-    case durable(LogPosition)
+    case durable(RaftLogPosition)
     /// The log was purged up to and including this LSN, which must be committed.
     case trimmed(through: LSN)
     /// The local database was replaced by a copy as of this committed entry and membership (Raft, section 7:
     /// InstallSnapshot). `asOf` is the term in which the donor knew the entry to be committed. A log that contains the
     /// entry is kept; any other is discarded.
-    case provisioned(through: LogPosition, MembershipRecord, asOf: Term)
+    case provisioned(through: RaftLogPosition, MembershipRecord, asOf: Term)
     /// An operator, or the bootstrap, wants this node to lead: it asks for votes now, even if a leader is alive.
     case campaign
     /// Hands leadership to that voter, or to the most caught-up one.
@@ -44,20 +44,20 @@ public struct RaftEffects: Sendable, Hashable {
     public var hardState: HardState?
 
     /// 2. Durably discard the whole log and restart it after this entry.
-    public var restartLogAfter: LogPosition?
+    public var restartLogAfter: RaftLogPosition?
 
     /// 2. Remove everything after this LSN from the local log, before `store`. Never below the committed LSN.
     public var truncateAfter: LSN?
 
     /// 3. The batches of the received append that a follower must write, each atomically and in order. The write may be
-    /// asynchronous: they are acknowledged only after ``RaftEvent/durable(_:)``.
-    public var store: [BatchDescriptor] = []
+    /// asynchronous: they are acknowledged only after ``RaftInput/durable(_:)``.
+    public var store: [LogBatchDescriptor] = []
 
     /// 4. A leader writes this batch to its own log, like a proposal: a membership change if it carries one, else a no-op.
-    public var append: BatchDescriptor?
+    public var append: LogBatchDescriptor?
 
     /// 5. Messages to send on the control connection once `hardState` is on disk. They may be reordered or lost.
-    public var messages: [OutboundMessage] = []
+    public var messages: [OutboundRaftMessage] = []
 
     /// 6. Peers for which ``Raft/nextAppend(to:)`` may have become non-nil.
     public var pump: [NodeNumber] = []
@@ -74,23 +74,23 @@ public struct RaftEffects: Sendable, Hashable {
     public var isEmpty: Bool { self == RaftEffects() }
 
     mutating func send(_ message: RaftMessage, to peer: NodeNumber) {
-        messages.append(OutboundMessage(to: peer, message: message))
+        messages.append(OutboundRaftMessage(to: peer, message: message))
     }
 
     mutating func note(_ notice: RaftNotice) { notices.append(notice) }
 }
 
-public struct OutboundMessage: Sendable, Hashable {
+public struct OutboundRaftMessage: Sendable, Hashable {
     public var to: NodeNumber
     public var message: RaftMessage
 
 }
 
 /// Describes the next AppendEntries to send to a peer. The caller attaches the batches.
-public struct AppendRequest: Sendable, Hashable {
+public struct AppendEntriesPlan: Sendable, Hashable {
     public let term: Term
     /// The entry before the first batch to send (Raft's prevLogIndex and prevLogTerm).
-    public let prev: LogPosition
+    public let prev: RaftLogPosition
     public let commit: LSN
     /// If false, the append must be sent without batches.
     public let mayCarryEntries: Bool

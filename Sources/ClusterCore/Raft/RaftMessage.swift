@@ -7,10 +7,10 @@ public enum RaftMessage: Sendable, Hashable {
     case voteReply(VoteReply)
     case append(AppendEntries)
     case appendReply(AppendReply)
-    case heartbeat(Heartbeat)
-    case heartbeatReply(HeartbeatReply)
+    case heartbeat(RaftHeartbeat)
+    case heartbeatReply(RaftHeartbeatReply)
     case timeoutNow(TimeoutNow)
-    case standby(StandbyMessage)
+    case standby(LogForwardingMessage)
 
     /// Whether the message is sent on the bulk session rather than the control connection.
     public var isBulk: Bool {
@@ -27,11 +27,11 @@ public struct VoteRequest: Sendable, Hashable {
     public var round: Term
     public var isPreVote: Bool
     /// The end of the candidate's log.
-    public var last: LogPosition
+    public var last: RaftLogPosition
     /// Set for a leadership transfer or forced election: voters then ignore a live leader (thesis, section 4.2.3).
     public var overridesLeader: Bool
 
-    public init(round: Term, isPreVote: Bool, last: LogPosition, overridesLeader: Bool) {
+    public init(round: Term, isPreVote: Bool, last: RaftLogPosition, overridesLeader: Bool) {
         self.round = round
         self.isPreVote = isPreVote
         self.last = last
@@ -74,15 +74,17 @@ public struct AppendEntries: Sendable, Hashable {
     /// The leader's term.
     public var term: Term
     /// The entry before the first batch.
-    public var prev: LogPosition
+    public var prev: RaftLogPosition
     /// Descriptors of consecutive batches. Their payloads are sent with the message, in the same order.
-    public var batches: [BatchDescriptor]
+    public var batches: [LogBatchDescriptor]
     /// The leader's commit index, which may lie beyond what this message carries.
     public var commit: LSN
     /// Whether a standby site's feeder forwarded this append, instead of the leader sending it.
     public var isForwarded: Bool
 
-    public init(term: Term, prev: LogPosition, batches: [BatchDescriptor], commit: LSN, isForwarded: Bool = false) {
+    public init(
+        term: Term, prev: RaftLogPosition, batches: [LogBatchDescriptor], commit: LSN, isForwarded: Bool = false
+    ) {
         self.isForwarded = isForwarded
         self.term = term
         self.prev = prev
@@ -98,7 +100,7 @@ public struct AppendReply: Sendable, Hashable {
         /// The follower's log does not contain `prev`. `runs` lists its terms from its commit index to `last` (at most
         /// `prev`), limited to the newest ``runsMax``. The leader can thus find the divergence, a batch boundary, in
         /// one round trip.
-        case rejected(prev: LSN, runs: [TermRun], last: LSN)
+        case rejected(prev: LSN, runs: [RaftTermStart], last: LSN)
     }
 
     /// The maximum number of term runs in a rejection.
@@ -115,7 +117,7 @@ public struct AppendReply: Sendable, Hashable {
 }
 
 /// The leader's periodic message, which prevents elections and carries the commit index.
-public struct Heartbeat: Sendable, Hashable {
+public struct RaftHeartbeat: Sendable, Hashable {
     public var term: Term
     /// The leader's commit index, even beyond the follower's log, which shows it its lag (``Raft/isSettled``).
     public var commit: LSN
@@ -132,17 +134,17 @@ public struct Heartbeat: Sendable, Hashable {
     }
 }
 
-public struct HeartbeatReply: Sendable, Hashable {
+public struct RaftHeartbeatReply: Sendable, Hashable {
     /// The follower's term.
     public var term: Term
-    /// ``Heartbeat/sentAt`` of the heartbeat that this answers.
+    /// ``RaftHeartbeat/sentAt`` of the heartbeat that this answers.
     public var sentAt: Instant
     /// The follower's durable and received LSNs, as in an append reply. They make up for lost replies.
     public var durable: LSN
     public var received: LSN
     /// Whether the follower's database could serve, were it to take over.
     public var mayLead: Bool
-    /// The follower's clock at sending, the basis of ``Heartbeat/trustedUntil``. Nil for an older release's leader.
+    /// The follower's clock at sending, the basis of ``RaftHeartbeat/trustedUntil``. Nil for an older release's leader.
     public var clock: Instant?
 
     public init(

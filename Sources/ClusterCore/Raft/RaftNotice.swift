@@ -6,10 +6,10 @@ public enum RaftRole: String, Sendable, Hashable, Codable {
     case leader
 }
 
-public enum RoleChangeReason: Sendable, Hashable {
+public enum RaftRoleChangeReason: Sendable, Hashable {
     /// No leader made contact within the election timeout.
     case electionTimeout
-    /// An election was requested through ``RaftEvent/campaign``.
+    /// An election was requested through ``RaftInput/campaign``.
     case forced
     /// The previous leader asked this node to take over.
     case transferred
@@ -27,9 +27,9 @@ public enum RoleChangeReason: Sendable, Hashable {
     case quorumLost
     /// The leader's own removal, or its change into a member that may not lead, was committed.
     case removed
-    /// The leader was asked to step down (``RaftEvent/stepDown(reason:)``).
+    /// The leader was asked to step down (``RaftInput/stepDown(reason:)``).
     case requested(String)
-    /// The local database cannot serve as primary (``RaftEvent/mayLead(_:)``).
+    /// The local database cannot serve as primary (``RaftInput/mayLead(_:)``).
     case mayNotLead
     /// A forced recovery made this node the only voter.
     case forcedMembership
@@ -45,7 +45,7 @@ public enum RoleChangeReason: Sendable, Hashable {
 public enum ElectionObstacle: Sendable, Hashable {
     /// The node is not a voting member, or it is a witness that was explicitly asked to campaign.
     case notEligible(Role?)
-    /// The local database cannot serve as primary (``RaftEvent/mayLead(_:)``).
+    /// The local database cannot serve as primary (``RaftInput/mayLead(_:)``).
     case mayNotLead
     case automaticElectionDisabled
     case alreadyLeader
@@ -56,7 +56,7 @@ public enum ElectionObstacle: Sendable, Hashable {
 }
 
 /// Why a leadership transfer was refused or aborted.
-public enum TransferObstacle: Error, Hashable {
+public enum LeaderTransferObstacle: Error, Hashable {
     case notLeader
     /// The transfer target is this node, or is not a member that may lead.
     case notEligible(NodeNumber)
@@ -75,7 +75,7 @@ public enum TransferObstacle: Error, Hashable {
 
 /// A Raft event to report to operators, including why each failover did or did not happen.
 public enum RaftNotice: Sendable, Hashable {
-    case roleChanged(from: RaftRole, to: RaftRole, term: Term, reason: RoleChangeReason)
+    case roleChanged(from: RaftRole, to: RaftRole, term: Term, reason: RaftRoleChangeReason)
     /// The known leader changed; nil means that there is none.
     case leaderChanged(NodeNumber?, term: Term)
     /// This node started an election or pre-vote for the term `round`.
@@ -93,7 +93,7 @@ public enum RaftNotice: Sendable, Hashable {
     case membershipRolledBack(to: Membership, removed: LSN)
 
     case transferStarted(to: NodeNumber)
-    case transferAborted(to: NodeNumber?, TransferObstacle)
+    case transferAborted(to: NodeNumber?, LeaderTransferObstacle)
 
     /// The peer needs entries that this leader no longer keeps.
     case needsProvision(NodeNumber, lastCommon: LSN, firstKept: LSN)

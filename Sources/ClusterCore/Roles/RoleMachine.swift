@@ -1,31 +1,31 @@
-/// A pure state machine that takes a database to the role that Raft's leadership requires: ``DatabaseRole`` for a
-/// server, ``Bridge`` for a Galera site.
+/// A pure state machine that takes a database to the role that Raft's leadership requires: ``DatabaseRoleMachine`` for a
+/// server, ``BridgeRoleMachine`` for a Galera site.
 ///
 /// At most one action is in flight. A newer one supersedes it: the reconciler cancels the old action, and the machine
 /// ignores its outcome.
 public protocol RoleMachine: Sendable {
-    associatedtype Event: RoleEvent
+    associatedtype Event: RoleMachineInput
     associatedtype Action: Sendable, Hashable
     associatedtype NoticeKind: Sendable, Hashable
-    typealias Effects = RoleEffects<Action, NoticeKind>
+    typealias Effects = RoleMachineEffects<Action, NoticeKind>
 
-    var leadership: LeadershipView { get }
+    var leadership: LocalLeadershipState { get }
     mutating func begin() -> Effects
     mutating func handle(_ event: Event) -> Effects
 }
 
-public protocol RoleEvent: Sendable {
+public protocol RoleMachineInput: Sendable {
     associatedtype Outcome: Sendable
 
-    static func leadership(_ view: LeadershipView) -> Self
+    static func leadership(_ view: LocalLeadershipState) -> Self
     static func finished(_ orderID: UInt64, _ outcome: Outcome) -> Self
     static var stop: Self { get }
 }
 
 /// The result of one transition of a ``RoleMachine``. The reconciler applies the effects in the order of declaration.
-public struct RoleEffects<Action: Sendable & Hashable, NoticeKind: Sendable & Hashable>: Sendable, Hashable {
+public struct RoleMachineEffects<Action: Sendable & Hashable, NoticeKind: Sendable & Hashable>: Sendable, Hashable {
     public typealias Action = Action
-    public typealias Notice = RoleNotice<NoticeKind>
+    public typealias Notice = RoleHistoryNotice<NoticeKind>
 
     /// Whether the nodes of a Galera site may take writes; nil if unchanged, and always for a single server.
     public var site: SiteWritePolicy?
@@ -35,13 +35,13 @@ public struct RoleEffects<Action: Sendable & Hashable, NoticeKind: Sendable & Ha
     public var mayLead: Bool?
     /// If set, this node gives up leadership, because its database cannot serve for this reason.
     public var resign: String?
-    public var handOver: HandoverRequest?
+    public var handOver: LeaderTransferRequest?
 
     public init() {}
 }
 
 /// An entry for the event history: what happened to the database, and why.
-public struct RoleNotice<Kind: Sendable & Hashable>: Sendable, Hashable {
+public struct RoleHistoryNotice<Kind: Sendable & Hashable>: Sendable, Hashable {
     public typealias Kind = Kind
 
     public var kind: Kind
@@ -70,13 +70,13 @@ public struct RoleActionRequest<Action: Sendable & Hashable>: Sendable, Hashable
 }
 
 /// A request to transfer leadership after the database is drained.
-public struct HandoverRequest: Sendable, Hashable {
+public struct LeaderTransferRequest: Sendable, Hashable {
     /// The next leader; nil selects the best successor.
     public var target: NodeNumber?
 }
 
 /// This node's Raft role, reduced to what decides the role of its database.
-public enum LeadershipView: Sendable, Hashable {
+public enum LocalLeadershipState: Sendable, Hashable {
     /// No leader is known.
     case unknown(term: Term)
     /// Another node leads. `settled` means that an entry of this term is committed here, so the local log has
@@ -103,7 +103,7 @@ public enum LeadershipView: Sendable, Hashable {
 
 extension Raft {
     /// - Parameter isStopping: The agent is shutting down, so its database must not be promoted.
-    public func leadershipView(isStopping: Bool = false) -> LeadershipView {
+    public func leadershipView(isStopping: Bool = false) -> LocalLeadershipState {
         if role == .leader, let noOp = termStart {
             let mayServe = noOpCommitted && !isCaretaker && transferTarget == nil && !isStopping
             return .leader(term: term, noOp: noOp, settled: mayServe)
@@ -113,7 +113,7 @@ extension Raft {
 }
 
 /// The state of a member's database or Galera site, as reported to other members and in `/status`.
-public enum ServingState: String, Codable, Sendable, CaseIterable, CustomStringConvertible {
+public enum DatabaseServingState: String, Codable, Sendable, CaseIterable, CustomStringConvertible {
     case primary, replica, promoting, draining, recovering, starting, fencing, down, diverged, provisioning
     case rebuilding, stalled, repairing, faulted
     /// The member is a witness, which has no database.

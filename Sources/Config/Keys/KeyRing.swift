@@ -39,7 +39,8 @@ package struct KeyRing: Sendable {
             guard case let path?? = paths[source] else { continue }
             let setting = source == .backup && backupKeyFile != nil ? "--key-file" : source.rawValue
             do {
-                entries += try KeyFile(path: path, source: source).entries(configuration.database.serverOptions)
+                entries += try EncryptionKeyFile(path: path, source: source).entries(
+                    configuration.database.serverOptions)
             } catch { problems[source] = ConfigurationError("\(setting): \(error)") }
         }
         entries += savedLegacyKey()
@@ -71,7 +72,7 @@ package struct KeyRing: Sendable {
     }
 
     /// How many segments of this host's log need each key; blocks.
-    package func logUsage(_ depth: LogInspector.ScanDepth) throws(WALError) -> [KeyID?: Int] {
+    package func logUsage(_ depth: LogInspector.ScanDepth) throws(WALError) -> [MasterKeyID?: Int] {
         let directory = dataDirectory + "/wal"
         guard FileManager.default.isReadableFile(atPath: directory) else { return [:] }
         return try LogInspector(directory: directory).keyUsage(depth)
@@ -91,7 +92,7 @@ package struct KeyRing: Sendable {
 
     /// Earlier releases derived the log's key from the ciphertext of MariaDB's encrypted key file, which changes whenever a key is
     /// added. This saves that key once, wrapped with each key inside the file.
-    package func saveLegacyKey() throws(CommandFailure) {
+    package func saveLegacyKey() throws(CLIError) {
         guard let legacy = entries.first(where: { $0.source == .server && $0.isLegacy }),
             !FileManager.default.fileExists(atPath: legacyKeyPath)
         else { return }
@@ -121,13 +122,14 @@ extension Configuration {
     }
 
     fileprivate var serverKeyFile: String? {
-        database.managed ? ServerOptions.value(of: "file_key_management_filename", in: database.serverOptions) : nil
+        database.managed
+            ? MariaDBOptionFileBuilder.value(of: "file_key_management_filename", in: database.serverOptions) : nil
     }
 
     /// A warning if the database is encrypted but the log or the backups are not; otherwise nil.
     var unencryptedWarning: String? {
         let isOn = { (name: String) in
-            let value = ServerOptions.value(of: name, in: database.serverOptions)?.uppercased()
+            let value = MariaDBOptionFileBuilder.value(of: name, in: database.serverOptions)?.uppercased()
             return value.map { !["OFF", "0"].contains($0) } ?? false
         }
         guard database.managed, isOn("innodb_encrypt_tables") || isOn("encrypt_binlog") else { return nil }

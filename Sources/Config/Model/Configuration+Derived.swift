@@ -9,7 +9,7 @@ import WANLink
 extension Configuration {
     /// A managed server's socket, or the one to use for an attached server; nil when that is reached by TCP.
     package var socketPath: String? {
-        database.managed ? ServerPaths(dataDirectory: node.dataDirectory).socket : database.socket
+        database.managed ? MariaDBPaths(dataDirectory: node.dataDirectory).socket : database.socket
     }
 
     /// Where to listen for the other members. Without certificates a wildcard address means loopback, unless

@@ -111,7 +111,7 @@ package enum APIAddress {
     }
 }
 
-extension ForwardTarget {
+extension LeaderAPITarget {
     /// Targets the leader's API, which the membership lists as `host:port`, or as `https://host:port` with `api.tls`.
     package init(_ leader: Member, secret: String) {
         self.init(

@@ -2,7 +2,7 @@ import ClusterCore
 import Statements
 import WANLink
 
-/// The agent's configuration, with the defaults of all settings. ``Setting/all`` has their names, descriptions and
+/// The agent's configuration, with the defaults of all settings. ``SettingDefinition/all`` has their names, descriptions and
 /// ranges. ``ConfigurationReader`` reads them from a file and the environment.
 package struct Configuration: Sendable, Equatable {
     package var node = Node()

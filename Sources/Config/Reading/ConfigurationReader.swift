@@ -77,8 +77,10 @@ package struct ConfigurationReader {
             ])
         }
         for section in document.keys.sorted(by: { (lines.line(of: $0) ?? 0) < (lines.line(of: $1) ?? 0) }) {
-            guard Setting.sections.contains(section) else {
-                report(section, "the section [\(section)] is unknown" + suggestion(section, Setting.sections, "[", "]"))
+            guard SettingDefinition.sections.contains(section) else {
+                report(
+                    section,
+                    "the section [\(section)] is unknown" + suggestion(section, SettingDefinition.sections, "[", "]"))
                 continue
             }
             guard let table = document[section]?.table else {
@@ -95,13 +97,13 @@ package struct ConfigurationReader {
     private mutating func parse(_ value: any TOMLValueConvertible, section: String, name: String) {
         if section == "galera", name == "endpoint" { return parseEndpoints(value) }
         let key = "\(section).\(name)"
-        if let reason = Setting.retired[key] { return noteRetired(key, reason) }
-        guard let setting = Setting.byKey[key] else {
-            let siblings = Setting.all.filter { $0.section == section }.map(\.name)
+        if let reason = SettingDefinition.retired[key] { return noteRetired(key, reason) }
+        guard let setting = SettingDefinition.byKey[key] else {
+            let siblings = SettingDefinition.all.filter { $0.section == section }.map(\.name)
             let near =
                 SpellingSuggestion.of(name, in: siblings).map { "\(section).\($0)" }
-                ?? SpellingSuggestion.of(key, in: Setting.byKey.keys)
-            let elsewhere = Setting.all.first { $0.name == name }?.key
+                ?? SpellingSuggestion.of(key, in: SettingDefinition.byKey.keys)
+            let elsewhere = SettingDefinition.all.first { $0.name == name }?.key
             let hint =
                 (near ?? elsewhere).map { "; did you mean \($0)?" } ?? "; `wolfscale init` writes a file with all keys"
             return report(key, "the key \(key) is unknown\(hint)")
@@ -136,10 +138,12 @@ package struct ConfigurationReader {
             case ("host", .text(let host)) where !host.isEmpty: endpoint.host = host
             case ("port", .integer(let port)) where (1...65_535).contains(port): endpoint.port = port
             case ("weight", .integer(let weight)) where (0...1_000_000).contains(weight): endpoint.weight = weight
-            case _ where Setting.endpointKeys.contains(name):
+            case _ where SettingDefinition.endpointKeys.contains(name):
                 report(key, "\(key) is invalid: host is a string, port 1 to 65535, weight 0 or more", occurrence: index)
             default:
-                report(key, "the key \(key) is unknown" + suggestion(name, Setting.endpointKeys), occurrence: index)
+                report(
+                    key, "the key \(key) is unknown" + suggestion(name, SettingDefinition.endpointKeys),
+                    occurrence: index)
             }
         }
         if endpoint.host.isEmpty { report(place, "an endpoint needs a host", occurrence: index) }
@@ -149,7 +153,7 @@ package struct ConfigurationReader {
     // MARK: The environment
 
     private mutating func parse(_ environment: [String: String]) {
-        for setting in Setting.all {
+        for setting in SettingDefinition.all {
             guard let text = environment[setting.variable] else { continue }
             guard let value = setting.parse(text) else {
                 let shown = setting.kind == .secret ? "" : " \"\(text)\""
@@ -162,15 +166,16 @@ package struct ConfigurationReader {
             setting.write(&configuration, value)
             configuration.given.insert(setting.key)
         }
-        var known = Set(Setting.all.map(\.variable))
-        for (key, reason) in Setting.retired {
+        var known = Set(SettingDefinition.all.map(\.variable))
+        for (key, reason) in SettingDefinition.retired {
             let variable = "WOLFSCALE_" + key.uppercased().replacingOccurrences(of: ".", with: "_")
             known.insert(variable)
             if environment[variable] != nil { noteRetired(variable, reason) }
         }
         for variable in environment.keys.sorted() where !known.contains(variable) {
             // Other programs' variables may begin with WOLFSCALE_ too: only those that name a section are ours.
-            guard Setting.sections.contains(where: { variable.hasPrefix("WOLFSCALE_\($0.uppercased())_") }) else {
+            guard SettingDefinition.sections.contains(where: { variable.hasPrefix("WOLFSCALE_\($0.uppercased())_") })
+            else {
                 continue
             }
             problems.append(.init(source: variable, message: "there is no such key" + suggestion(variable, known)))
@@ -199,7 +204,7 @@ package struct ConfigurationReader {
         SpellingSuggestion.of(word, in: candidates).map { "; did you mean \(before)\($0)\(after)?" } ?? ""
     }
 
-    private func describe(_ value: any TOMLValueConvertible, of setting: Setting) -> String {
+    private func describe(_ value: any TOMLValueConvertible, of setting: SettingDefinition) -> String {
         if setting.kind == .secret { return "not a text" }
         if let value = SettingValue(value) { return value.description }
         return switch value.type {

@@ -41,14 +41,14 @@ extension ConfigurationRules {
     /// One sentence for each setting that differs from its default, and has no effect in this configuration.
     static func ignoredSettings(_ configuration: Configuration) -> [String] {
         let rules = ignoredPrefixes(configuration).filter(\.applies)
-        let settings = Setting.all.compactMap { setting -> String? in
+        let settings = SettingDefinition.all.compactMap { setting -> String? in
             guard configuration.given.contains(setting.key), setting.read(configuration) != setting.defaultValue,
                 let rule = rules.first(where: { $0.prefixes.contains(where: setting.key.hasPrefix) })
             else { return nil }
             return "\(setting.key) is ignored: \(rule.reason)"
         }
         return settings
-            + ServerOptions.overridden(in: configuration.database.serverOptions).map {
+            + MariaDBOptionFileBuilder.overridden(in: configuration.database.serverOptions).map {
                 "\($0.name) in database.server_options is ignored: \($0.reason)"
             }
     }

@@ -76,7 +76,7 @@ struct ConfigurationRules {
             configuration.node.dataDirectory = "/var/lib/wolfscale/\(configuration.node.id)"
         }
         let base = URL(fileURLWithPath: configuration.file ?? "x").deletingLastPathComponent()
-        for setting in Setting.all where setting.kind == .path {
+        for setting in SettingDefinition.all where setting.kind == .path {
             guard case .text(let path)? = setting.read(configuration) else { continue }
             let absolute = URL(fileURLWithPath: path, relativeTo: base).standardizedFileURL.path
             setting.write(&configuration, .text(absolute))
@@ -126,7 +126,7 @@ struct ConfigurationRules {
             report("database.password_file", "give database.password or database.password_file, not both")
         }
         for (option, reason) in Self.harmfulOptions
-        where ServerOptions.value(of: option, in: database.serverOptions) != nil {
+        where MariaDBOptionFileBuilder.value(of: option, in: database.serverOptions) != nil {
             report("database.server_options", "remove \(option) from database.server_options: \(reason)")
         }
         guard configuration.node.role.hasDatabase else { return }

@@ -6,9 +6,9 @@ package enum ConfigurationTemplate {
             "# WolfScale's configuration. A key that is commented out has the value shown; one marked (e.g.) has none.",
             "# Every key can be overridden by the environment: node.id by WOLFSCALE_NODE_ID, and so on.",
         ]
-        for section in Setting.sections {
+        for section in SettingDefinition.sections {
             lines += ["", "[\(section)]"]
-            for setting in Setting.all where setting.section == section {
+            for setting in SettingDefinition.all where setting.section == section {
                 lines += entry(setting, values[setting.key])
             }
             if section == "galera" { lines += endpoint }
@@ -16,7 +16,7 @@ package enum ConfigurationTemplate {
         return lines.joined(separator: "\n") + "\n"
     }
 
-    private static func entry(_ setting: Setting, _ value: SettingValue?) -> [String] {
+    private static func entry(_ setting: SettingDefinition, _ value: SettingValue?) -> [String] {
         let doc = "# \(setting.doc)"
         let choices: [String] =
             if case .choice(let choices) = setting.kind { ["# One of: \(choices.joined(separator: ", "))."] } else {
@@ -38,26 +38,26 @@ package enum ConfigurationTemplate {
 }
 
 /// The page docs/settings.md, made from the settings themselves. A test compares the two.
-package enum SettingsReference {
+package enum SettingsReferencePage {
     package static func render() -> String {
         var lines = introduction
-        for section in Setting.sections {
+        for section in SettingDefinition.sections {
             lines += ["", "## \(section)", "", purpose[section] ?? "", "", "| setting | default | values | meaning |"]
             lines.append("|---|---|---|---|")
-            for setting in Setting.all where setting.section == section { lines.append(row(setting)) }
+            for setting in SettingDefinition.all where setting.section == section { lines.append(row(setting)) }
             if section == "galera" { lines += endpoint }
         }
         return lines.joined(separator: "\n") + "\n"
     }
 
-    private static func row(_ setting: Setting) -> String {
+    private static func row(_ setting: SettingDefinition) -> String {
         let standard = setting.defaultValue.map { "`\($0)`" } ?? "–"
         // Markdown takes <…> for HTML.
         let meaning = setting.doc.split(separator: "<", omittingEmptySubsequences: false).joined(separator: "\\<")
         return "| `\(setting.key)` | \(standard) | \(values(setting.kind)) | \(meaning) |"
     }
 
-    private static func values(_ kind: Setting.Kind) -> String {
+    private static func values(_ kind: SettingDefinition.Kind) -> String {
         switch kind {
         case .text, .secret: "text"
         case .address: "`host:port`"

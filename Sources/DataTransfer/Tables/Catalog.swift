@@ -2,7 +2,7 @@ import ClusterCore
 import MariaDBClient
 
 /// Recognises the built-in databases and accounts that every server has, and that copies skip.
-package enum BuiltInObjects {
+package enum SystemSchemasAndAccounts {
     private static let databases: Set = ["mysql", "sys", "information_schema", "performance_schema"]
 
     /// The server lists other folders of its data directory, such as `lost+found`, with the prefix `#mysql50#`.
@@ -30,12 +30,12 @@ extension SQLSession {
     /// The sorted names of all databases except the system ones.
     package func applicationDatabases() throws(SQLError) -> [String] {
         try query("SELECT SCHEMA_NAME FROM information_schema.SCHEMATA ORDER BY 1").rows.compactMap { $0[0] }
-            .filter { !BuiltInObjects.isDatabase($0) }
+            .filter { !SystemSchemasAndAccounts.isDatabase($0) }
     }
 }
 
 /// A table, view or sequence as `information_schema.TABLES` lists it.
-package struct CatalogTable {
+package struct TableCatalogEntry {
     package var schema: String
     package var name: String
     /// The server's estimate of the size of the rows.
@@ -56,7 +56,7 @@ package struct CatalogTable {
     package var identity: String { "\(quoted) \(engine) \(createdAt)" }
 
     /// Lists one schema, sorted by name. Reads only the types and the sizes, which here include the indexes.
-    package static func all(in schema: String, _ session: SQLSession) throws(SQLError) -> [CatalogTable] {
+    package static func all(in schema: String, _ session: SQLSession) throws(SQLError) -> [TableCatalogEntry] {
         try session.execute(
             """
             SELECT TABLE_NAME, TABLE_TYPE, COALESCE(DATA_LENGTH + INDEX_LENGTH, 0) FROM information_schema.TABLES \
@@ -64,20 +64,22 @@ package struct CatalogTable {
             """, [.string(schema)]
         ).rows.compactMap { row in
             guard let name = row[0] else { return nil }
-            return CatalogTable(schema: schema, name: name, bytes: UInt64(row[2] ?? "") ?? 0, type: row[1] ?? "")
+            return TableCatalogEntry(schema: schema, name: name, bytes: UInt64(row[2] ?? "") ?? 0, type: row[1] ?? "")
         }
     }
 
     /// Lists everything outside the system databases, sorted by name.
-    package static func all(_ session: SQLSession) throws(SQLError) -> [CatalogTable] {
+    package static func all(_ session: SQLSession) throws(SQLError) -> [TableCatalogEntry] {
         try session.query(
             """
             SELECT TABLE_SCHEMA, TABLE_NAME, DATA_LENGTH, ENGINE, TABLE_TYPE, CREATE_TIME \
             FROM information_schema.TABLES ORDER BY 1, 2
             """
         ).rows.compactMap { row in
-            guard let schema = row[0], let name = row[1], !BuiltInObjects.isDatabase(schema) else { return nil }
-            return CatalogTable(
+            guard let schema = row[0], let name = row[1], !SystemSchemasAndAccounts.isDatabase(schema) else {
+                return nil
+            }
+            return TableCatalogEntry(
                 schema: schema, name: name, bytes: row[2].flatMap { UInt64($0) } ?? 0, engine: row[3] ?? "",
                 type: row[4] ?? "", createdAt: row[5] ?? "")
         }

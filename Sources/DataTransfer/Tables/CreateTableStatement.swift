@@ -26,13 +26,13 @@ package enum CreateTableStatement {
     ) throws(SQLError) -> String {
         var result: [UInt8] = []
         var rest = statement[...]
-        var column: Column?
+        var column: ColumnParseState?
         while let byte = rest.first {
             let start = rest.startIndex
             if byte == UInt8(ascii: "`") {
                 skipName(&rest)
                 if result.suffix(3).elementsEqual("\n  ".utf8) {
-                    column = Column(statement[start..<rest.startIndex], rest)
+                    column = ColumnParseState(statement[start..<rest.startIndex], rest)
                 }
             } else if byte == UInt8(ascii: "'") {
                 let value = readLiteral(&rest)
@@ -56,7 +56,7 @@ package enum CreateTableStatement {
     }
 
     /// Tracks which literal of a column definition the parser has reached.
-    private struct Column {
+    private struct ColumnParseState {
         private let name: String
         private let isSet: Bool
         private var isInMembers: Bool

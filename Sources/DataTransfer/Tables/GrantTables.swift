@@ -29,7 +29,7 @@ package struct GrantTables: Codable, Equatable, Sendable {
         static let everyone = Account(user: "PUBLIC", host: "")
 
         var name: String { host.isEmpty ? "role \(user)" : "account \(user)@\(host)" }
-        var isServerOwned: Bool { BuiltInObjects.isLocalAccount(user: user, host: host) }
+        var isServerOwned: Bool { SystemSchemasAndAccounts.isLocalAccount(user: user, host: host) }
     }
 
     private var tables: [Table]
@@ -41,7 +41,7 @@ package struct GrantTables: Codable, Equatable, Sendable {
 
     /// Reads the grant tables. Skips built-in accounts such as `root@localhost`, but not their role memberships.
     ///
-    /// - Parameter session: Must use ``SessionDefaults``.
+    /// - Parameter session: Must use ``DataCopySessionSettings``.
     /// - Parameter agent: The user name of the agent's account, which is skipped.
     package init(readFrom session: SQLSession, except agent: String) throws(SQLError) {
         var tables: [Table] = []
@@ -73,7 +73,7 @@ package struct GrantTables: Codable, Equatable, Sendable {
     /// Makes these accounts, roles and servers the same on the session's server. Others that it has stay.
     ///
     /// - Parameters:
-    ///   - session: Has ``SessionDefaults``, and neither logs nor replicates.
+    ///   - session: Has ``DataCopySessionSettings``, and neither logs nor replicates.
     ///   - agent: The user name of the agent's account, which is not changed.
     package func write(to session: SQLSession, except agent: String) throws(SQLError) {
         let replaced = accounts.union([.everyone]).filter { $0.user != agent }

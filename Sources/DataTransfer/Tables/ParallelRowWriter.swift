@@ -4,7 +4,7 @@ import Synchronization
 
 /// Executes INSERT statements in several sessions at once, in any order.
 package final class ParallelRowWriter: @unchecked Sendable {
-    private let sessions: [InsertSession]
+    private let sessions: [BulkInsertSession]
     private let condition = NSCondition()
     // Guarded by `condition`:
     private var queue: [[UInt8]] = []
@@ -16,10 +16,11 @@ package final class ParallelRowWriter: @unchecked Sendable {
     private static let count = 4
     private static let queuedMax = 8
 
-    package init(_ login: SQLConfiguration, writeOversizedRow: InsertSession.OversizedRowWriter? = nil) throws(SQLError)
+    package init(_ login: SQLConfiguration, writeOversizedRow: BulkInsertSession.OversizedRowWriter? = nil)
+        throws(SQLError)
     {
         sessions = try (0..<Self.count).map { _ throws(SQLError) in
-            try InsertSession(login, writeOversizedRow: writeOversizedRow)
+            try BulkInsertSession(login, writeOversizedRow: writeOversizedRow)
         }
         for session in sessions { WorkerThread("rows") { [self] in work(session) } }
     }
@@ -56,7 +57,7 @@ package final class ParallelRowWriter: @unchecked Sendable {
         if isOver { throw CancellationError() }
     }
 
-    private func work(_ session: InsertSession) {
+    private func work(_ session: BulkInsertSession) {
         while let statement = next() {
             let written = Result { try session.write(statement) }
             condition.withLock {
@@ -79,10 +80,10 @@ package final class ParallelRowWriter: @unchecked Sendable {
     }
 }
 
-/// A session that executes the INSERT statements of ``TableRowReader``, and splits those that exceed a limit of the server.
+/// A session that executes the INSERT statements of ``TableRowDumper``, and splits those that exceed a limit of the server.
 ///
 /// It has one user at a time. Only ``interrupt()`` may be called from any thread.
-package final class InsertSession: @unchecked Sendable {
+package final class BulkInsertSession: @unchecked Sendable {
     /// The fallback for writing a single row that exceeds Galera's write set limit.
     package typealias OversizedRowWriter = @Sendable (_ statement: [UInt8]) throws -> Void
 
@@ -97,7 +98,7 @@ package final class InsertSession: @unchecked Sendable {
 
     private static let packetOverheadBytes = 16
 
-    /// Connects, and applies the session settings that ``TableRowReader`` needs after the login's own initial statements.
+    /// Connects, and applies the session settings that ``TableRowDumper`` needs after the login's own initial statements.
     package init(_ login: SQLConfiguration, attemptsMax: Int = 60, writeOversizedRow: OversizedRowWriter? = nil)
         throws(SQLError)
     {
@@ -114,7 +115,7 @@ package final class InsertSession: @unchecked Sendable {
 
     /// The source may hold rows that were written under another `sql_mode`, or with checks disabled.
     private static let settings = [
-        "SET NAMES binary", SessionDefaults.statement,
+        "SET NAMES binary", DataCopySessionSettings.statement,
         "SET SESSION sql_mode = 'NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES', foreign_key_checks = 0, "
             + "check_constraint_checks = 0 /*M!101100 , system_versioning_insert_history = 1 */",
     ]

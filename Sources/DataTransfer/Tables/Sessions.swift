@@ -2,7 +2,7 @@ import ClusterCore
 import MariaDBClient
 
 /// Session settings for copying and comparing, which must not depend on a server's global settings.
-package enum SessionDefaults {
+package enum DataCopySessionSettings {
     /// No limits on statements or idle time, UTC, and the plain SQL dialect. (Under `EMPTY_STRING_IS_NULL`, `sql_mode = ''`
     /// is an error.)
     package static let statement = """
@@ -43,14 +43,14 @@ extension SQLSession {
 }
 
 /// A session that sees all rows as of one transaction, until it is closed.
-package final class RowSnapshot: Sendable {
+package final class ConsistentReadSession: Sendable {
     package let position: GTIDPosition
     private let runner: SQLRunner
 
     package init(_ login: SQLConfiguration) async throws(SQLError) {
         var login = login
         login.initStatements += [
-            SessionDefaults.statement,
+            DataCopySessionSettings.statement,
             "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ",
         ]
         let runner = SQLRunner(login, deadline: .seconds(60), name: "snapshot", keepsTransactions: true)
@@ -86,7 +86,7 @@ package final class RowSnapshot: Sendable {
         }
     }
 
-    /// Runs a checksum query of ``ComparedTable`` in the snapshot.
+    /// Runs a checksum query of ``TableChecksumQueries`` in the snapshot.
     package func checksums(_ query: String) async throws(SQLError) -> [ChecksumResult] {
         try await read { session throws(SQLError) in try session.query(query).rows.map(ChecksumResult.init) }
     }
@@ -108,7 +108,7 @@ package final class RowSnapshot: Sendable {
         if let text = try session.query(query).scalar { return GTIDPosition(text) }
         guard mayRaisePacketLimit else { return nil }
         var login = session.configuration
-        login.initStatements = [SessionDefaults.statement]
+        login.initStatements = [DataCopySessionSettings.statement]
         let larger = try LargePacketSession.open(login)
         defer { larger.close() }
         return try larger.query(query).scalar.flatMap { GTIDPosition($0) }

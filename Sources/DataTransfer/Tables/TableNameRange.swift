@@ -83,7 +83,7 @@ package struct TableNameRange: Codable, Sendable, Hashable {
 }
 
 /// A group of schema or account definitions that one query reads and checksums.
-package enum DefinitionScope: Codable, Sendable, Hashable {
+package enum SchemaChecksumScope: Codable, Sendable, Hashable {
     /// Accounts, roles, privileges and `CREATE SERVER` entries, except those of users that are local to each server.
     case accounts(except: [String])
     case routines

@@ -10,11 +10,11 @@ import Reconciler
 import Replication
 
 /// The administrator's commands for a site that cannot recover automatically.
-extension GaleraBackend: SiteRepair {
-    package var siteRepair: (any SiteRepair)? { self }
-    package var reloadStatus: SiteReloadStatus { reload.status }
+extension GaleraBackend: SiteRepairOperations {
+    package var siteRepair: (any SiteRepairOperations)? { self }
+    package var reloadStatus: SiteDataReloadStatus { reload.status }
     package var catalogLogin: SQLConfiguration? { site.endpoints.first?.login }
-    package func conflict() async throws -> BridgeConflict? { try await bridge.channel.conflict() }
+    package func conflict() async throws -> BridgeApplyConflict? { try await bridge.channel.conflict() }
 
     /// Runs `wolfscale bridge retry`. Accepted orphans stay in this cluster: they are never shipped, and no longer
     /// block it.
@@ -67,7 +67,8 @@ extension GaleraBackend: SiteRepair {
         + "To export them and load the other site's data, run `wolfscale bridge reload`; if this site leads, first run "
         + "`wolfscale switchover --force` at the other one. To export them and keep them at this site only, add --accept-orphans"
 
-    package func reloadSite(_ request: SiteReloadRequest) async throws(AdministrationError) -> SiteReloadStatus {
+    package func reloadSite(_ request: SiteDataReloadRequest) async throws(AdministrationError) -> SiteDataReloadStatus
+    {
         await cluster.awaitFirstReports()
         if reload.status.state == .running { return reload.status }
         if let obstacle = reload.obstacle { throw .refused(reason: obstacle) }
@@ -109,7 +110,7 @@ extension GaleraBackend {
     private static let leaderTimeout = Duration.seconds(3)
 
     package var isDiverged: Bool { state == .diverged }
-    package var leaderReport: PeerReport? { exporter.leaderReport }
+    package var leaderReport: PeerStatusReport? { exporter.leaderReport }
 
     /// Compares a site whose applier has stopped with the log, and accepts what was written there since.
     private func acceptCorrection() async throws(AdministrationError) {
@@ -125,7 +126,7 @@ extension GaleraBackend {
     /// A site reports that it has diverged a moment before its export is complete.
     package func awaitExport() async throws {
         try await clock.wait(upTo: Self.exportTimeout, pollingEvery: .milliseconds(50)) {
-            !isDiverged || orphans.map { OrphanFolder(directory: $0.directory).hasRejoined } == false
+            !isDiverged || orphans.map { OrphanExportFolder(directory: $0.directory).hasRejoined } == false
         }
     }
 
@@ -165,8 +166,8 @@ extension GaleraBackend {
     }
 
     /// A site must be able to rejoin while the primary's databases are down, so a failure is only logged.
-    private func findApplied(_ folder: OrphanFolder) async -> Set<String> {
-        do { return try await OrphanSender(folder, environment).findApplied() } catch {
+    private func findApplied(_ folder: OrphanExportFolder) async -> Set<String> {
+        do { return try await OrphanTransactionSender(folder, environment).findApplied() } catch {
             logger.warning(
                 "cannot ask the primary which orphans it has applied; none of them is undone here",
                 metadata: ["error": "\(error)"])
@@ -177,7 +178,7 @@ extension GaleraBackend {
     /// Undoes the orphans in the site's current export, and lets the site follow the primary.
     ///
     /// - Returns: why the site needs a reload instead; nil when it rejoins.
-    package func rejoin(undoing folder: OrphanFolder, isDryRun: Bool) async throws -> String? {
+    package func rejoin(undoing folder: OrphanExportFolder, isDryRun: Bool) async throws -> String? {
         if cluster.divergedAt != nil, exporter.lastSharedEntry == nil { return SiteOrphanExporter.noSharedHistory }
         if let obstacle = try await exporter.undoOrphans(of: folder, isDryRun: isDryRun) { return obstacle }
         if isDryRun { return nil }
@@ -195,7 +196,7 @@ extension GaleraBackend {
         return nil
     }
 
-    package func isWaiting(for folder: OrphanFolder) async throws -> Bool {
+    package func isWaiting(for folder: OrphanExportFolder) async throws -> Bool {
         guard isDiverged else { return false }
         try await requireLeader()
         try await awaitExport()
@@ -205,7 +206,7 @@ extension GaleraBackend {
         throw Self.newerOrphans(current)
     }
 
-    private static func newerOrphans(_ folder: OrphanFolder) -> AdministrationError {
+    private static func newerOrphans(_ folder: OrphanExportFolder) -> AdministrationError {
         .refused(
             reason: "this site has written more transactions since the export. The export \(folder.name) has them all. "
                 + "Stop the clients that ignore read_only, and run the command again")

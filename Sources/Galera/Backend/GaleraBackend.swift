@@ -16,20 +16,20 @@ import WANLink
 @NodeLoop
 package final class GaleraBackend: DatabaseBackend, BridgeComponent {
     package let environment: NodeEnvironment
-    let bridge: BridgeDriver
-    let verification: BridgeVerification
+    let bridge: BridgeActionExecutor
+    let verification: CrossSiteDataCheck
     /// Loads the other site's data.
-    let reload: SiteReload
+    let reload: SiteDataReload
     /// Sends this site's data to a site that reloads.
     private lazy var copies = SiteCopyServer(bridge) { [weak self] in try await self?.skipLostBinlogs() }
 
     var exporter: SiteOrphanExporter { bridge.exporter }
 
-    package init(_ leadership: Leadership, relayServer: BinlogServer) throws {
+    package init(_ leadership: LeadershipCoordinator, relayServer: BinlogServer) throws {
         environment = leadership.environment
-        bridge = try BridgeDriver(leadership, relayServer: relayServer)
-        verification = BridgeVerification(bridge)
-        reload = SiteReload(bridge)
+        bridge = try BridgeActionExecutor(leadership, relayServer: relayServer)
+        verification = CrossSiteDataCheck(bridge)
+        reload = SiteDataReload(bridge)
         cluster.subscribe { [weak self] in self?.handle($0) }
     }
 
@@ -64,11 +64,11 @@ package final class GaleraBackend: DatabaseBackend, BridgeComponent {
 
     package var appliedLSN: LSN { site.isSource ? cluster.committed : bridge.channel.applied }
     package var orphans: OrphanExport? { exporter.latest }
-    package var comparison: (any VerificationBackend)? { verification }
+    package var comparison: (any DataVerificationBackend)? { verification }
 
     // MARK: Leadership
 
-    package func leadershipChanged(to view: LeadershipView) { site.reconciler.leadershipChanged(to: view) }
+    package func leadershipChanged(to view: LocalLeadershipState) { site.reconciler.leadershipChanged(to: view) }
 
     package func stepDown(to target: NodeNumber?, abandoning: Bool) {
         bridge.switchover.stepDown(to: target, abandoning: abandoning)
@@ -102,7 +102,7 @@ package final class GaleraBackend: DatabaseBackend, BridgeComponent {
         if let events = report.siteEvents { site.events = events }
     }
 
-    package func fill(_ report: inout PeerReport) {
+    package func fill(_ report: inout PeerStatusReport) {
         report.sql = writableNode?.description
         report.site = siteStatus
         report.replicated =
@@ -116,7 +116,7 @@ package final class GaleraBackend: DatabaseBackend, BridgeComponent {
         return await verification.standby.answer(request)
     }
 
-    package func openCopy(for id: String) -> CopyStream { copies.open(for: id) }
+    package func openCopy(for id: String) -> DatabaseCopyResponse { copies.open(for: id) }
 
     package var tunnelTarget: TunnelTarget {
         site.chosen.map { .database($0.address) }
@@ -144,11 +144,11 @@ package final class GaleraBackend: DatabaseBackend, BridgeComponent {
     private var writableNode: PeerAddress? { site.isSource && site.policy.takesWrites ? site.chosen?.address : nil }
 
     /// The standby site reads at the node with the replica channel, since only it knows the replicated position.
-    private var readableNode: SiteEndpoint? {
+    private var readableNode: MonitoredGaleraNode? {
         if case .following(.running(let id)) = site.state { site[id] } else { nil }
     }
 
-    package var resultSettings: QueryResultSettings? { (readableNode ?? site.chosen)?.observation?.resultSettings }
+    package var resultSettings: ResultAffectingVariables? { (readableNode ?? site.chosen)?.observation?.resultSettings }
     package var writableAddress: BackendAddress? { writableNode.map { .tcp(host: $0.host, port: $0.port) } }
 
     package var readableAddress: (address: BackendAddress, secondsBehind: Int)? {
@@ -160,7 +160,7 @@ package final class GaleraBackend: DatabaseBackend, BridgeComponent {
 
 /// The site's part of `/status`, `/health` and `/metrics`.
 extension GaleraBackend {
-    package var state: ServingState { site.state.serving }
+    package var state: DatabaseServingState { site.state.serving }
     package var lagSeconds: Double? { bridge.channel.lagSeconds }
 
     package var status: NodeStatus.Database {
@@ -169,7 +169,7 @@ extension GaleraBackend {
             gtid: site.chosen?.observation?.position.description, writable: site.isWritable)
     }
 
-    package var health: Health {
+    package var health: HealthCheckResult {
         if let problem = bridge.monitor.problem, !problem.isAlarm, !problem.isBrief {
             return .failing(reason: problem.reason)
         }
@@ -192,8 +192,8 @@ extension GaleraBackend {
         return MemberProblem(reason: problem.reason, action: problem.action, advice: problem.advice)
     }
 
-    package var details: BackendDetails {
-        var details = BackendDetails()
+    package var details: BackendStatusDetails {
+        var details = BackendStatusDetails()
         details.missesWrites = bridge.monitor.problem?.isAlarm ?? false
         let otherSites = cluster.others.compactMap { cluster.reports[$0.number]?.content.site }
         details.bridge = BridgeStatus(sites: [siteStatus] + otherSites, links: cluster.others.map(linkStatus))
@@ -219,11 +219,11 @@ extension GaleraBackend {
             state: site.state.name,
             trouble: bridge.problemReason ?? site.state.trouble.map(site.named), domain: site.ownDomain,
             clusterID: site.galeraIdentity?.stateID, nodes: site.endpoints.map(nodeStatus), channel: channelStatus,
-            capture: captureStatus, choice: bridge.inUse.map { EndpointChoice.explain($0, among: candidates) },
+            capture: captureStatus, choice: bridge.inUse.map { GaleraNodeChoice.explain($0, among: candidates) },
             writable: site.isWritable)
     }
 
-    private func nodeStatus(_ endpoint: SiteEndpoint) -> GaleraNodeStatus {
+    private func nodeStatus(_ endpoint: MonitoredGaleraNode) -> GaleraNodeStatus {
         let seen = endpoint.observation
         let assessment = endpoint.tracker.assessment
         let reason =
@@ -236,11 +236,11 @@ extension GaleraBackend {
             gtid: seen?.position.description ?? "", roundTripMS: endpoint.isReachable ? endpoint.roundTripMS : nil)
     }
 
-    private var channelStatus: BridgeChannelStatus? {
+    private var channelStatus: BridgeReplicaChannelStatus? {
         guard let holder = bridge.channel.holder else { return nil }
         let channel = bridge.channel.status
         let failure = channel?.sqlFailure ?? channel?.ioFailure
-        return BridgeChannelStatus(
+        return BridgeReplicaChannelStatus(
             endpoint: site[holder].name, running: channel?.isRunning ?? false,
             secondsBehind: UInt64(bridge.channel.lagSeconds),
             error: failure.map { "error \($0.errno): \($0.message)" })
@@ -255,9 +255,9 @@ extension GaleraBackend {
             errant: capture.errantCount)
     }
 
-    private func endpointHealth(_ endpoint: SiteEndpoint) -> EndpointHealth {
+    private func endpointHealth(_ endpoint: MonitoredGaleraNode) -> GaleraNodeHealthSummary {
         let reason = endpoint.tracker.assessment.reason
-        return EndpointHealth(
+        return GaleraNodeHealthSummary(
             endpoint: endpoint.name, healthy: endpoint.verdict.isSynced, inUse: bridge.inUse == endpoint.id,
             reason: reason.isEmpty ? nil : reason)
     }

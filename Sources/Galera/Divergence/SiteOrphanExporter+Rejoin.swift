@@ -21,7 +21,7 @@ extension SiteOrphanExporter {
     /// - Parameter digests: limits it to these orphans.
     /// - Returns: why they cannot be undone; nil when they are.
     func undoOrphans(
-        of folder: OrphanFolder, only digests: Set<String>? = nil, isDryRun: Bool
+        of folder: OrphanExportFolder, only digests: Set<String>? = nil, isDryRun: Bool
     ) async throws -> String? {
         let (transactions, obstacle) = try await threads.runIfActive { [own = site.ownDomain] in
             try Self.load(folder, only: digests, domain: own)
@@ -32,12 +32,12 @@ extension SiteOrphanExporter {
         let runner = SQLRunner(endpoint.login, deadline: .seconds(3_600), name: "orphans")
         defer { runner.close() }
         return try await runner.run { session throws(SQLError) in
-            try OrphanUndo.undo(transactions, isDryRun: isDryRun, session)
+            try OrphanTransactionUndo.undo(transactions, isDryRun: isDryRun, session)
         }
     }
 
     private nonisolated static func load(
-        _ folder: OrphanFolder, only digests: Set<String>?, domain: UInt32?
+        _ folder: OrphanExportFolder, only digests: Set<String>?, domain: UInt32?
     ) throws -> ([ByteBuffer], obstacle: String?) {
         if digests == nil, try folder.manifest().site?.isIncomplete == true {
             return ([], "the binary logs with the oldest orphans were purged")
@@ -45,14 +45,16 @@ extension SiteOrphanExporter {
         let reader = try folder.reader()
         var (transactions, size) = ([ByteBuffer](), 0)
         while let events = try reader.next() {
-            let transaction = LoggedTransaction(events)
+            let transaction = DecodedBinlogTransaction(events)
             if transaction.isBookkeeping || digests?.contains(transaction.digest) == false { continue }
             // Accepting a GTID of another domain would hide the transaction that its owner logs under the same number.
             if let gtid = transaction.gtid, gtid.domain != domain {
                 return ([], "\(gtid) was replicated to this site from elsewhere")
             }
             size += events.readableBytes
-            if size > OrphanUndo.bytesMax { return ([], "the orphans exceed \(OrphanUndo.bytesMax >> 20) MB") }
+            if size > OrphanTransactionUndo.bytesMax {
+                return ([], "the orphans exceed \(OrphanTransactionUndo.bytesMax >> 20) MB")
+            }
             transactions.append(events)
         }
         return (transactions, nil)
@@ -95,11 +97,11 @@ extension SiteOrphanExporter {
     static let noSharedHistory = "the log here no longer has what both sites share"
 
     /// The last entry that a diverged log shares with the cluster's, and the membership there.
-    var lastSharedEntry: (position: LogPosition, membership: MembershipRecord)? {
+    var lastSharedEntry: (position: RaftLogPosition, membership: MembershipRecord)? {
         guard let lsn = lastSharedLSN, let term = cluster.term(at: lsn),
             let known = cluster.membershipRecords.last(where: { $0.position.lsn <= lsn })
         else { return nil }
-        return (LogPosition(lsn: lsn, term: term), known)
+        return (RaftLogPosition(lsn: lsn, term: term), known)
     }
 
     /// After another site's forced takeover, exports the tail that only this log has, and restarts the log at the last
@@ -112,7 +114,8 @@ extension SiteOrphanExporter {
         }
         try exportDivergedLog(unlessIn: held)
         let state = try cluster.log.state(through: position.lsn)
-        consensus.install(Baseline(position: position, membership: membership, state: state), asOf: cluster.term)
+        consensus.install(
+            RaftSnapshotMetadata(position: position, membership: membership, state: state), asOf: cluster.term)
         site.reconciler.handle(.logRejoined)
         history.record("member", "the log continues after entry \(position.lsn), the last that both sites share")
     }

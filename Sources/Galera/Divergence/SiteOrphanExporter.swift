@@ -13,7 +13,7 @@ import Replication
 
 /// Exports the transactions of this cluster that the log lacks, before anything is done about them. (I6)
 @NodeLoop
-final class SiteOrphanExporter: SiteComponent {
+final class SiteOrphanExporter: GaleraSiteComponent {
     let site: GaleraSite
     var latest: OrphanExport?
 
@@ -22,13 +22,15 @@ final class SiteOrphanExporter: SiteComponent {
     init(_ site: GaleraSite) { self.site = site }
 
     /// A hidden folder for an export in progress, which gets its final name when it is complete.
-    func makeDraft() -> OrphanFolder { OrphanFolder(directory: "\(orphanDirectory)/.draft-\(UUID().uuidString)") }
+    func makeDraft() -> OrphanExportFolder {
+        OrphanExportFolder(directory: "\(orphanDirectory)/.draft-\(UUID().uuidString)")
+    }
 
     /// Exports the site's orphans, or returns an earlier export of the same ones.
     ///
     /// - Parameter wasSetBack: The cluster was restored or replaced, so its GTIDs may collide with the log's. Then its
     ///   whole GTID domain is exported.
-    func exportOrphans(from endpoint: SiteEndpoint, wasSetBack: Bool = false) async throws -> OrphanExport {
+    func exportOrphans(from endpoint: MonitoredGaleraNode, wasSetBack: Bool = false) async throws -> OrphanExport {
         if site.reconciler.machine.divergedAt != nil { try await awaitLeaderReport() }
         var common = try await sharedPosition()
         if wasSetBack { common = common.excluding(site.ownDomain) }
@@ -39,7 +41,7 @@ final class SiteOrphanExporter: SiteComponent {
         // The bridge does not ship other domains, so they hold no orphans. A reload would still discard them.
         let others = GTIDPosition(seen.binlogState.gtids.filter { !wasSetBack && held.position[$0.domain] == nil })
         start.advance(to: others)
-        let range = OrphanManifest.Site(
+        let range = OrphanExportManifest.Site(
             after: GTIDState(start.gtids.filter { held.position[$0.domain] != nil }), through: held,
             isIncomplete: site.need(after: common).missing(whenLogsBeginAfter: seen.binlogStart) != nil)
         let obstacle = wasSetBack ? Self.ambiguous : site.memory.isApplierStopped == true ? Self.correction : nil
@@ -47,7 +49,7 @@ final class SiteOrphanExporter: SiteComponent {
         do {
             try await read(endpoint, seen, after: start, to: draft)
             if !others.isEmpty {
-                let aside = OrphanFolder(directory: draft.directory + "/other-domains")
+                let aside = OrphanExportFolder(directory: draft.directory + "/other-domains")
                 try await read(endpoint, seen, after: held.position, to: aside)
                 try await threads.runIfActive { [clock] in
                     try OrphanExport.describe(aside)
@@ -76,13 +78,13 @@ final class SiteOrphanExporter: SiteComponent {
 
     /// An export with every orphan of the diverged site, and the GTID state that it covers. Orphans written since the
     /// last export are exported first.
-    func currentExport() async throws -> (folder: OrphanFolder, through: GTIDState) {
+    func currentExport() async throws -> (folder: OrphanExportFolder, through: GTIDState) {
         try await awaitLeaderReport()
         let endpoint = try divergedEndpoint()
         let seen = try await site.observe(endpoint, inSync: true)
         let held = seen.binlogState.position.restricted(to: site.domains)
         let start = Self.exportStart(try await sharedPosition(), held: held)
-        if let folder = latest.map({ OrphanFolder(directory: $0.directory) }),
+        if let folder = latest.map({ OrphanExportFolder(directory: $0.directory) }),
             let range = try await threads.runIfActive({ try? folder.manifest().site }), !range.hasRejoined,
             range.through.position.covers(held), start.covers(range.after.position)
         {
@@ -90,12 +92,12 @@ final class SiteOrphanExporter: SiteComponent {
         }
         let export = try await exportOrphans(from: endpoint)
         latest = export
-        let folder = OrphanFolder(directory: export.directory)
+        let folder = OrphanExportFolder(directory: export.directory)
         return (folder, try await threads.runIfActive { try folder.manifest().site?.through ?? GTIDState() })
     }
 
     /// The chosen node. Throws unless the site is diverged.
-    func divergedEndpoint() throws -> SiteEndpoint {
+    func divergedEndpoint() throws -> MonitoredGaleraNode {
         if case .diverged = site.state, let endpoint = site.chosen { return endpoint }
         throw ServerControlError.wrongState("the site is \(site.state.name), or none of its nodes is usable")
     }
@@ -123,7 +125,7 @@ final class SiteOrphanExporter: SiteComponent {
     }
 
     /// The leader's report from the current term; nil until it has sent one.
-    var leaderReport: PeerReport? {
+    var leaderReport: PeerStatusReport? {
         guard let report = cluster.leader.flatMap(cluster.report(of:)) else { return nil }
         return report.term.map { $0 == cluster.term } ?? true ? report : nil
     }
@@ -146,7 +148,7 @@ final class SiteOrphanExporter: SiteComponent {
         "it holds a manual fix, made while the applier was stopped, which could destroy correct rows at the primary. "
         + "Run `wolfscale bridge retry --accept-orphans` to keep the fix at this site only"
 
-    private func report(_ folder: OrphanFolder, isIncomplete: Bool) {
+    private func report(_ folder: OrphanExportFolder, isIncomplete: Bool) {
         logger.critical(
             "this cluster holds transactions that the log lacks; they are exported",
             metadata: ["path": "\(folder.directory)"])
@@ -156,7 +158,8 @@ final class SiteOrphanExporter: SiteComponent {
 
     /// Writes what the node has logged after `start` to the draft's binlog files.
     func read(
-        _ endpoint: SiteEndpoint, _ seen: GaleraObservation, after start: GTIDPosition, to draft: OrphanFolder
+        _ endpoint: MonitoredGaleraNode, _ seen: GaleraObservation, after start: GTIDPosition,
+        to draft: OrphanExportFolder
     ) async throws {
         func read(from position: GTIDPosition) async throws {
             try await threads.runIfActive {
@@ -171,7 +174,7 @@ final class SiteOrphanExporter: SiteComponent {
         let oldest = seen.binlogStart ?? GTIDPosition()
         var first = start
         first.advance(to: oldest)
-        do { try await read(from: first) } catch let error as BinlogSourceError {
+        do { try await read(from: first) } catch let error as BinlogClientError {
             guard [.positionPurged, .positionUnknown, .positionDiverged].contains(error.code) else { throw error }
             try await read(from: oldest)
         }
@@ -179,10 +182,10 @@ final class SiteOrphanExporter: SiteComponent {
 
     /// Moves a draft export to its final folder, or deletes it if an earlier export has the same orphans.
     private nonisolated static func publish(
-        _ draft: OrphanFolder, _ manifest: OrphanManifest, in parent: String, at date: Date
-    ) throws -> (OrphanFolder, isNew: Bool) {
-        var superseded: [OrphanFolder] = []
-        for other in OrphanFolder.all(in: parent).reversed() {
+        _ draft: OrphanExportFolder, _ manifest: OrphanExportManifest, in parent: String, at date: Date
+    ) throws -> (OrphanExportFolder, isNew: Bool) {
+        var superseded: [OrphanExportFolder] = []
+        for other in OrphanExportFolder.all(in: parent).reversed() {
             guard let new = manifest.site, let known = try? other.manifest(), let old = known.site, !old.hasRejoined,
                 known.state != .superseded
             else { continue }
@@ -197,7 +200,7 @@ final class SiteOrphanExporter: SiteComponent {
                 superseded.append(other)
             }
         }
-        let folder = OrphanFolder(directory: OrphanFolder.newDirectory(in: parent, at: date))
+        let folder = OrphanExportFolder(directory: OrphanExportFolder.newDirectory(in: parent, at: date))
         try DurableFile.move(draft.directory, to: folder.directory)
         for other in superseded { try other.setState(.superseded) }
         return (folder, true)
@@ -216,7 +219,7 @@ final class SiteOrphanExporter: SiteComponent {
 
 extension OrphanExport {
     /// Writes the text files of an export, which are empty when it has no transactions.
-    fileprivate static func describe(_ folder: OrphanFolder) throws {
+    fileprivate static func describe(_ folder: OrphanExportFolder) throws {
         let binlogs = folder.binlogs
         guard binlogs.isEmpty else { return try describe(binlogs, in: folder.directory) }
         for name in ["orphans.sql", "orphans.replay.sql"] {

@@ -8,7 +8,7 @@ import Replication
 
 /// Keeps each scheduled event running on one node of the primary site, and records the events for the next primary.
 @NodeLoop
-final class ScheduledEventKeeper: SiteComponent {
+final class ScheduledEventKeeper: GaleraSiteComponent {
     let site: GaleraSite
     /// Why some events that should run here do not.
     private(set) var warnings: [String] = []
@@ -26,7 +26,7 @@ final class ScheduledEventKeeper: SiteComponent {
         job.startIfDue { try await self.updateEvents(runningAt: id) }
     }
 
-    private func updateEvents(runningAt id: EndpointID) async throws {
+    private func updateEvents(runningAt id: GaleraNodeID) async throws {
         let writable = site.endpoints.filter(\.isWritable)
         // Just after a promotion, no probe has seen a writable node yet, so the next check is not delayed.
         if !writable.isEmpty { job.postpone(by: Self.interval) }
@@ -54,7 +54,7 @@ final class ScheduledEventKeeper: SiteComponent {
         else { return }
         attempts += 1
         let failures = try await site[id].control.run(deadline: .seconds(60)) { session throws(SQLError) in
-            try EventScheduler.enableEvents(session) { event, _ in plan.toEnable.contains(event) }
+            try EventSchedulerControl.enableEvents(session) { event, _ in plan.toEnable.contains(event) }
         }
         if failures != warnings { for failure in failures { logger.warning("\(failure)") } }
         warnings = failures

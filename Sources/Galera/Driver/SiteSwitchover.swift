@@ -9,7 +9,7 @@ import Replication
 
 /// What a ``SiteSwitchover`` needs to know about the local Galera cluster.
 @NodeLoop
-protocol SwitchoverSite: AnyObject, Sendable {
+protocol SwitchoverSiteView: AnyObject, Sendable {
     /// Why writes at this site may not reach the log; nil while it is healthy.
     var problemReason: String? { get }
     /// Why a member of the Galera cluster cannot be fenced; nil if all can.
@@ -23,19 +23,22 @@ protocol SwitchoverSite: AnyObject, Sendable {
 }
 
 /// Runs `wolfscale switchover` on a bridge, planned or forced. ``SiteSwitchoverPolicy`` decides whether the primary site may move,
-/// and how. This type uses only consensus and the ``Bridge`` state machine, never SQL.
+/// and how. This type uses only consensus and the ``BridgeRoleMachine`` state machine, never SQL.
 @NodeLoop
 final class SiteSwitchover: NodeComponent {
-    private let leadership: Leadership
-    private let reconciler: RoleReconciler<Bridge>
-    private unowned let site: any SwitchoverSite
+    private let leadership: LeadershipCoordinator
+    private let reconciler: RoleReconciler<BridgeRoleMachine>
+    private unowned let site: any SwitchoverSiteView
     private lazy var handover = jobs.makeJob("site handover")
 
     private static let catchUpTimeMax = Duration.seconds(10)
     /// A switchover waits until the target is at most this many entries behind, or for ``catchUpTimeMax``.
     private static let backlogGoal: UInt64 = 200
 
-    init(_ leadership: Leadership, _ reconciler: RoleReconciler<Bridge>, site: any SwitchoverSite) {
+    init(
+        _ leadership: LeadershipCoordinator, _ reconciler: RoleReconciler<BridgeRoleMachine>,
+        site: any SwitchoverSiteView
+    ) {
         self.leadership = leadership
         self.reconciler = reconciler
         self.site = site
@@ -43,7 +46,7 @@ final class SiteSwitchover: NodeComponent {
 
     var environment: NodeEnvironment { leadership.environment }
     private var consensus: Consensus { leadership.consensus }
-    private var state: BridgeState { reconciler.machine.state }
+    private var state: BridgeRoleState { reconciler.machine.state }
     private var isHandingOver: Bool { if case .draining(.handingOver, _, _) = state { true } else { false } }
 
     /// Makes the site writable again after a failed transfer, and fences it after another site's forced takeover.

@@ -8,14 +8,14 @@ import Replication
 
 /// Checks twice a second whether writes can be made and cross the bridge, and explains why not. (I18)
 @NodeLoop
-final class SiteMonitor: SiteComponent {
-    private let capture: BridgeCapture
-    private let channel: BridgeChannel
+final class SiteMonitor: GaleraSiteComponent {
+    private let capture: BridgeBinlogCapture
+    private let channel: BridgeReplicaChannel
     /// Nil while the site is healthy.
     private(set) var problem: SiteProblem?
     /// The other sites' GTID positions, from their agents' last reports.
-    private var otherSites: [ForeignDomainTracker.SitePositions] = []
-    private var foreignDomains = ForeignDomainTracker()
+    private var otherSites: [ForeignGTIDDomainTracker.SitePositions] = []
+    private var foreignDomains = ForeignGTIDDomainTracker()
     private var problemTimer = StallTimer()
     private var stallTimer = StallTimer()
 
@@ -25,7 +25,7 @@ final class SiteMonitor: SiteComponent {
     private static let applierPauseMax = Duration.seconds(3)
     private static let applierStallMax = Duration.seconds(60)
 
-    init(_ capture: BridgeCapture, _ channel: BridgeChannel) {
+    init(_ capture: BridgeBinlogCapture, _ channel: BridgeReplicaChannel) {
         self.capture = capture
         self.channel = channel
     }
@@ -38,7 +38,7 @@ final class SiteMonitor: SiteComponent {
             let held = (report?.site?.nodes ?? []).compactMap { GTIDPosition($0.gtid) }
             return held.isEmpty
                 ? nil
-                : ForeignDomainTracker.SitePositions(
+                : ForeignGTIDDomainTracker.SitePositions(
                     held: held, replicated: report?.replicated.flatMap { GTIDPosition($0) })
         }
     }
@@ -57,11 +57,11 @@ final class SiteMonitor: SiteComponent {
     }
 
     private func view(_ now: ClusterCore.Instant, _ lastFailure: String?, _ strayWrite: GTID?)
-        -> SiteProblem.SiteSnapshot
+        -> SiteProblem.HealthFacts
     {
         let membership = cluster.membership
         let other = membership.members.first { $0.number != identity.number && $0.role.hasDatabase }
-        return SiteProblem.SiteSnapshot(
+        return SiteProblem.HealthFacts(
             state: site.state, isSource: cluster.isLeader,
             noNodeReason: site.choice.id == nil
                 ? SiteProblem.list(site.endpoints.map { ($0.name, $0.tracker.assessment) }) : nil,
@@ -90,12 +90,12 @@ final class SiteMonitor: SiteComponent {
     private var unshipped: [GTID] {
         let nodes = site.endpoints.filter(\.verdict.isUsable).compactMap(\.observation)
         guard site.state.isRunning, !nodes.isEmpty else { return [] }
-        let held = ForeignDomainTracker.held(by: nodes, clusters: site.domains)
+        let held = ForeignGTIDDomainTracker.held(by: nodes, clusters: site.domains)
         let baseline = site.memory.foreignBaseline ?? GTIDState(held.gtids)
         site.memory.foreignBaseline = baseline
         guard !otherSites.isEmpty else { return [] }
         return foreignDomains.unshipped(
-            held, baseline: baseline.position, otherSite: ForeignDomainTracker.shared(held, with: otherSites),
+            held, baseline: baseline.position, otherSite: ForeignGTIDDomainTracker.shared(held, with: otherSites),
             now: clock.now)
     }
 
@@ -139,7 +139,7 @@ final class SiteMonitor: SiteComponent {
         let nodes = site.endpoints.filter(\.isReachable).compactMap { endpoint in
             endpoint.observation.map { (name: endpoint.name, held: $0.binlogState.position) }
         }
-        return NodeLocalTransactions.warnings(nodes, clusters: site.domains, otherSite: otherSites.flatMap(\.held))
+        return NodeLocalWriteDetector.warnings(nodes, clusters: site.domains, otherSite: otherSites.flatMap(\.held))
     }
 
     /// Warns of nodes that could take writes when they must not.
@@ -151,7 +151,7 @@ final class SiteMonitor: SiteComponent {
             return "cannot renew the lease of \(endpoint.name): \(failure)"
         }
         let writable = site.endpoints.map(\.name).filter(site.memory.startedWritable.contains)
-        if !writable.isEmpty { warnings.append(GaleraChecks.startsWritable(writable.joined(separator: ", "))) }
+        if !writable.isEmpty { warnings.append(GaleraSettingChecks.startsWritable(writable.joined(separator: ", "))) }
         return warnings
     }
 }

@@ -14,8 +14,8 @@ struct SiteProblem: Sendable, Equatable {
     var isBrief = false
 
     /// The facts about a site from which its problem is diagnosed.
-    struct SiteSnapshot {
-        var state: BridgeState
+    struct HealthFacts {
+        var state: BridgeRoleState
         /// Whether this is the primary site.
         var isSource: Bool
         /// Why no Galera node can be used; nil when one can.
@@ -61,7 +61,7 @@ struct SiteProblem: Sendable, Equatable {
     }
 
     /// - Returns: Nil while the site is healthy.
-    static func find(_ view: SiteSnapshot) -> SiteProblem? {
+    static func find(_ view: HealthFacts) -> SiteProblem? {
         let retry = "trying again"
         if view.noNodeReason != nil, !view.otherCluster.isEmpty {
             return SiteProblem(
@@ -121,7 +121,7 @@ struct SiteProblem: Sendable, Equatable {
     }
 
     /// Finds a cause for which committed writes do not reach the other site although replication runs.
-    private static func alarm(_ view: SiteSnapshot) -> SiteProblem? {
+    private static func alarm(_ view: HealthFacts) -> SiteProblem? {
         let reload = "`wolfscale bridge reload` at the standby site"
         if !view.otherCluster.isEmpty {
             return SiteProblem(
@@ -161,14 +161,14 @@ struct SiteProblem: Sendable, Equatable {
             isAlarm: true)
     }
 
-    private static func quarantineReason(_ view: SiteSnapshot) -> String {
+    private static func quarantineReason(_ view: HealthFacts) -> String {
         "the binary log of \(view.quarantined.joined(separator: ", ")) turned itself off, so its last writes may have "
             + "reached no other node"
     }
 
     /// Lists unusable nodes, as in "a1 and a2 are unreachable; a3 is mismatched: …". Connection errors add little, and
     /// are omitted.
-    static func list(_ nodes: [(name: String, assessment: EndpointAssessment)]) -> String {
+    static func list(_ nodes: [(name: String, assessment: GaleraNodeAssessment)]) -> String {
         let reasons = nodes.filter { $0.assessment.verdict != .unreachable }.map {
             "\($0.name) is \($0.assessment.verdict.rawValue): \($0.assessment.reason)"
         }
@@ -178,7 +178,7 @@ struct SiteProblem: Sendable, Equatable {
         return (["\(names) unreachable"] + reasons).joined(separator: "; ")
     }
 
-    private static func lostDatabases(_ noNodeReason: String, _ view: SiteSnapshot) -> SiteProblem {
+    private static func lostDatabases(_ noNodeReason: String, _ view: HealthFacts) -> SiteProblem {
         let noNodeReason = view.quarantined.isEmpty ? noNodeReason : "\(noNodeReason); \(quarantineReason(view))"
         let repair =
             if view.hasNonPrimaryNode {
@@ -206,7 +206,7 @@ struct SiteProblem: Sendable, Equatable {
                 + ". To let the other site take the writes, run `wolfscale switchover --force` on \(view.other)")
     }
 
-    private static func stalled(_ stall: ReplicationStall, _ view: SiteSnapshot) -> SiteProblem {
+    private static func stalled(_ stall: ReplicationStall, _ view: HealthFacts) -> SiteProblem {
         switch stall {
         case .capture:
             SiteProblem(

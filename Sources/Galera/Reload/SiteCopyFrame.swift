@@ -2,12 +2,12 @@ import ClusterCore
 import DataTransfer
 import Foundation
 
-/// A message in the logical copy that one site of a bridge sends to another. Each is one frame of a ``FrameFormat``,
+/// A message in the logical copy that one site of a bridge sends to another. Each is one frame of a ``DataTransferFraming``,
 /// with a compressed payload.
 enum SiteCopyFrame: Equatable, Sendable {
     case beginning(SiteCopyHeader)
     /// Objects to create. Some may depend on later ones.
-    case objects([DatabaseObject])
+    case objects([NonTableSchemaObject])
     /// One INSERT. Consecutive frames of this kind may run concurrently and in any order.
     case rows([UInt8])
     /// One INSERT into a table that Galera does not replicate, so it runs on every node.
@@ -35,7 +35,7 @@ struct SiteCopyRequest: Codable, Equatable, Sendable {
 
     private static let bytesMax = 1_000
 
-    static func read(from source: some ByteSource) throws -> SiteCopyRequest {
+    static func read(from source: some BlockingByteReader) throws -> SiteCopyRequest {
         var line: [UInt8] = []
         while line.last != UInt8(ascii: "\n") {
             let byte = try source.read(exactly: 1)
@@ -51,7 +51,7 @@ extension SiteCopyFrame {
 
     /// A frame holds one statement, which MariaDB limits to 1 GiB.
     private static let bytesMax = 1 << 30
-    fileprivate static let format = FrameFormat<Kind>(
+    fileprivate static let format = DataTransferFraming<Kind>(
         payloadBytesMax: bytesMax,
         unreadable:
             "the other site sends its data in a form that this release cannot read; run the same release at both")
@@ -70,7 +70,7 @@ extension SiteCopyFrame {
     }
 
     /// Reads the next frame, with its size on the wire; nil if the stream ends before the frame does.
-    static func read(from source: some ByteSource) throws -> (frame: SiteCopyFrame, bytes: Int)? {
+    static func read(from source: some BlockingByteReader) throws -> (frame: SiteCopyFrame, bytes: Int)? {
         guard let (kind, payload) = try format.read(from: source) else { return nil }
         let bytes = try format.decompress(payload, bytesMax: bytesMax)
         let frame: SiteCopyFrame =
@@ -82,6 +82,6 @@ extension SiteCopyFrame {
             case .end: .end(notes: try format.json(bytes))
             case .failed: .failed(String(decoding: bytes, as: UTF8.self))
             }
-        return (frame, FrameFormat<Kind>.headerBytes + payload.count)
+        return (frame, DataTransferFraming<Kind>.headerBytes + payload.count)
     }
 }

@@ -10,7 +10,7 @@ struct SiteCopyReader {
     init(_ login: SQLConfiguration) {
         self.login = login
         self.login.connectTimeout = .seconds(5)
-        self.login.initStatements.append(SessionDefaults.statement)
+        self.login.initStatements.append(DataCopySessionSettings.statement)
     }
 
     private static let attemptsMax = 10
@@ -18,12 +18,12 @@ struct SiteCopyReader {
     private static let enginesWithoutRows: Set = ["MRG_MyISAM", "FEDERATED", "SPIDER"]
 
     private struct Definitions: Equatable {
-        var databases: [DatabaseObject]
-        var tables: [CatalogTable]
-        var creations: [DatabaseObject]
-        var programs: [DatabaseObject]
-        var events: [DatabaseObject]
-        var accounts: [DatabaseObject]
+        var databases: [NonTableSchemaObject]
+        var tables: [TableCatalogEntry]
+        var creations: [NonTableSchemaObject]
+        var programs: [NonTableSchemaObject]
+        var events: [NonTableSchemaObject]
+        var accounts: [NonTableSchemaObject]
         var grantTables: GrantTables
         /// The objects that could not be read, each with the error.
         var notes: [String]
@@ -58,13 +58,13 @@ struct SiteCopyReader {
         try send(.objects(definitions.creations))
         for table in definitions.tables
         where !Self.enginesWithoutRows.contains(table.engine) && !table.isView && !table.isSequence {
-            try TableRowReader(schema: table.schema, name: table.name, isVersioned: table.isVersioned).read(
+            try TableRowDumper(schema: table.schema, name: table.name, isVersioned: table.isVersioned).read(
                 snapshot, into: table.quoted
             ) { try send(table.engine == "InnoDB" ? .rows($0) : .localRows($0)) }
         }
         let sequences = try definitions.tables.filter(\.isSequence).map { table throws(SQLError) in
             let next = try session.query("SELECT next_not_cached_value FROM \(table.quoted)").scalar ?? "1"
-            return DatabaseObject(
+            return NonTableSchemaObject(
                 name: "sequence \(table.schema).\(table.name)", statement: "DO SETVAL(\(table.quoted), \(next), 0)")
         }
         try send(.objects(sequences + definitions.programs + definitions.events))
@@ -76,7 +76,7 @@ struct SiteCopyReader {
     private static func requirePrivileges(_ session: SQLSession) throws {
         let grants = try session.query("SHOW GRANTS").rows.compactMap { $0.first ?? nil }
         guard grants.contains(where: { $0.hasPrefix("GRANT ALL PRIVILEGES ON *.*") }) else {
-            throw CopyError(
+            throw DataTransferError(
                 "the agent's account may not read everything at \(session.configuration.address). Run `wolfscale bridge prepare` at that "
                     + "site, or GRANT ALL PRIVILEGES ON *.* TO \(SQLSession.quoted(session.configuration.user))@'%' WITH GRANT OPTION"
             )
@@ -89,9 +89,9 @@ struct SiteCopyReader {
     private func begin(_ session: SQLSession) throws -> (SQLSession, GTIDPosition, Definitions) {
         var before = try definitions(session)
         for _ in 0..<Self.attemptsMax {
-            let snapshot = try SQLSession.snapshot(login, settings: TableRowReader.settings)
-            guard let position = try RowSnapshot.position(of: snapshot, mayRaisePacketLimit: true) else {
-                throw CopyError(
+            let snapshot = try SQLSession.snapshot(login, settings: TableRowDumper.settings)
+            guard let position = try ConsistentReadSession.position(of: snapshot, mayRaisePacketLimit: true) else {
+                throw DataTransferError(
                     "\(login.address) does not report its binlog position; set log_bin and log_slave_updates there"
                 )
             }
@@ -100,17 +100,19 @@ struct SiteCopyReader {
             snapshot.close()
             before = after
         }
-        throw CopyError("tables are created or altered at the other site all the time; try again when that has ended")
+        throw DataTransferError(
+            "tables are created or altered at the other site all the time; try again when that has ended")
     }
 
     private func definitions(_ session: SQLSession) throws(SQLError) -> Definitions {
         var found: [String] = []
-        var reader = SchemaObjectReader(source: session, includes: { !BuiltInObjects.isDatabase($0) }) { name, error in
+        var reader = SchemaObjectReader(source: session, includes: { !SystemSchemasAndAccounts.isDatabase($0) }) {
+            name, error in
             found.append("\(name): \(error.message)")
         }
         reader.replacesAccounts = true
         reader.keepsDatabaseCollations = true
-        let tables = try CatalogTable.all(session)
+        let tables = try TableCatalogEntry.all(session)
         return Definitions(
             databases: try databases(session), tables: tables,
             creations: try tables.filter { !$0.isView }.map { table throws(SQLError) in
@@ -122,7 +124,7 @@ struct SiteCopyReader {
     }
 
     /// Marks an event DISABLE ON SLAVE, as MariaDB's replication does, so that it runs only at the primary site.
-    static func disabled(_ event: DatabaseObject) -> DatabaseObject {
+    static func disabled(_ event: NonTableSchemaObject) -> NonTableSchemaObject {
         var event = event
         if let place = event.statement.firstRange(of: /PRESERVE ENABLE\b/) {
             event.statement.replaceSubrange(place, with: "PRESERVE DISABLE ON SLAVE")
@@ -130,15 +132,15 @@ struct SiteCopyReader {
         return event
     }
 
-    private func databases(_ session: SQLSession) throws(SQLError) -> [DatabaseObject] {
+    private func databases(_ session: SQLSession) throws(SQLError) -> [NonTableSchemaObject] {
         try session.applicationDatabases().map { name throws(SQLError) in
             let shown = try session.query("SHOW CREATE DATABASE \(SQLSession.quoted(name))").rows.first ?? []
-            return DatabaseObject(name: "database \(name)", statement: (shown.count > 1 ? shown[1] : nil) ?? "")
+            return NonTableSchemaObject(name: "database \(name)", statement: (shown.count > 1 ? shown[1] : nil) ?? "")
         }
     }
 
-    private func creation(of table: CatalogTable, _ session: SQLSession) throws(SQLError) -> DatabaseObject {
-        DatabaseObject(
+    private func creation(of table: TableCatalogEntry, _ session: SQLSession) throws(SQLError) -> NonTableSchemaObject {
+        NonTableSchemaObject(
             name: "table \(table.schema).\(table.name)",
             statement: try CreateTableStatement.read(table.quoted, isSequence: table.isSequence, session),
             // The defaults of TIMESTAMP columns were read in UTC.

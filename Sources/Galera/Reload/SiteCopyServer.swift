@@ -10,9 +10,9 @@ import WANLink
 /// Serves copies of this site's data. Keeps one for each other site, so that it can resume after an outage.
 @NodeLoop
 final class SiteCopyServer: BridgeComponent {
-    let bridge: BridgeDriver
+    let bridge: BridgeActionExecutor
     /// The current copies, by the `node.id` of the receiver.
-    private var copies: [String: (id: String, spool: Spool)] = [:]
+    private var copies: [String: (id: String, spool: TransferSpoolFile)] = [:]
 
     private nonisolated static let chunkBytes = 256 << 10
     /// How much sent data may be lost in flight when the link fails. The spool keeps that much.
@@ -21,14 +21,14 @@ final class SiteCopyServer: BridgeComponent {
     /// Called before a copy begins.
     private let prepare: @NodeLoop () async throws -> Void
 
-    init(_ bridge: BridgeDriver, prepare: @escaping @NodeLoop () async throws -> Void) {
+    init(_ bridge: BridgeActionExecutor, prepare: @escaping @NodeLoop () async throws -> Void) {
         self.prepare = prepare
         self.bridge = bridge
     }
 
-    func open(for id: String) -> CopyStream {
-        let ends: (Descriptor, Descriptor)
-        do { ends = try Descriptor.socketPair() } catch { return .refused("\(error)") }
+    func open(for id: String) -> DatabaseCopyResponse {
+        let ends: (BlockingFileDescriptor, BlockingFileDescriptor)
+        do { ends = try BlockingFileDescriptor.socketPair() } catch { return .refused("\(error)") }
         let socket = ends.0
         Task { [weak self, logger] in
             do {
@@ -51,7 +51,7 @@ final class SiteCopyServer: BridgeComponent {
 
     func stop() { for copy in copies.values { copy.spool.close() } }
 
-    private func spool(for request: SiteCopyRequest, _ id: String) async throws -> Spool {
+    private func spool(for request: SiteCopyRequest, _ id: String) async throws -> TransferSpoolFile {
         if let copy = copies[id], copy.id == request.id { return copy.spool }
         guard request.offset == 0 else {
             throw ServerControlError.wrongState("the agent was restarted during the copy, which begins again")
@@ -65,7 +65,7 @@ final class SiteCopyServer: BridgeComponent {
         logger.notice("sending this site's data to \(id)", metadata: node)
         let directory = configuration.node.dataDirectory
         let free = try DiskSpace(of: directory).availableBytes
-        let spool = try Spool(in: directory, unsentBytesMax: free / 2, retainedBytes: Self.inFlightBytesMax)
+        let spool = try TransferSpoolFile(in: directory, unsentBytesMax: free / 2, retainedBytes: Self.inFlightBytesMax)
         copies[id] = (request.id, spool)
         WorkerThread("site-copy") { [logger, login = endpoint.login] in
             defer { spool.complete() }
@@ -82,8 +82,8 @@ final class SiteCopyServer: BridgeComponent {
     }
 
     /// The node with the fewest clients. In a tie, prefers one that the bridge does not use.
-    private func leastBusyNode() async throws -> SiteEndpoint {
-        var best: (endpoint: SiteEndpoint, clients: Int)?
+    private func leastBusyNode() async throws -> MonitoredGaleraNode {
+        var best: (endpoint: MonitoredGaleraNode, clients: Int)?
         for endpoint in site.endpoints where endpoint.verdict.isSynced {
             let clients =
                 try await endpoint.control.query(

@@ -17,7 +17,7 @@ final class SiteCopyWriter: Sendable {
         var leftOut: [String] = []
     }
 
-    private let nodes: PerNodeWriter
+    private let nodes: PerGaleraNodeSQLWriter
     private let administrator: SQLSession
     private let ownUser: String
     private let rows: ParallelRowWriter
@@ -34,12 +34,12 @@ final class SiteCopyWriter: Sendable {
     ///   - node: Where the rows are written, as the agent's account.
     ///   - logins: All nodes of the cluster, for what Galera does not replicate.
     init(to node: SQLConfiguration, of logins: [SQLConfiguration]) throws {
-        let nodes = PerNodeWriter(logins)
+        let nodes = PerGaleraNodeSQLWriter(logins)
         self.nodes = nodes
         ownUser = node.user
         var login = node
         login.initStatements += [
-            SessionDefaults.statement,
+            DataCopySessionSettings.statement,
             "SET SESSION foreign_key_checks = 0, lock_wait_timeout = 60 /*M!101000 , explicit_defaults_for_timestamp = 1 */",
         ]
         administrator = try SQLSession(login)
@@ -49,8 +49,10 @@ final class SiteCopyWriter: Sendable {
     var progress: Progress { state.withLock { $0 } }
 
     /// Writes the frames from one connection. Returns when the copy is complete, or the connection has ended.
-    func receive(from source: some ByteSource) throws {
-        while !progress.isComplete, let (frame, bytes) = try SiteCopyFrame.read(from: ResumableSource(source: source)) {
+    func receive(from source: some BlockingByteReader) throws {
+        while !progress.isComplete,
+            let (frame, bytes) = try SiteCopyFrame.read(from: EOFOnDisconnectSource(source: source))
+        {
             try write(frame)
             state.withLock { state in
                 state.receivedBytes += UInt64(bytes)
@@ -86,7 +88,7 @@ final class SiteCopyWriter: Sendable {
             // Create the marker table, which a verification against a third site may already be writing to.
             try administrator.query(MarkerTransactionTable.definition)
             state.withLock { $0.leftOut += more }
-        case .failed(let reason): throw CopyError(reason)
+        case .failed(let reason): throw DataTransferError(reason)
         }
     }
 
@@ -99,17 +101,17 @@ final class SiteCopyWriter: Sendable {
 
     // MARK: Definitions
 
-    private func create(_ objects: [DatabaseObject]) throws {
+    private func create(_ objects: [NonTableSchemaObject]) throws {
         let failures = try execute(objects)
         // A rejected table or database fails the copy, because its rows would be lost.
         if let first = failures.first(where: { $0.hasPrefix("table ") || $0.hasPrefix("database ") }) {
-            throw CopyError("this cluster does not accept \(first)")
+            throw DataTransferError("this cluster does not accept \(first)")
         }
         state.withLock { $0.leftOut += failures }
     }
 
     /// - Returns: the objects that the server refused, each with the reason.
-    private func execute(_ objects: [DatabaseObject]) throws(SQLError) -> [String] {
+    private func execute(_ objects: [NonTableSchemaObject]) throws(SQLError) -> [String] {
         var failures: [String] = []
         let writer = SchemaObjectWriter(cluster: administrator) { failures.append("\($0): \($1.message)") }
         try writer.create(
@@ -127,7 +129,7 @@ final class SiteCopyWriter: Sendable {
     ///
     /// Galera replicates such a statement before it checks roles and passwords, and the other nodes skip these checks. A statement
     /// that fails them would succeed there, and the nodes' GTIDs would differ.
-    private func createAccounts(_ objects: [DatabaseObject]) throws {
+    private func createAccounts(_ objects: [NonTableSchemaObject]) throws {
         guard !objects.isEmpty else { return }
         if grantTables != nil, try validatesPasswords() { return }
         if objects.contains(where: { $0.statement.hasPrefix("GRANT") }) {
@@ -151,24 +153,24 @@ final class SiteCopyWriter: Sendable {
         guard let grantTables else { return }
         try administrator.query(Self.objectSettings)
         let own = try GrantTables(readFrom: administrator, except: ownUser)
-        try PreservedAccounts.record(own.objects.subtracting(grantTables.objects), administrator)
+        try AccountsKeptOnReload.record(own.objects.subtracting(grantTables.objects), administrator)
         try nodes.forEach { try grantTables.write(to: $0, except: ownUser) }
     }
 }
 
 /// Reports a lost connection as the end of the stream, so that the copy resumes instead of failing.
-private struct ResumableSource<Source: ByteSource>: ByteSource {
+private struct EOFOnDisconnectSource<Source: BlockingByteReader>: BlockingByteReader {
     let source: Source
 
     func read(exactly count: Int) throws -> [UInt8] {
-        do { return try source.read(exactly: count) } catch is CopyError { return [] }
+        do { return try source.read(exactly: count) } catch is DataTransferError { return [] }
     }
 }
 
 /// Writes what Galera does not replicate to each node of the cluster separately, outside the binary logs.
-private final class PerNodeWriter: Sendable {
+private final class PerGaleraNodeSQLWriter: Sendable {
     private let logins: [SQLConfiguration]
-    private let state = Mutex((rowSessions: [InsertSession](), isClosed: false))
+    private let state = Mutex((rowSessions: [BulkInsertSession](), isClosed: false))
     /// Held while the row sessions are in use.
     private let writing = NSLock()
 
@@ -176,7 +178,7 @@ private final class PerNodeWriter: Sendable {
         logins = nodes.map { node in
             var login = node
             login.initStatements += [
-                SessionDefaults.statement,
+                DataCopySessionSettings.statement,
                 // The node must have applied the DDL statements that were executed at another node.
                 "SET SESSION wsrep_sync_wait = 1", "SELECT 1 FROM mysql.global_priv LIMIT 1",
                 "SET SESSION wsrep_on = OFF, sql_log_bin = 0",
@@ -185,12 +187,12 @@ private final class PerNodeWriter: Sendable {
         }
     }
 
-    /// Executes an INSERT of ``TableRowReader``. All tables must exist before the first call.
+    /// Executes an INSERT of ``TableRowDumper``. All tables must exist before the first call.
     func write(rows statement: [UInt8]) throws {
         writing.lock()
         defer { writing.unlock() }
         if state.withLock({ $0.rowSessions.isEmpty }) {
-            let sessions = try logins.map { try InsertSession($0) }
+            let sessions = try logins.map { try BulkInsertSession($0) }
             state.withLock { $0.rowSessions = sessions }
         }
         let (sessions, isClosed) = state.withLock { ($0.rowSessions, $0.isClosed) }
@@ -219,7 +221,7 @@ private final class PerNodeWriter: Sendable {
 
 /// The accounts, roles and servers that the last copy found at this site only, and kept. `wolfscale verify` accepts that the other
 /// site lacks them.
-enum PreservedAccounts {
+enum AccountsKeptOnReload {
     private static let table = "mysql.wolfscale_kept_accounts"
 
     /// The preserved accounts' names, as in ``GrantTables/objects``. Empty if the site was never reloaded.

@@ -8,11 +8,11 @@ import Replication
 /// The Galera cluster that a reload writes to: its current identity, and the steps that must reach all its nodes.
 @NodeLoop
 struct SiteReloadTarget {
-    private let bridge: BridgeDriver
+    private let bridge: BridgeActionExecutor
     /// The node through which the copy is written.
-    let endpoint: SiteEndpoint
+    let endpoint: MonitoredGaleraNode
     /// All nodes of the cluster, starting with ``endpoint``.
-    private let endpoints: [SiteEndpoint]
+    private let endpoints: [MonitoredGaleraNode]
     let stateID: String
     let domain: UInt32
 
@@ -23,12 +23,12 @@ struct SiteReloadTarget {
 
     /// Probes the site's cluster, which may have been bootstrapped again. All nodes must answer, because Galera does
     /// not replicate every part of a reload.
-    static func find(_ bridge: BridgeDriver) async throws -> SiteReloadTarget {
-        var seen: [(endpoint: SiteEndpoint, observation: GaleraObservation)] = []
+    static func find(_ bridge: BridgeActionExecutor) async throws -> SiteReloadTarget {
+        var seen: [(endpoint: MonitoredGaleraNode, observation: GaleraObservation)] = []
         for endpoint in bridge.site.endpoints {
             do {
                 let observation = try await endpoint.observe(inSync: false)
-                if EndpointAssessment(observation, expected: nil).verdict != .nonPrimary {
+                if GaleraNodeAssessment(observation, expected: nil).verdict != .nonPrimary {
                     seen.append((endpoint, observation))
                 }
             } catch {
@@ -36,7 +36,7 @@ struct SiteReloadTarget {
             }
         }
         let usable = seen.filter {
-            EndpointAssessment($0.observation, expected: nil).verdict.isSynced
+            GaleraNodeAssessment($0.observation, expected: nil).verdict.isSynced
         }
         guard let best = usable.max(by: { $0.endpoint.weight < $1.endpoint.weight }) else {
             throw ServerControlError.wrongState("no Galera node of this site is healthy")
@@ -62,7 +62,7 @@ struct SiteReloadTarget {
     }
 
     /// What a cluster with a new UUID holds in its own GTID domain, compared with the log.
-    enum HistoryMatch {
+    enum GTIDHistoryMatch {
         /// The cluster's binlogs continue where the log ends, so its later writes can be shipped or exported as usual.
         case continuesLog
         /// The cluster's binlogs hold no writes of its own.
@@ -71,8 +71,8 @@ struct SiteReloadTarget {
         case unrelated
     }
 
-    func history(after logged: GTIDPosition) async throws -> HistoryMatch {
-        var result = HistoryMatch.empty
+    func history(after logged: GTIDPosition) async throws -> GTIDHistoryMatch {
+        var result = GTIDHistoryMatch.empty
         for endpoint in endpoints {
             let seen = try await endpoint.observe(inSync: true)
             let own = seen.binlogState.position[domain]?.sequence ?? 0
@@ -107,7 +107,7 @@ struct SiteReloadTarget {
 
     /// The identity to record in the membership. It accepts the cluster's own writes through `last`, or all present
     /// ones if that is nil.
-    func identity(accepting last: GTID?) async throws -> GaleraIdentity {
+    func identity(accepting last: GTID?) async throws -> GaleraClusterIdentity {
         var state = GTIDState()
         if let last {
             state.advance(to: last)
@@ -117,7 +117,7 @@ struct SiteReloadTarget {
                 state.advance(to: seen.binlogState.restricted(to: [domain]))
             }
         }
-        return GaleraIdentity(
+        return GaleraClusterIdentity(
             stateID: stateID, domain: domain, baseline: "", accepted: state.description)
     }
 
@@ -135,7 +135,7 @@ struct SiteReloadTarget {
             let seen = try await endpoint.observe(inSync: true)
             var target = GTIDPosition(seen.slavePosition.gtids.filter { !domains.contains($0.domain) })
             // Include the domains of external sources: they show the primary site that the copy has those transactions.
-            for gtid in position.gtids where !GaleraSetting.isLocalDomain(gtid.domain, ofAny: domains) {
+            for gtid in position.gtids where !RequiredGaleraSetting.isLocalDomain(gtid.domain, ofAny: domains) {
                 target.advance(to: gtid)
             }
             // A server rejects a `gtid_slave_pos` that is behind its own binlog.

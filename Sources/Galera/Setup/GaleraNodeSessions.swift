@@ -39,13 +39,13 @@ struct GaleraNodeSessions {
         var session: SQLSession
         /// `wsrep_gcomm_uuid`; empty on a server without Galera.
         var id: String
-        /// The values of ``GaleraSetting/variables``; empty until ``readingSettings()``.
+        /// The values of ``RequiredGaleraSetting/variables``; empty until ``readingSettings()``.
         var settings: [String: String] = [:]
         var name: String { address.description }
 
         func readingSettings() throws(SQLError) -> ConnectedNode {
             var node = self
-            node.settings = try DatabaseProbe.variables(session, GaleraSetting.variables)
+            node.settings = try DatabaseProbe.variables(session, RequiredGaleraSetting.variables)
             return node
         }
     }

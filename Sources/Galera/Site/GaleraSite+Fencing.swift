@@ -10,8 +10,10 @@ import Replication
 /// Keeps `read_only` on each node in line with the site's policy and lease.
 extension GaleraSite {
     /// The nodes that have answered before, without servers that have another site's GTID domain.
-    var ownNodes: [SiteEndpoint] { endpoints.filter { $0.observation.map { $0.domain == expected?.domain } == true } }
-    var ownReachableNodes: [SiteEndpoint] { ownNodes.filter(\.isReachable) }
+    var ownNodes: [MonitoredGaleraNode] {
+        endpoints.filter { $0.observation.map { $0.domain == expected?.domain } == true }
+    }
+    var ownReachableNodes: [MonitoredGaleraNode] { ownNodes.filter(\.isReachable) }
 
     /// Whether applications can write at this site.
     var isWritable: Bool {
@@ -21,7 +23,7 @@ extension GaleraSite {
     }
 
     /// The required value of `read_only` on a node; nil to leave it unchanged.
-    private func wantsReadOnly(_ endpoint: SiteEndpoint) -> Bool? {
+    private func wantsReadOnly(_ endpoint: MonitoredGaleraNode) -> Bool? {
         guard let seen = endpoint.observation else { return nil }
         // Another server may have taken over the address of a discovered node.
         if endpoint.origin != .configured, seen.domain != expected?.domain { return nil }
@@ -39,7 +41,7 @@ extension GaleraSite {
     }
 
     /// Whether the node's commits would be shipped. Those of another cluster, or of a partitioned component, would not.
-    private func isInCapturedCluster(_ endpoint: SiteEndpoint) -> Bool {
+    private func isInCapturedCluster(_ endpoint: MonitoredGaleraNode) -> Bool {
         guard let seen = endpoint.observation, seen.isPrimaryComponent, seen.stateID == expected?.stateID else {
             return false
         }
@@ -47,7 +49,7 @@ extension GaleraSite {
     }
 
     /// Corrects a node's `read_only`, and removes a leftover replica channel. A node that returns may need both.
-    func repair(_ endpoint: SiteEndpoint, _ seen: GaleraObservation) {
+    func repair(_ endpoint: MonitoredGaleraNode, _ seen: GaleraObservation) {
         let wanted = wantsReadOnly(endpoint)
         let isStrayChannel = seen.channel != nil && delegate?.channelHolder != endpoint.id
         let isWrong = wanted.map { $0 != seen.isReadOnly || $0 && seen.runsEvents } ?? false
@@ -64,20 +66,21 @@ extension GaleraSite {
         }
     }
 
-    private func makeWritable(_ endpoint: SiteEndpoint) async throws {
+    private func makeWritable(_ endpoint: MonitoredGaleraNode) async throws {
         let runsEvents = events?.run == true
         var isLeased = false
         if case .held(let expiry) = lease.status {
-            try await endpoint.watchdog.enforce(expiry, tolerance: SiteLease.durationMin / 2)
+            try await endpoint.watchdog.enforce(expiry, tolerance: SiteWriteLease.durationMin / 2)
             isLeased = true
         } else if lease.status != .notRequired {
             throw ServerControlError.wrongState("the lease has expired")
         }
         // The site may have been fenced while the node's watchdog was being armed.
         guard policy == .open else { return }
-        try await endpoint.control.run(deadline: SiteEndpoint.controlDeadline) { [isLeased] session throws(SQLError) in
-            if isLeased { return try NodeWatchdog.makeWritable(runsEvents: runsEvents, session) }
-            if runsEvents { try EventScheduler.switchEvents(on: true, session) }
+        try await endpoint.control.run(deadline: MonitoredGaleraNode.controlDeadline) {
+            [isLeased] session throws(SQLError) in
+            if isLeased { return try GaleraFencingWatchdog.makeWritable(runsEvents: runsEvents, session) }
+            if runsEvents { try EventSchedulerControl.switchEvents(on: true, session) }
             try session.query("SET GLOBAL read_only = OFF")
         }
         endpoint.observation?.isReadOnly = false
@@ -98,7 +101,7 @@ extension GaleraSite {
         try requireNone(await failures(at: nodes) { try await self.makeWritable($0) })
     }
 
-    func requireNone(_ failures: [(endpoint: SiteEndpoint, reason: String)]) throws {
+    func requireNone(_ failures: [(endpoint: MonitoredGaleraNode, reason: String)]) throws {
         if failures.isEmpty { return }
         throw ServerControlError.wrongState(
             failures.map { "\($0.endpoint.name): \($0.reason)" }.joined(separator: "; "))
@@ -108,9 +111,9 @@ extension GaleraSite {
     ///
     /// - Returns: The nodes at which it failed, and why. Their control sessions are dropped, since they may hang.
     func failures(
-        at endpoints: [SiteEndpoint], _ body: @escaping @Sendable (SiteEndpoint) async throws -> Void
-    ) async -> [(endpoint: SiteEndpoint, reason: String)] {
-        await withTaskGroup(of: (endpoint: SiteEndpoint, reason: String)?.self) { group in
+        at endpoints: [MonitoredGaleraNode], _ body: @escaping @Sendable (MonitoredGaleraNode) async throws -> Void
+    ) async -> [(endpoint: MonitoredGaleraNode, reason: String)] {
+        await withTaskGroup(of: (endpoint: MonitoredGaleraNode, reason: String)?.self) { group in
             for endpoint in endpoints {
                 group.addTask {
                     do {
@@ -122,7 +125,7 @@ extension GaleraSite {
                     }
                 }
             }
-            var failures: [(endpoint: SiteEndpoint, reason: String)] = []
+            var failures: [(endpoint: MonitoredGaleraNode, reason: String)] = []
             for await case let failure? in group { failures.append(failure) }
             return failures
         }
@@ -135,11 +138,11 @@ extension GaleraSite {
 /// those rows, and its binary log lacks what the other nodes wrote meanwhile. The capture cannot see that gap, because
 /// Galera also skips a GTID for every DDL statement that fails.
 extension GaleraSite {
-    var quarantinedNodes: [SiteEndpoint] { endpoints.filter(isQuarantined) }
+    var quarantinedNodes: [MonitoredGaleraNode] { endpoints.filter(isQuarantined) }
 
-    func isQuarantined(_ endpoint: SiteEndpoint) -> Bool { memory.quarantined?.contains(endpoint.name) == true }
+    func isQuarantined(_ endpoint: MonitoredGaleraNode) -> Bool { memory.quarantined?.contains(endpoint.name) == true }
 
-    func quarantineIfNeeded(_ endpoint: SiteEndpoint, _ seen: GaleraObservation) {
+    func quarantineIfNeeded(_ endpoint: MonitoredGaleraNode, _ seen: GaleraObservation) {
         guard seen.binlog == .failed, seen.domain == expected?.domain, !isQuarantined(endpoint) else { return }
         memory.quarantined = (memory.quarantined ?? []).union([endpoint.name])
         let text = "the binary log of \(endpoint.name) has turned itself off; fencing that node"

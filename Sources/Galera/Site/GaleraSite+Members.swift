@@ -26,7 +26,7 @@ extension GaleraSite {
     private static let candidateAbsenceMax = Duration.seconds(5)
 
     /// The newest membership that a node of this site's primary component reports.
-    private var listing: (reporter: SiteEndpoint, members: [GaleraMember])? {
+    private var listing: (reporter: MonitoredGaleraNode, members: [GaleraMember])? {
         let reporters = endpoints.filter { $0.isReachable && $0.observation?.isPrimaryComponent == true }
         let own = reporters.filter { $0.verdict != .mismatched }
         return (own.isEmpty ? reporters : own).filter { $0.observation?.members != nil }
@@ -46,13 +46,13 @@ extension GaleraSite {
     }
 
     /// Whether a node is known not to be in the primary component.
-    func isOutside(_ endpoint: SiteEndpoint) -> Bool {
+    func isOutside(_ endpoint: MonitoredGaleraNode) -> Bool {
         guard let (reporter, members) = listing else { return endpoint.observation?.isPrimaryComponent == false }
         return reporter !== endpoint && isOutside(endpoint, members)
     }
 
     /// A node gets a new id when it restarts, so an endpoint is outside only if no unaccounted member could be that node.
-    func isOutside(_ endpoint: SiteEndpoint, _ members: [GaleraMember]) -> Bool {
+    func isOutside(_ endpoint: MonitoredGaleraNode, _ members: [GaleraMember]) -> Bool {
         if let nodeID = endpoint.observation?.nodeID, !nodeID.isEmpty { return !members.contains { $0.id == nodeID } }
         let others = endpoints.filter { $0 !== endpoint && $0.isReachable }.compactMap { $0.observation?.nodeID }
         return members.allSatisfy { $0.isArbitrator || others.contains($0.id) }
@@ -83,19 +83,19 @@ extension GaleraSite {
     }
 
     /// Whether an earlier endpoint leads to the same node, as a host name and its IP address do.
-    private func isDuplicate(_ endpoint: SiteEndpoint) -> Bool {
+    private func isDuplicate(_ endpoint: MonitoredGaleraNode) -> Bool {
         guard let nodeID = endpoint.observation?.nodeID, !nodeID.isEmpty else { return false }
         return endpoints.contains { $0.id < endpoint.id && $0.isReachable && $0.observation?.nodeID == nodeID }
     }
 
-    private func adopt(_ endpoint: SiteEndpoint) {
+    private func adopt(_ endpoint: MonitoredGaleraNode) {
         endpoint.origin = .discovered
         memory.discovered.insert(endpoint.name)
         logger.notice("the Galera node \(endpoint.name) has joined the cluster; the agent manages it from now on")
         history.record("galera", "\(endpoint.name) has joined the cluster")
     }
 
-    private func remove(_ endpoint: SiteEndpoint) {
+    private func remove(_ endpoint: MonitoredGaleraNode) {
         if endpoint.origin == .discovered { history.record("galera", "\(endpoint.name) is no longer polled") }
         endpoint.origin = .removed
         endpoint.close()
@@ -104,7 +104,7 @@ extension GaleraSite {
     }
 }
 
-extension SiteEndpoint {
+extension MonitoredGaleraNode {
     /// Whether this endpoint stands for the member. A node that restarts is listed with a new id before it answers, but with the
     /// same name and address.
     fileprivate func mayBe(_ member: GaleraMember) -> Bool {

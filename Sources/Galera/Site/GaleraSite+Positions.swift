@@ -11,7 +11,7 @@ import WANLink
 /// Relates the GTIDs of the site's nodes to those of the replicated log.
 extension GaleraSite {
     /// This site's Galera cluster, as the membership records it.
-    var galeraIdentity: GaleraIdentity? { cluster.membership[identity.number]?.galera }
+    var galeraIdentity: GaleraClusterIdentity? { cluster.membership[identity.number]?.galera }
     var ownDomain: UInt32? { galeraIdentity?.domain }
     /// The GTID domains of all Galera clusters in the bridge.
     var domains: Set<UInt32> { Set(cluster.membership.members.compactMap(\.galera?.domain)) }
@@ -23,9 +23,9 @@ extension GaleraSite {
     }
 
     /// Reads a node's state. Throws unless the node is in this site's primary component.
-    func observe(_ endpoint: SiteEndpoint, inSync: Bool) async throws -> GaleraObservation {
+    func observe(_ endpoint: MonitoredGaleraNode, inSync: Bool) async throws -> GaleraObservation {
         let seen = try await endpoint.observe(inSync: inSync)
-        let assessment = EndpointAssessment(seen, expected: galeraIdentity)
+        let assessment = GaleraNodeAssessment(seen, expected: galeraIdentity)
         if assessment.verdict == .nonPrimary || assessment.verdict == .mismatched {
             throw ServerControlError.wrongState("\(endpoint.name): \(assessment.reason)")
         }
@@ -50,15 +50,15 @@ extension GaleraSite {
     }
 
     /// The binary logs that a reader needs to resume after `position`.
-    func need(after position: GTIDPosition) -> BinlogRequirement {
-        BinlogRequirement(after: position, domains: domains.union(position.gtids.map(\.domain)))
+    func need(after position: GTIDPosition) -> RequiredBinlogRange {
+        RequiredBinlogRange(after: position, domains: domains.union(position.gtids.map(\.domain)))
     }
 
     /// How to read a node's binlog as a replica, from the transaction after `start`.
-    func binlogSource(_ endpoint: SiteEndpoint, after start: GTIDPosition) -> BinlogSource.Configuration {
-        var source = BinlogSource.Configuration(
+    func binlogSource(_ endpoint: MonitoredGaleraNode, after start: GTIDPosition) -> BinlogClient.Configuration {
+        var source = BinlogClient.Configuration(
             address: .tcp(host: endpoint.address.host, port: endpoint.address.port),
-            credentials: Credentials(user: login.user, password: login.password ?? ""),
+            credentials: MariaDBCredentials(user: login.user, password: login.password ?? ""),
             serverID: CaptureServerID.of(identity.number), start: start, semiSync: false,
             fragmentBytesMax: configuration.wal.maxFragmentKB << 10, heartbeat: .milliseconds(500),
             // The silence limit detects a connection that a firewall dropped. It is long, because the server needs a
@@ -72,7 +72,7 @@ extension GaleraSite {
     /// number, so its new transactions would be mistaken for logged ones.
     ///
     /// FLUSH needs no table privilege, but does not replicate its sequence number. So it runs on each node in turn.
-    func advanceSequence(at endpoint: SiteEndpoint, _ seen: GaleraObservation, after logged: GTIDPosition)
+    func advanceSequence(at endpoint: MonitoredGaleraNode, _ seen: GaleraObservation, after logged: GTIDPosition)
         async throws
     {
         guard let domain = ownDomain, let last = logged[domain]?.sequence,
@@ -114,13 +114,13 @@ extension GTIDState {
     }
 }
 
-extension GaleraIdentity {
+extension GaleraClusterIdentity {
     /// Reads the identity of the configured Galera cluster for the membership; nil if this node serves none.
-    package static func identify(_ configuration: Configuration) async throws -> GaleraIdentity? {
+    package static func identify(_ configuration: Configuration) async throws -> GaleraClusterIdentity? {
         guard configuration.replication.mode == .async, configuration.node.role.hasDatabase else { return nil }
         let login = try SQLLogin(agentOf: configuration)
         var reasons: [String] = []
-        var found: GaleraIdentity?
+        var found: GaleraClusterIdentity?
         var own = GTIDState()
         for endpoint in configuration.galera.endpoints.sorted(by: { $0.weight > $1.weight }) {
             let name = "\(endpoint.host):\(endpoint.port)"
@@ -134,12 +134,14 @@ extension GaleraIdentity {
                 let seen = try await runner.run { session throws(SQLError) in
                     try GaleraProbe.observeInSync(session, channel: GaleraSite.channelName)
                 }
-                let assessment = EndpointAssessment(seen, expected: nil)
+                let assessment = GaleraNodeAssessment(seen, expected: nil)
                 guard assessment.verdict.isSynced else {
                     reasons.append("\(name) is \(assessment.verdict.rawValue): \(assessment.reason)")
                     continue
                 }
-                if found == nil { found = GaleraIdentity(stateID: seen.stateID, domain: seen.domain, baseline: "") }
+                if found == nil {
+                    found = GaleraClusterIdentity(stateID: seen.stateID, domain: seen.domain, baseline: "")
+                }
                 // The baseline covers only the cluster's own domain; others are node-local or third-party. Every node
                 // is asked, because after a state transfer a node's binlog begins at a GTID that nobody wrote.
                 own.advance(to: GTIDState(seen.binlogState.gtids.filter { $0.domain == found?.domain }))

@@ -14,44 +14,44 @@ import WANLink
 /// Connects the polling of the Galera nodes to the capture and the replica channel.
 @NodeLoop
 protocol GaleraSiteDelegate: AnyObject {
-    func didProbe(_ endpoint: SiteEndpoint, _ seen: GaleraObservation)
+    func didProbe(_ endpoint: MonitoredGaleraNode, _ seen: GaleraObservation)
     /// The only node that may have the bridge's replica channel.
-    var channelHolder: EndpointID? { get }
+    var channelHolder: GaleraNodeID? { get }
     /// The transactions that the chosen node must have in its binary logs; nil if the bridge reads none.
-    var neededBinlogs: BinlogRequirement? { get }
+    var neededBinlogs: RequiredBinlogRange? { get }
 }
 
 /// A component that works on this agent's ``GaleraSite``.
 @NodeLoop
-protocol SiteComponent: NodeComponent {
+protocol GaleraSiteComponent: NodeComponent {
     var site: GaleraSite { get }
 }
 
-extension SiteComponent {
+extension GaleraSiteComponent {
     var environment: NodeEnvironment { site.environment }
     var consensus: Consensus { site.consensus }
 }
 
-/// The Galera cluster that this agent serves. Polls each node, and reports the best one to the ``Bridge``.
+/// The Galera cluster that this agent serves. Polls each node, and reports the best one to the ``BridgeRoleMachine``.
 @NodeLoop
 final class GaleraSite: NodeComponent {
     let consensus: Consensus
-    let reconciler: RoleReconciler<Bridge>
+    let reconciler: RoleReconciler<BridgeRoleMachine>
     let login: SQLLogin
     weak var delegate: (any GaleraSiteDelegate)?
-    private(set) lazy var lease = LeaseKeeper(self)
-    /// Every node ever polled, indexed by ``EndpointID``. Removed nodes keep their slots.
-    private(set) var allEndpoints: [SiteEndpoint] = []
-    private(set) var choice = EndpointChoice(id: nil, reason: "no endpoint has been probed yet")
+    private(set) lazy var lease = SiteLeaseKeeper(self)
+    /// Every node ever polled, indexed by ``GaleraNodeID``. Removed nodes keep their slots.
+    private(set) var allEndpoints: [MonitoredGaleraNode] = []
+    private(set) var choice = GaleraNodeChoice(id: nil, reason: "no endpoint has been probed yet")
     /// The cluster UUID and GTID domain that each node must report.
-    var expected: GaleraIdentity?
+    var expected: GaleraClusterIdentity?
     var memory = PersistedSiteState() { didSet { if memory != oldValue { saveState(memory, as: Self.memoryKey) } } }
     /// The primary site's scheduled events; nil if never reported. They are stored, since this site may be promoted.
     var events: SiteEventSchedulerState? {
         didSet { if let events, events != oldValue { saveState(events, as: Self.eventsKey) } }
     }
     /// The wrong settings that the last check of the nodes found.
-    private(set) var settingFindings: [Check] = []
+    private(set) var settingFindings: [DiagnosticCheck] = []
     private lazy var settingsCheck = jobs.makeJob("checking the Galera nodes' settings")
     private var isPolling = false
 
@@ -62,9 +62,9 @@ final class GaleraSite: NodeComponent {
     private static let searchInterval = Duration.milliseconds(100)
     private static let probePauseMin = Duration.milliseconds(20)
 
-    init(_ leadership: Leadership) throws {
+    init(_ leadership: LeadershipCoordinator) throws {
         consensus = leadership.consensus
-        reconciler = RoleReconciler(Bridge(), leadership: leadership, logger: leadership.logger)
+        reconciler = RoleReconciler(BridgeRoleMachine(), leadership: leadership, logger: leadership.logger)
         login = try SQLLogin(agentOf: leadership.configuration)
         for endpoint in configuration.galera.endpoints {
             add(PeerAddress(host: endpoint.host, port: endpoint.port), weight: endpoint.weight, as: .configured)
@@ -77,18 +77,20 @@ final class GaleraSite: NodeComponent {
 
     var environment: NodeEnvironment { consensus.environment }
     var probeInterval: Duration { .milliseconds(configuration.galera.probeIntervalMs) }
-    var state: BridgeState { reconciler.machine.state }
+    var state: BridgeRoleState { reconciler.machine.state }
     var policy: SiteWritePolicy { reconciler.machine.site }
     /// Whether this is the primary site, whose writes are captured.
     var isSource: Bool { state.serving == .primary || state.serving == .draining }
 
     /// The nodes that the agent manages.
-    var endpoints: [SiteEndpoint] { allEndpoints.filter { $0.origin == .configured || $0.origin == .discovered } }
+    var endpoints: [MonitoredGaleraNode] {
+        allEndpoints.filter { $0.origin == .configured || $0.origin == .discovered }
+    }
     /// The managed nodes, and the newly listed members that have not answered yet.
-    var polled: [SiteEndpoint] { allEndpoints.filter { $0.origin != .removed } }
+    var polled: [MonitoredGaleraNode] { allEndpoints.filter { $0.origin != .removed } }
 
-    subscript(id: EndpointID) -> SiteEndpoint { allEndpoints[id.index] }
-    var chosen: SiteEndpoint? { choice.id.map { self[$0] } }
+    subscript(id: GaleraNodeID) -> MonitoredGaleraNode { allEndpoints[id.index] }
+    var chosen: MonitoredGaleraNode? { choice.id.map { self[$0] } }
 
     /// Replaces the endpoint ids in a message, such as `#0`, by the nodes' addresses.
     func named(_ text: String) -> String {
@@ -111,15 +113,15 @@ final class GaleraSite: NodeComponent {
     }
 
     /// - Parameter weight: The default is the lowest, so that configured nodes are preferred to discovered ones.
-    func add(_ address: PeerAddress, weight: Int = 0, as origin: SiteEndpoint.DiscoveryState) {
-        let endpoint = SiteEndpoint(address, weight: weight, origin: origin, in: self)
+    func add(_ address: PeerAddress, weight: Int = 0, as origin: MonitoredGaleraNode.DiscoveryState) {
+        let endpoint = MonitoredGaleraNode(address, weight: weight, origin: origin, in: self)
         allEndpoints.append(endpoint)
         if isPolling { poll(endpoint) }
     }
 
     // MARK: Polling
 
-    private func poll(_ endpoint: SiteEndpoint) {
+    private func poll(_ endpoint: MonitoredGaleraNode) {
         endpoint.polling.start { [self] in
             while !Task.isCancelled {
                 let begun = clock.now
@@ -130,9 +132,9 @@ final class GaleraSite: NodeComponent {
         }
     }
 
-    private func probe(_ endpoint: SiteEndpoint) async {
+    private func probe(_ endpoint: MonitoredGaleraNode) async {
         let begun = clock.now
-        let sample: ProbeSample
+        let sample: GaleraProbeResult
         do {
             let (seen, startedReadOnly) = try await endpoint.probe.run {
                 [lastID = endpoint.observation?.nodeID] session throws(SQLError) in
@@ -145,9 +147,10 @@ final class GaleraSite: NodeComponent {
             endpoint.observation = seen
             endpoint.roundTripMS = (clock.now - begun) / .milliseconds(1)
             quarantineIfNeeded(endpoint, seen)
-            var assessment = EndpointAssessment(seen, expected: expected, newestConfID: highestConfID())
+            var assessment = GaleraNodeAssessment(seen, expected: expected, newestConfID: highestConfID())
             if assessment.verdict.isUsable, isQuarantined(endpoint) {
-                assessment = EndpointAssessment(.rejecting, "its binary log was off, so it may differ from the others")
+                assessment = GaleraNodeAssessment(
+                    .rejecting, "its binary log was off, so it may differ from the others")
             }
             sample = .seen(assessment)
         } catch {
@@ -167,7 +170,7 @@ final class GaleraSite: NodeComponent {
         delegate?.didProbe(endpoint, seen)
     }
 
-    private static func sample(_ error: SQLError) -> ProbeSample {
+    private static func sample(_ error: SQLError) -> GaleraProbeResult {
         switch error.kind {
         case .timeout, .busy, .lost, .closed, .cancelled: return .silent(error.description)
         case .connect:
@@ -187,7 +190,7 @@ final class GaleraSite: NodeComponent {
         }.max() ?? 0
     }
 
-    private func verdictChanged(_ endpoint: SiteEndpoint, from before: EndpointVerdict) {
+    private func verdictChanged(_ endpoint: MonitoredGaleraNode, from before: GaleraNodeVerdict) {
         let now = endpoint.tracker.assessment
         let text = "\(endpoint.name): \(before.rawValue) → \(now.verdict.rawValue)"
         logger.info("\(text)", metadata: ["reason": "\(now.reason)"])
@@ -198,7 +201,7 @@ final class GaleraSite: NodeComponent {
 
     /// Checks the nodes' settings in the background. Each finding is logged once, and stays in `/status` until it is fixed.
     func checkSettings() {
-        let checks = GaleraChecks(configuration, ofRunningAgentAt: endpoints.map(\.address))
+        let checks = GaleraSettingChecks(configuration, ofRunningAgentAt: endpoints.map(\.address))
         settingsCheck.startIfDue { [self] in
             let findings = try await threads.runIfActive { checks.run().filter { $0.result != .ok } }
             for finding in findings where !settingFindings.contains(finding) {
@@ -211,8 +214,8 @@ final class GaleraSite: NodeComponent {
 
     // MARK: Choosing a node
 
-    func best(for need: BinlogRequirement?) -> EndpointChoice {
-        EndpointChoice.choose(endpoints.map { $0.candidate(for: need) }, current: choice.id, now: clock.now)
+    func best(for need: RequiredBinlogRange?) -> GaleraNodeChoice {
+        GaleraNodeChoice.choose(endpoints.map { $0.candidate(for: need) }, current: choice.id, now: clock.now)
     }
 
     /// Updates the chosen node. Call this after each probe, and when the capture needs other binary logs.

@@ -14,9 +14,9 @@ public final class SQLPool: Sendable {
         public var waiting: Int
     }
 
-    private let threads: SessionThreads
+    private let threads: SQLWorkerPool
     /// A separate session for KILL QUERY, because all pooled sessions may be busy.
-    private let killThread: SessionThreads
+    private let killThread: SQLWorkerPool
     private let keepsTransactions: Bool
     /// The default deadline for calls that specify none.
     public let deadline: Duration
@@ -28,8 +28,8 @@ public final class SQLPool: Sendable {
         _ configuration: SQLConfiguration, size: Int, queueMax: Int = 1024, deadline: Duration = .seconds(10),
         name: String = "sql-pool", keepsTransactions: Bool = false
     ) {
-        threads = SessionThreads(configuration, threadsMax: size, queueMax: queueMax, name: name)
-        killThread = SessionThreads(configuration, threadsMax: 1, queueMax: queueMax, name: name + "-kill")
+        threads = SQLWorkerPool(configuration, threadsMax: size, queueMax: queueMax, name: name)
+        killThread = SQLWorkerPool(configuration, threadsMax: 1, queueMax: queueMax, name: name + "-kill")
         self.deadline = deadline
         self.keepsTransactions = keepsTransactions
     }
@@ -49,7 +49,7 @@ public final class SQLPool: Sendable {
     ) async throws(SQLError) -> Value {
         let call = PendingSQLCall<Value>()
         try threads.submit(
-            SessionThreads.WorkItem { [keepsTransactions] session in
+            SQLWorkerPool.WorkItem { [keepsTransactions] session in
                 let (result, keeps) = SQLPool.perform(body, session, keepsTransactions)
                 call.finish(result)
                 return keeps
@@ -66,7 +66,7 @@ public final class SQLPool: Sendable {
         _ body: @escaping @Sendable (Result<SQLSession, SQLError>) -> Void
     ) throws(SQLError) {
         try threads.submit(
-            SessionThreads.WorkItem { session in
+            SQLWorkerPool.WorkItem { session in
                 body(session)
                 guard case .success(let open) = session else { return false }
                 return !open.isLost && SQLPool.rollBackIfOpen(open)
@@ -77,7 +77,7 @@ public final class SQLPool: Sendable {
     /// releases a commit that waits for the quorum. The killed session must not be reused.
     /// - Parameter connection: The session's ``SQLSession/threadID``.
     public func killQuery(_ connection: UInt) {
-        let work = SessionThreads.WorkItem { session in
+        let work = SQLWorkerPool.WorkItem { session in
             guard case .success(let open) = session else { return false }
             do throws(SQLError) { try open.query("KILL QUERY \(connection)") } catch {
                 // A failed KILL is harmless: the query has already finished, or will hit its time limit.

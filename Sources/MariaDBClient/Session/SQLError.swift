@@ -70,7 +70,7 @@ extension SQLError {
 }
 
 /// Redacts MariaDB error messages for logs and for users who may not see table data.
-public enum ErrorRedaction {
+public enum SQLErrorRedactor {
     /// Removes row values, and truncates quoted statements at their first literal, which may be a password or customer
     /// data.
     public static func withoutLiterals(_ text: String) -> String {

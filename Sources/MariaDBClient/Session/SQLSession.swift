@@ -11,7 +11,7 @@ public final class SQLSession: @unchecked Sendable {
     public let configuration: SQLConfiguration
     /// libmariadb's connection handle; nil once the session is closed.
     private(set) var handle: UnsafeMutablePointer<MYSQL>?
-    private let socket: SessionSocket
+    private let socket: SQLSocketInterrupter
     public let openedAt = ContinuousClock.now
     /// Set by an error after which the connection cannot be used.
     public internal(set) var isLost = false
@@ -21,11 +21,11 @@ public final class SQLSession: @unchecked Sendable {
 
     /// Connects, logs in and runs the initial statements.
     public init(_ configuration: SQLConfiguration) throws(SQLError) {
-        try ClientLibrary.prepareThread()
+        try LibmariadbInitializer.prepareThread()
         self.configuration = configuration
         let handle = try SQLSession.connect(configuration)
         self.handle = handle
-        socket = SessionSocket(duplicating: Int32(mysql_get_socket(handle)))
+        socket = SQLSocketInterrupter(duplicating: Int32(mysql_get_socket(handle)))
         for statement in [Self.autocommit] + configuration.initStatements {
             do {
                 _ = try query(statement)
@@ -148,7 +148,7 @@ public final class SQLSession: @unchecked Sendable {
 }
 
 /// libmariadb's global state: `mysql_library_init` once a process, `mysql_thread_init` in each thread that calls it.
-enum ClientLibrary {
+enum LibmariadbInitializer {
     private static let ready: Int32 = mysql_server_init(0, nil, nil)
 
     static func prepareThread() throws(SQLError) {
@@ -160,7 +160,7 @@ enum ClientLibrary {
 
 /// A second descriptor of a session's socket. libmariadb closes its own whenever it likes; through this one any thread may
 /// cut the connection without hitting a descriptor that has been reused.
-final class SessionSocket: Sendable {
+final class SQLSocketInterrupter: Sendable {
     /// The duplicated file descriptor; -1 once closed.
     private let descriptor: Mutex<Int32>
 

@@ -8,12 +8,12 @@ import Reconciler
 import Replication
 import WANLink
 
-/// Performs the actions that the ``DatabaseRole`` state machine orders, and reports its notices.
-extension MariaDBBackend: RoleExecutor {
-    package typealias Machine = DatabaseRole
+/// Performs the actions that the ``DatabaseRoleMachine`` state machine orders, and reports its notices.
+extension MariaDBBackend: RoleActionExecutor {
+    package typealias Machine = DatabaseRoleMachine
 
     package var isPrimary: Bool { driver.isPrimary }
-    package func leadershipChanged(to view: LeadershipView) { database.reconciler.leadershipChanged(to: view) }
+    package func leadershipChanged(to view: LocalLeadershipState) { database.reconciler.leadershipChanged(to: view) }
     package func prepareHandover() async { await verification.accounts.settle() }
     package func stepDown(to target: NodeNumber?, abandoning: Bool) { handle(.stepDown(target: target)) }
     package func handOver(to target: NodeNumber?) { leadership.transfer(to: target) }
@@ -29,7 +29,7 @@ extension MariaDBBackend: RoleExecutor {
         }
     }
 
-    package func perform(_ action: DatabaseAction) async throws -> DatabaseOutcome {
+    package func perform(_ action: DatabaseAction) async throws -> DatabaseActionResult {
         switch action {
         case .start: return .started(try await driver.start())
         case .kill:
@@ -61,7 +61,7 @@ extension MariaDBBackend: RoleExecutor {
         return .done
     }
 
-    package func failed(_ action: DatabaseAction, _ error: any Error) -> DatabaseOutcome {
+    package func failed(_ action: DatabaseAction, _ error: any Error) -> DatabaseActionResult {
         let reason = error.conciseDescription
         logger.warning("database: \(action) failed: \(reason)")
         if action == .follow { driver.health.followFailure = reason }

@@ -11,7 +11,7 @@ import Verification
 
 /// Reports why the database is unhealthy, what the agent is doing about it, and what an administrator can do.
 extension MariaDBBackend {
-    package var state: ServingState {
+    package var state: DatabaseServingState {
         let follows = role.state == .replica || role.state == .recovering
         if follows, driver.health.isBroken || driver.monitor?.applier.isStalled == true { return .stalled }
         if follows || database.serverRole == .primary, driver.health.deviation != nil { return .repairing }
@@ -20,8 +20,8 @@ extension MariaDBBackend {
     }
 
     package var lagSeconds: Double? { cluster.committed <= appliedLSN ? 0 : driver.monitor?.channel?.lagSeconds }
-    package var details: BackendDetails {
-        var details = BackendDetails()
+    package var details: BackendStatusDetails {
+        var details = BackendStatusDetails()
         details.isGuaranteeBroken = guaranteeBroken != nil
         details.lockedSeconds = driver.monitor?.lockedSeconds ?? 0
         details.refusesClients = driver.monitor?.observation?.refusesClients == true
@@ -29,7 +29,7 @@ extension MariaDBBackend {
     }
 
     package var orphans: OrphanExport? { driver.exporter.latest }
-    package var comparison: (any VerificationBackend)? { verification }
+    package var comparison: (any DataVerificationBackend)? { verification }
 
     package var status: NodeStatus.Database {
         .init(
@@ -38,7 +38,7 @@ extension MariaDBBackend {
             gtid: driver.monitor?.observation?.position.description, writable: isPrimary)
     }
 
-    package var health: Health {
+    package var health: HealthCheckResult {
         // Reaching `max_connections` is no failure, or a load balancer would remove the only writable host.
         if let problem = fault { return .failing(reason: problem.reason) }
         return !isPrimary && cluster.isLeader ? .failing(reason: "being promoted") : .ok
@@ -175,7 +175,7 @@ extension MariaDBBackend {
                     ? "the database waits for a leader" : "the database is being compared with the log")
         case .starting:
             return MemberProblem(
-                reason: MemberCondition.starting,
+                reason: MemberHealthProblem.starting,
                 advice: "follow it in \(configuration.node.dataDirectory)/mariadbd.err; after a crash, it can take long"
             )
         case .adopted, .promoting, .draining, .stopped:

@@ -18,19 +18,19 @@ import WANLink
 
 /// Connects one MariaDB server's role changes, health checks, rebuilds and verifications to the node.
 @NodeLoop
-package final class MariaDBBackend: DatabaseBackend, DatabaseComponent {
+package final class MariaDBBackend: DatabaseBackend, LocalDatabaseComponent {
     package let environment: NodeEnvironment
     let database: LocalDatabase
-    let driver: DatabaseDriver
+    let driver: MariaDBSupervisor
     let transitions: RoleTransitions
     private let housekeeping: ServerHousekeeping
     let earlyStart: EarlyReplicaStart
-    let rebuild: Rebuild
-    let copies: CopyServer
+    let rebuild: ReplicaRebuild
+    let copies: PhysicalCopyServer
     let verification: ReplicaVerification
-    let leadership: Leadership
+    let leadership: LeadershipCoordinator
     let timeline: ClusterEventRecorder
-    let flow: FlowControl
+    let flow: CommitFlowControl
     /// Detects stalls of the data directory's disk; nil for an attached server.
     let disk: DiskStallMonitor?
 
@@ -42,12 +42,12 @@ package final class MariaDBBackend: DatabaseBackend, DatabaseComponent {
     var nextHandoverForDamage = ClusterCore.Instant.zero
 
     package init(
-        _ leadership: Leadership, relayServer: BinlogServer, flow: FlowControl,
+        _ leadership: LeadershipCoordinator, relayServer: BinlogServer, flow: CommitFlowControl,
         timeline: ClusterEventRecorder, permits: RebuildPermits
     ) throws {
         environment = leadership.environment
         database = LocalDatabase(try LocalDatabase.configuredServer(environment), leadership: leadership)
-        driver = DatabaseDriver(database)
+        driver = MariaDBSupervisor(database)
         transitions = RoleTransitions(driver, relayServer: relayServer)
         self.leadership = leadership
         self.flow = flow
@@ -58,8 +58,8 @@ package final class MariaDBBackend: DatabaseBackend, DatabaseComponent {
         }
         housekeeping = ServerHousekeeping(database)
         earlyStart = EarlyReplicaStart(driver)
-        rebuild = Rebuild(leadership.consensus, driver)
-        copies = CopyServer(driver)
+        rebuild = ReplicaRebuild(leadership.consensus, driver)
+        copies = PhysicalCopyServer(driver)
         verification = ReplicaVerification(driver, permits)
 
         database.reconciler.executor = self
@@ -143,9 +143,9 @@ package final class MariaDBBackend: DatabaseBackend, DatabaseComponent {
 
     // MARK: Other members
 
-    package var resultSettings: QueryResultSettings? { driver.monitor?.resultSettings }
+    package var resultSettings: ResultAffectingVariables? { driver.monitor?.resultSettings }
 
-    package func fill(_ report: inout PeerReport) {
+    package func fill(_ report: inout PeerStatusReport) {
         report.sql = configuration.advertisedSQL
         (report.stoppedAt, report.rebuild, report.copiedAt) = (
             driver.health.differsAt, rebuild.progress, rebuild.copiedAt
@@ -171,7 +171,7 @@ package final class MariaDBBackend: DatabaseBackend, DatabaseComponent {
         if let disabled = report.disabledEvents { records.remember(disabledEvents: disabled) }
     }
 
-    package func openCopy(for id: String) -> CopyStream { copies.open(for: id) }
+    package func openCopy(for id: String) -> DatabaseCopyResponse { copies.open(for: id) }
     package var tunnelTarget: TunnelTarget { .database(configuration.localSQL) }
 
     package func answer(_ request: PeerRequest) async -> PeerAnswer? {
@@ -184,7 +184,7 @@ package final class MariaDBBackend: DatabaseBackend, DatabaseComponent {
     private func accounts(named user: String) async -> PeerAnswer {
         let runner = SQLRunner(server.administration, deadline: .seconds(3), name: "accounts")
         defer { runner.close() }
-        do { return .accounts(try await AccountRow.read(named: user, runner)) } catch {
+        do { return .accounts(try await GlobalPrivRow.read(named: user, runner)) } catch {
             return .tryLater(reason: "\(error)")
         }
     }
@@ -192,7 +192,7 @@ package final class MariaDBBackend: DatabaseBackend, DatabaseComponent {
     // MARK: This host's proxy
 
     package var administration: SQLConfiguration? { login }
-    package var routingState: ServingState { role.state.serving }
+    package var routingState: DatabaseServingState { role.state.serving }
     package var writableAddress: BackendAddress? { isPrimary ? local : nil }
 
     package var readableAddress: (address: BackendAddress, secondsBehind: Int)? {
@@ -210,20 +210,22 @@ package final class MariaDBBackend: DatabaseBackend, DatabaseComponent {
     }
 }
 
-extension MariaDBBackend: JobDatabase, ServerRepair {
-    package var jobDatabase: (any JobDatabase)? { self }
+extension MariaDBBackend: BackupRestoreDatabase, ServerRepairOperations {
+    package var jobDatabase: (any BackupRestoreDatabase)? { self }
     package var login: SQLConfiguration { server.administration }
     package var runner: SQLRunner? { control?.runner }
     package var versionText: String? { driver.monitor?.observation?.versionText }
     package var disabledEvents: [String]? { isPrimary ? driver.monitor?.upkeep.disabledEvents : records.disabledEvents }
-    package func openBackupCopy(isSpooled: Bool) -> CopyStream { copies.open(for: "the backups", isSpooled: isSpooled) }
+    package func openBackupCopy(isSpooled: Bool) -> DatabaseCopyResponse {
+        copies.open(for: "the backups", isSpooled: isSpooled)
+    }
 
     package var isFitForBackup: Bool {
         let follows = role.state == .replica && !cluster.isLeftBehind && driver.stoppedAt == nil
         return driver.health.deviation == nil && (isPrimary || follows)
     }
 
-    package var serverRepair: (any ServerRepair)? { self }
+    package var serverRepair: (any ServerRepairOperations)? { self }
     package func trust() throws(AdministrationError) { try rebuild.trustOnRequest() }
     package func requestRebuild(_ options: ByteBuffer) { rebuild.request(options) }
     package func beginWithCopy() { rebuild.beginWithCopy() }

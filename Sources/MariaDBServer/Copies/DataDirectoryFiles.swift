@@ -4,7 +4,7 @@ import Platform
 import Probes
 
 /// Lists tables from the files of a data directory. That is much faster than asking the server, which opens each table.
-struct TableFiles {
+struct DatadirTableLister {
     /// The non-InnoDB application tables, with the inode and modification time of their `.frm` files. Only InnoDB is
     /// copied consistently: another table that is created or dropped during a copy may be incomplete in it.
     private(set) var outsideInnoDB: [String: String] = [:]

@@ -12,16 +12,16 @@ import Replication
 
 /// The steps that promote the local server to primary (I3) and demote it to replica, in the order in which they run.
 @NodeLoop
-final class RoleTransitions: DriverComponent {
-    let driver: DatabaseDriver
+final class RoleTransitions: SupervisorComponent {
+    let driver: MariaDBSupervisor
     private let relayPort: Int
-    private let relayCredentials: Credentials
+    private let relayCredentials: MariaDBCredentials
     /// Replica channels that an administrator set up on the primary, and that are stopped during a switchover.
     private var stoppedChannels: [String] = []
 
     private static let pollInterval = Duration.milliseconds(5)
 
-    init(_ driver: DatabaseDriver, relayServer: BinlogServer) {
+    init(_ driver: MariaDBSupervisor, relayServer: BinlogServer) {
         self.driver = driver
         (relayPort, relayCredentials) = (relayServer.localPort, relayServer.credentials)
     }
@@ -113,7 +113,7 @@ final class RoleTransitions: DriverComponent {
         let committed = cluster.committed
         let start = try await cluster.position(through: committed)
         let logged = try await cluster.position(through: cluster.last)
-        var owed: SourcePosition?
+        var owed: SourceBinlogPosition?
         if driver.owesAcknowledgement {
             owed = try await lastOwnTransaction(through: committed)
             driver.owesAcknowledgement = false
@@ -132,9 +132,9 @@ final class RoleTransitions: DriverComponent {
     }
 
     /// The coordinates of this server's last own committed transaction, if its binlog still has it there.
-    private func lastOwnTransaction(through lsn: LSN) async throws -> SourcePosition? {
+    private func lastOwnTransaction(through lsn: LSN) async throws -> SourceBinlogPosition? {
         let own = serverID
-        let found = try await readLog { log -> (source: SourcePosition, end: [UInt8])? in
+        let found = try await readLog { log -> (source: SourceBinlogPosition, end: [UInt8])? in
             var last: (gtid: GTID, lsn: LSN)?
             for gtid in try log.state(through: lsn).gtids where gtid.server == own {
                 if let at = try log.locate(gtid), at > last?.lsn ?? .zero { last = (gtid, at) }
@@ -177,10 +177,10 @@ final class RoleTransitions: DriverComponent {
 
     /// Blocks the writes that `read_only` allows, and waits until every transaction in the binlog is committed.
     func settle() async throws {
-        do { driver.barrier = try await WriteBarrier(server.administration) } catch is ServerControlError {
+        do { driver.barrier = try await SwitchoverWriteBarrier(server.administration) } catch is ServerControlError {
             // A client's statement blocks the global read lock.
             try await requireControl().disconnectClients()
-            driver.barrier = try await WriteBarrier(server.administration)
+            driver.barrier = try await SwitchoverWriteBarrier(server.administration)
         }
         try await awaitPendingCommits()
         // A session may write to the binlog as it disconnects, so wait once more afterwards.

@@ -10,7 +10,7 @@ import Replication
 
 /// Background jobs for a managed server: rotates its log files, and tracks which MariaDB release is installed.
 @NodeLoop
-final class ServerHousekeeping: DatabaseComponent {
+final class ServerHousekeeping: LocalDatabaseComponent {
     let database: LocalDatabase
     /// The versions of the `mariadbd` executable and of the system tables. A package upgrade replaces the executable
     /// while the server runs.
@@ -30,9 +30,9 @@ final class ServerHousekeeping: DatabaseComponent {
         versionJob.startIfDue { [self] in
             let (known, version, data) = (program, versions.program, database.paths.data)
             (program, versions) = try await threads.runIfActive {
-                let path = ServerProgram.find("mariadbd")
+                let path = MariaDBExecutable.find("mariadbd")
                 let found = path.flatMap { FileStatus($0) }
-                let installed = found == known ? version : path.flatMap { ServerProgram.version(of: $0) }
+                let installed = found == known ? version : path.flatMap { MariaDBExecutable.version(of: $0) }
                 return (found, (installed, UpgradeInfoFile.read(in: data)))
             }
             versionJob.postpone(by: Self.versionInterval)

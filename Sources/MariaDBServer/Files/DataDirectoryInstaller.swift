@@ -8,9 +8,9 @@ package struct DataDirectoryInstaller {
     let directory: String
     let temporary: String
     let log: String
-    let options: ServerOptions
+    let options: MariaDBOptionFileBuilder
 
-    package init(directory: String, temporary: String, log: String, options: ServerOptions) {
+    package init(directory: String, temporary: String, log: String, options: MariaDBOptionFileBuilder) {
         self.directory = directory
         self.temporary = temporary
         self.log = log
@@ -35,8 +35,8 @@ package struct DataDirectoryInstaller {
         ]
         // Without `--rpm`, `--user` takes over the host's PAM helper, which breaks other servers' PAM logins.
         if let user = options.user { arguments += ["--user=\(user)", "--rpm"] }
-        try ServerProgram.run(
-            try ServerProgram.require("mariadb-install-db"), arguments + Self.fileFormatOptions(options.extra))
+        try MariaDBExecutable.run(
+            try MariaDBExecutable.require("mariadb-install-db"), arguments + Self.fileFormatOptions(options.extra))
         if Self.needsTimeZones(options.value(of: "default_time_zone")) { try fillTimeZones() }
     }
 
@@ -55,7 +55,8 @@ package struct DataDirectoryInstaller {
     private func fillTimeZones() throws {
         let statements = directory + ".time-zones.sql"
         defer { unlink(statements) }
-        try ServerProgram.run(try ServerProgram.require("mariadb-tzinfo-to-sql"), [Self.zones], output: statements)
+        try MariaDBExecutable.run(
+            try MariaDBExecutable.require("mariadb-tzinfo-to-sql"), [Self.zones], output: statements)
         var text = "USE mysql;\n"
         text += try String(contentsOfFile: statements, encoding: .utf8)
         try DurableFile.write(text, to: statements)
@@ -63,12 +64,12 @@ package struct DataDirectoryInstaller {
         guard input >= 0 else { throw ServerControlError.cannotStart("cannot read \(statements)") }
         defer { close(input) }
         var arguments = [
-            try ServerProgram.require("mariadbd"), "--no-defaults", "--bootstrap", "--datadir=\(directory)",
+            try MariaDBExecutable.require("mariadbd"), "--no-defaults", "--bootstrap", "--datadir=\(directory)",
             "--tmpdir=\(temporary)",
         ]
         if let user = options.user { arguments.append("--user=\(user)") }
         let child = try ChildProcess.spawn(
-            arguments + Self.fileFormatOptions(options.extra), log: log, input: Descriptor(input))
+            arguments + Self.fileFormatOptions(options.extra), log: log, input: BlockingFileDescriptor(input))
         guard ChildProcess.wait(for: child) == 0 else {
             throw ServerControlError.cannotStart("the time zones could not be loaded; see \(log)")
         }
@@ -77,7 +78,7 @@ package struct DataDirectoryInstaller {
 
 /// Moves the files of an adopted server that stay on their own disk into a subdirectory. A rebuild creates its copy
 /// beside the data directory, which is impossible beside a mount point or in a directory owned by root.
-package enum NestedDataDirectory {
+package enum DatadirSubfolderMover {
     // The hyphen avoids a clash with a schema, whose directory names never contain one.
     private static let name = "wolfscale-data"
 

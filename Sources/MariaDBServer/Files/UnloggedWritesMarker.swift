@@ -5,7 +5,7 @@ import Platform
 /// Records on disk that a leader's server may have committed without its binary log. No export can contain such writes,
 /// so the database's files are kept when a copy replaces them. All methods block.
 struct UnloggedWritesMarker: Sendable {
-    let paths: ServerPaths
+    let paths: MariaDBPaths
 
     private var marker: String { paths.dataDirectory + "/unlogged-writes" }
     private var keptPrefix: String { paths.files + ".unlogged-" }

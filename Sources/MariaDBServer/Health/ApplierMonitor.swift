@@ -10,7 +10,7 @@ import Replication
 
 /// Watches a replica's applier for stalls, for client locks that block it, and for writes that bypass it.
 @NodeLoop
-final class ApplierMonitor: DatabaseComponent {
+final class ApplierMonitor: LocalDatabaseComponent {
     let database: LocalDatabase
     /// Since when a replica has applied nothing although the log has more.
     private var idleSince: ClusterCore.Instant?
@@ -93,7 +93,7 @@ final class ApplierMonitor: DatabaseComponent {
         var disconnected: [String] = []
         for row in rows {
             guard let id = row[0],
-                try session.attempt("KILL SOFT CONNECTION \(id)", tolerating: ServerErrno.unknownThread)
+                try session.attempt("KILL SOFT CONNECTION \(id)", tolerating: MariaDBErrno.unknownThread)
             else { continue }
             disconnected.append("\(id) (\(row[1] ?? "")@\(row[2] ?? ""))")
         }

@@ -11,22 +11,22 @@ import Replication
 /// Polls one server process twice a second: whether it responds, how far it has applied the log, whether the replica
 /// channel runs, and whether every commit waited for its quorum.
 @NodeLoop
-final class DatabaseMonitor: DatabaseComponent {
+final class DatabaseMonitor: LocalDatabaseComponent {
     private let inspector: GTIDHistoryInspector
     var database: LocalDatabase { inspector.database }
-    private let health: DatabaseHealth
+    private let health: DatabaseFaultTracker
     private let runner: SQLRunner
     /// A separate session for liveness checks, because a poll may block for a long time, for example behind STOP SLAVE.
     private let ping: SQLRunner
     private(set) lazy var applier = ApplierMonitor(database)
-    private(set) lazy var commits = CommitMonitor(database)
+    private(set) lazy var commits = CommitStallMonitor(database)
     private(set) lazy var upkeep = PluginAndAccountMaintenance(database)
 
     private(set) var observation: DatabaseObservation?
-    private(set) var channel: ReplicaChannel?
+    private(set) var channel: ReplicaStatusRow?
     /// The LSN through which the database has applied the log.
     private(set) var applied: LSN = .zero
-    private(set) var resultSettings: QueryResultSettings?
+    private(set) var resultSettings: ResultAffectingVariables?
     private(set) var foreignTables: [NonInnoDBTable] = []
     /// How long a global lock has blocked clients' writes on the primary, in seconds.
     private(set) var lockedSeconds = 0
@@ -38,7 +38,7 @@ final class DatabaseMonitor: DatabaseComponent {
     private static let queryTimeout = Duration.seconds(2)
     private static let blockedPollsMax = 20
 
-    init(_ inspector: GTIDHistoryInspector, _ health: DatabaseHealth) {
+    init(_ inspector: GTIDHistoryInspector, _ health: DatabaseFaultTracker) {
         self.inspector = inspector
         self.health = health
         runner = SQLRunner(health.server.administration, deadline: Self.queryTimeout, name: "monitor")
@@ -105,7 +105,7 @@ final class DatabaseMonitor: DatabaseComponent {
 
     private func poll(includingTables: Bool, includingLocks: Bool) async throws {
         let (isOpen, resultSettings) = try await runner.run { session throws(SQLError) in
-            (try DatabaseProbe.isBinlogOpen(session), try QueryResultSettings.read(session))
+            (try DatabaseProbe.isBinlogOpen(session), try ResultAffectingVariables.read(session))
         }
         guard isOpen else { return inspector.binlogClosed() }
         self.resultSettings = resultSettings
@@ -126,7 +126,7 @@ final class DatabaseMonitor: DatabaseComponent {
                 ? PluginAndAccountMaintenance.MaintenanceResult(account, loading: wanted, session) : nil
             // Skip the remaining queries while commits wait for their quorum, because they could block behind them.
             guard seen.semiSync.waitingSessions == 0 else {
-                return (seen, values, names, outcome, nil as [ReplicaChannel]?, nil as [NonInnoDBTable]?, nil as Int?)
+                return (seen, values, names, outcome, nil as [ReplicaStatusRow]?, nil as [NonInnoDBTable]?, nil as Int?)
             }
             let channels = try DatabaseProbe.replicaChannels(session)
             // A local write that stopped the channel may have come after the first query.
@@ -205,7 +205,7 @@ final class DatabaseMonitor: DatabaseComponent {
     /// Rereads the disabled scheduled events, in case one was disabled since the last poll.
     func refreshDisabledEvents() async {
         do {
-            upkeep.disabledEvents = try await runner.run(DatabaseControl.disabledEvents)
+            upkeep.disabledEvents = try await runner.run(MariaDBAdminSession.disabledEvents)
         } catch {
             logger.warning(
                 "an event that was just switched off may run again: check SHOW EVENTS on the new leader",
@@ -273,7 +273,7 @@ final class PluginAndAccountMaintenance {
                 try session.query("SET SESSION lock_wait_timeout = 1")
                 try account?.restore(session)
                 plugins = try DatabaseProbe.plugins(session)
-                disabledEvents = try DatabaseControl.disabledEvents(session)
+                disabledEvents = try MariaDBAdminSession.disabledEvents(session)
                 isComplete = true
             } catch {
                 warnings.append("cannot maintain the agent's account and the plugins: \(error)")
@@ -282,7 +282,7 @@ final class PluginAndAccountMaintenance {
             for library in wanted where !plugins.contains(library) {
                 do throws(SQLError) { try DatabaseProbe.install(library, session) } catch {
                     // A lock on `mysql.plugin` is temporary, so the next poll tries again.
-                    if error.errno == ServerErrno.lockWaitTimeout { continue }
+                    if error.errno == MariaDBErrno.lockWaitTimeout { continue }
                     refused.append(library)
                     warnings.append(
                         "cannot load the plugin \(library), which the leader has: \(error.message). Install its package on this host"

@@ -12,30 +12,30 @@ import Replication
 /// A database that fails the inspection is in doubt. It is rebuilt from a copy, or trusted if no member has a better
 /// one.
 @NodeLoop
-final class GTIDHistoryInspector: DatabaseComponent {
+final class GTIDHistoryInspector: LocalDatabaseComponent {
     let database: LocalDatabase
     private(set) lazy var skips = SkippedTransactionDetector(database)
     private(set) lazy var recovery = LostChangeRecovery(database)
-    let schemas: SchemaDurability
+    let schemas: DDLCrashProtection
     /// The binlog coordinates up to which every transaction is known to be in the log, and a GTID position that the
     /// server had reached by then.
     var comparedThrough: (place: BinlogCoordinates, position: GTIDPosition)?
     /// The server's GTID state when it was last compared with the log.
     private(set) var comparedState = GTIDState()
     /// The kind of doubt raised by the last inspection that found orphans or required a copy.
-    var inspectedDoubt = IntegrityDoubt.unusable
+    var inspectedDoubt = DataIntegrityRisk.unusable
     /// Whether the next inspection accepts the database as complete.
     var isTrusted = false
-    var binlogFailure: BinlogFailure?
+    var binlogFailure: RoleAtBinlogFailure?
 
     init(_ database: LocalDatabase) {
         self.database = database
-        schemas = SchemaDurability(database)
+        schemas = DDLCrashProtection(database)
     }
 
     var unlogged: UnloggedWritesMarker { UnloggedWritesMarker(paths: database.paths) }
 
-    func inspect() async throws -> HistoryComparison {
+    func inspect() async throws -> DatabaseLogComparison {
         if isTrusted { try await acceptAsComplete() }
         // Read the binlog's end before the comparison, which may miss anything that is logged later.
         let end = await server.binlog?.end()
@@ -65,7 +65,7 @@ final class GTIDHistoryInspector: DatabaseComponent {
     /// Removes orphans from the binlog if they are all local maintenance, such as ANALYZE TABLE, and inspects again.
     ///
     /// - Returns: Nil if one of `orphans` may have changed a row.
-    private func inspectOwnTransactions(_ orphans: [GTID]) async throws -> HistoryComparison? {
+    private func inspectOwnTransactions(_ orphans: [GTID]) async throws -> DatabaseLogComparison? {
         guard let (place, compared) = comparedThrough, orphans.allSatisfy({ $0.server == serverID }) else { return nil }
         // Search for skipped transactions first: any statement logged between reading `held` and the binlog reset
         // restarts the inspection.
@@ -94,7 +94,7 @@ final class GTIDHistoryInspector: DatabaseComponent {
         return try await inspect()
     }
 
-    func compareWithLog() async throws -> HistoryComparison {
+    func compareWithLog() async throws -> DatabaseLogComparison {
         let seen = try await requireControl().observe()
         comparedState = GTIDState(seen.binlogState.gtids + seen.slavePosition.gtids)
         let committed = cluster.committed
@@ -105,7 +105,7 @@ final class GTIDHistoryInspector: DatabaseComponent {
                 "its binary log was reset or replaced: it held \(crashSafePosition) and now ends at '\(seen.position)'. The agent cannot know which "
                     + "transactions the database has")
         }
-        let found: HistoryComparison = try await readLog { log in
+        let found: DatabaseLogComparison = try await readLog { log in
             let orphans = try (seen.binlogState.gtids + seen.slavePosition.gtids).filter { try !log.contains($0) }
             for gtid in seen.binlogState.gtids {
                 // A logged transaction that is not known to be committed is decided soon, so retry.
@@ -126,7 +126,7 @@ final class GTIDHistoryInspector: DatabaseComponent {
     // MARK: Doubt and trust
 
     /// Records `doubt`, and returns an inspection result after which the database must be rebuilt or trusted.
-    private func needsCopy(_ doubt: IntegrityDoubt, _ reason: String) -> HistoryComparison {
+    private func needsCopy(_ doubt: DataIntegrityRisk, _ reason: String) -> DatabaseLogComparison {
         inspectedDoubt = records.flags.contains(.isBlank) ? .unusable : doubt
         return .purged(reason: reason)
     }
@@ -168,7 +168,7 @@ final class GTIDHistoryInspector: DatabaseComponent {
     // MARK: Binary logging that has failed
 
     /// The role that the server had when it failed to create its next binlog file.
-    enum BinlogFailure {
+    enum RoleAtBinlogFailure {
         case onPrimary, onReplica
 
         var reason: String {
@@ -186,7 +186,7 @@ final class GTIDHistoryInspector: DatabaseComponent {
         case .replica, .recovering: binlogFailure = binlogFailure ?? .onReplica
         case .adopted, .promoting, .primary, .draining:
             binlogFailure = .onPrimary
-            handle(.guaranteeBroken(reason: BinlogFailure.onPrimary.reason))
+            handle(.guaranteeBroken(reason: RoleAtBinlogFailure.onPrimary.reason))
         case .down, .starting, .restarting, .fencing, .diverged, .needsProvision, .rebuilding, .stopped: break
         }
         handle(

@@ -15,7 +15,7 @@ import Replication
 /// Transactions through ``PersistedDatabaseState/crashSafePosition`` are safe. For later ones, ``CrashRepairPlanner`` decides what
 /// may be missing. The agent replays that from the replicated log, with binary logging off.
 @NodeLoop
-final class LostChangeRecovery: DatabaseComponent {
+final class LostChangeRecovery: LocalDatabaseComponent {
     let database: LocalDatabase
     /// Whether the server's binlog may contain transactions whose changes a crash has lost.
     var mayLackChanges = true
@@ -25,7 +25,7 @@ final class LostChangeRecovery: DatabaseComponent {
 
     /// - Parameter isTrusted: Replays as much as possible, even if the result is uncertain.
     /// - Returns: Why the database needs a rebuild; nil if it is complete.
-    func run(isTrusted: Bool = false) async throws -> (IntegrityDoubt, reason: String)? {
+    func run(isTrusted: Bool = false) async throws -> (DataIntegrityRisk, reason: String)? {
         guard mayLackChanges else { return nil }
         let control = try requireControl()
         try await dropHalfFilledTables()
@@ -55,14 +55,14 @@ final class LostChangeRecovery: DatabaseComponent {
             let repairs = plan.repairs
             records.halfFilledTables = doubt.changes.filledTables.filter { !found.tables.contains($0) }
             await records.drain()
-            let replay = LogReplay(
+            let replay = LostTransactionReplay(
                 server: server.administration, log: cluster.log, places: doubt.places,
                 directory: orphanDirectory + ".repeated")
             do {
                 if isTrusted {
                     for error in try await threads.runIfActive({ try replay.runBestEffort(repairs) }) {
                         logger.critical(
-                            "a confirmed change may be missing, and cannot be repeated: \(ErrorRedaction.withoutLiterals(error.message))"
+                            "a confirmed change may be missing, and cannot be repeated: \(SQLErrorRedactor.withoutLiterals(error.message))"
                         )
                     }
                 } else {
@@ -73,7 +73,7 @@ final class LostChangeRecovery: DatabaseComponent {
                 try await dropHalfFilledTables()
                 return (
                     .missingWrites,
-                    "it was killed, and lacks changes that are in its binary log; repeating them failed: \(ErrorRedaction.withoutLiterals(error.message))"
+                    "it was killed, and lacks changes that are in its binary log; repeating them failed: \(SQLErrorRedactor.withoutLiterals(error.message))"
                 )
             }
             records.halfFilledTables = []
@@ -134,7 +134,7 @@ extension Log {
     /// Calls `body` for each transaction after `start` and through `end`; for a large one, with its first fragment. If
     /// `start` has been purged, begins with the oldest retained transaction.
     func forEachTransaction(
-        after start: GTIDPosition, through end: GTIDPosition, _ body: (Entry, LSN) throws -> Void
+        after start: GTIDPosition, through end: GTIDPosition, _ body: (RaftLogEntry, LSN) throws -> Void
     ) throws {
         var next = if case .success(let lsn) = try retainedStart(for: start) { lsn } else { first }
         let last = try lastLSN(of: end)
@@ -151,7 +151,7 @@ extension Log {
     }
 }
 
-extension DatabaseControl {
+extension MariaDBAdminSession {
     /// Reads the server state that shows whether `changes` survived: prepared XA branches, tables and the applied
     /// position.
     func observeEffects(_ changes: CrashRepairPlanner) async throws -> CrashRepairPlanner.ObservedServerState {

@@ -11,7 +11,7 @@ import Replication
 
 /// Saves the transactions that a diverged database has and the log lacks, before a copy replaces the database. (I6)
 @NodeLoop
-final class OrphanExporter: DatabaseComponent {
+final class OrphanExporter: LocalDatabaseComponent {
     private let inspector: GTIDHistoryInspector
     var database: LocalDatabase { inspector.database }
     var latest: OrphanExport?
@@ -40,7 +40,7 @@ final class OrphanExporter: DatabaseComponent {
     }
 
     func export() async throws {
-        let directory = OrphanFolder.newDirectory(in: orphanDirectory, at: clock.date)
+        let directory = OrphanExportFolder.newDirectory(in: orphanDirectory, at: clock.date)
         do { latest = try await write(to: directory) } catch {
             // Clean up after the failed export. `rmdir` removes the directory only if it is empty.
             rmdir(directory)
@@ -79,7 +79,8 @@ final class OrphanExporter: DatabaseComponent {
                     + "--start-position='\(common)' BINLOG…")
         }
         try await readLog { [clock, committed = cluster.committed] log in
-            _ = try OrphanFolder(directory: directory).seal(shared: try log.state(through: committed), at: clock.date)
+            _ = try OrphanExportFolder(directory: directory).seal(
+                shared: try log.state(through: committed), at: clock.date)
         }
         if known.isEmpty { known = try await threads.runIfActive { OrphanExport.lastGTIDs(in: directory) } }
         let count = Self.count(known, after: common)
@@ -106,7 +107,7 @@ final class OrphanExporter: DatabaseComponent {
         configuration.gtidStrictMode = false
         var files: [String]
         do { files = try await OrphanBinlogDumper.read(configuration, to: directory) } catch let error
-            as BinlogSourceError
+            as BinlogClientError
         {
             // Read the whole binlog if an orphan took the start GTID's sequence number.
             guard [.positionPurged, .positionUnknown, .positionDiverged].contains(error.code) else { throw error }

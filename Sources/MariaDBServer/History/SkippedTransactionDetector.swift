@@ -11,10 +11,10 @@ import Replication
 /// `sql_slave_skip_counter`, `gtid_slave_pos` and replication filters leave no trace but a gap in the server's binlog.
 /// The agent searches for one if anyone else has started the channel, or `gtid_slave_pos` is ahead of the binlog.
 @NodeLoop
-final class SkippedTransactionDetector: DatabaseComponent {
+final class SkippedTransactionDetector: LocalDatabaseComponent {
     let database: LocalDatabase
     /// The latest replica checkpoint; nil unless the database follows and the agent can read its binlog.
-    var replicaCheckpoint: ReplicaCheckpoint?
+    var replicaCheckpoint: GapFreeReplicaCheckpoint?
 
     /// An older checkpoint is replaced, so that a search for gaps reads little of the binlog.
     private static let checkpointAgeMax = Duration.seconds(30)
@@ -29,7 +29,7 @@ final class SkippedTransactionDetector: DatabaseComponent {
     /// - Parameter starts: How many START SLAVE statements the agent has run since `before`.
     func channelStarted(at place: BinlogCoordinates?, from before: DatabaseObservation, starts: UInt64) async throws {
         guard let place else { return replicaCheckpoint = nil }
-        var mark = ReplicaCheckpoint(place: place, before, at: clock.now)
+        var mark = GapFreeReplicaCheckpoint(place: place, before, at: clock.now)
         // Count only the agent's own START SLAVE statements, so that the next poll detects anyone else's.
         mark.starts += starts
         // `gtid_slave_pos` may have been advanced since the inspection. A suspect checkpoint makes the next inspection
@@ -58,7 +58,7 @@ final class SkippedTransactionDetector: DatabaseComponent {
         guard let place, let mark = replicaCheckpoint, !mark.isSuspect, mark.starts == seen.channelStarts,
             seen.isAllLogged
         else { return }
-        replicaCheckpoint = ReplicaCheckpoint(place: place, seen, at: clock.now)
+        replicaCheckpoint = GapFreeReplicaCheckpoint(place: place, seen, at: clock.now)
     }
 
     /// Whether anyone but the agent has started the replica channel since the checkpoint.
@@ -96,7 +96,8 @@ final class SkippedTransactionDetector: DatabaseComponent {
         return try await gap(since: mark, through: end, ignoringUnlogged: !channelWasStarted(seen))
     }
 
-    private func gap(since mark: ReplicaCheckpoint, through applied: GTIDPosition, ignoringUnlogged: Bool) async throws
+    private func gap(since mark: GapFreeReplicaCheckpoint, through applied: GTIDPosition, ignoringUnlogged: Bool)
+        async throws
         -> GTID?
     {
         guard let held = await server.binlog?.transactions(since: mark.place) else { return nil }

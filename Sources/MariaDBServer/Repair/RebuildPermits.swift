@@ -29,14 +29,14 @@ package final class RebuildPermits: NodeComponent {
         guard configuration.database.managed, RebuildPolicy.isCopyQuicker(logBytes: logBytes, dataBytes: 0) else {
             return false
         }
-        let directory = ServerPaths(dataDirectory: configuration.node.dataDirectory).data
+        let directory = MariaDBPaths(dataDirectory: configuration.node.dataDirectory).data
         let dataBytes = try? await BlockingThread.run("size") { DirectorySize.bytes(of: directory) }
         return dataBytes.map { RebuildPolicy.isCopyQuicker(logBytes: logBytes, dataBytes: $0) } ?? false
     }
 
     /// Sends a rebuild request from the leader to a member, which then asks for permission to start.
     package func askForRebuild(
-        id: String, _ request: RebuildRequest, because reason: String? = nil
+        id: String, _ request: MemberRebuildRequest, because reason: String? = nil
     ) throws(AdministrationError) -> Member {
         let membership = cluster.membership
         guard let member = membership[id: id] else { throw .notFound(reason: "there is no member \(id)") }
@@ -95,11 +95,11 @@ package final class RebuildPermits: NodeComponent {
     }
 
     /// The state of every member's database, from the latest reports.
-    var databases: [RebuildPolicy.Database] {
+    var databases: [RebuildPolicy.MemberDatabaseState] {
         cluster.membership.members.filter(\.role.hasDatabase).map { member in
             let isOwn = member.number == identity.number
             let report = cluster.report(of: member.number)
-            return RebuildPolicy.Database(
+            return RebuildPolicy.MemberDatabaseState(
                 id: member.id, number: member.number, isGood: report?.database == (isOwn ? .primary : .replica),
                 isRebuilding: !isOwn && (report?.database == .rebuilding || grants[member.number] != nil),
                 stoppedAt: isOwn ? nil : report?.stoppedAt,

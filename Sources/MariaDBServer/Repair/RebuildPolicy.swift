@@ -5,7 +5,7 @@ import Probes
 /// copy exists. (I14)
 enum RebuildPolicy {
     /// What the leader knows of a member's database.
-    struct Database: Equatable, Sendable {
+    struct MemberDatabaseState: Equatable, Sendable {
         var id: String
         var number: NodeNumber
         /// Whether the database is a working primary or replica.
@@ -25,7 +25,7 @@ enum RebuildPolicy {
     }
 
     /// - Parameter isWanted: True for an explicit request, which skips the checks that need an administrator.
-    static func decide(_ asking: NodeNumber, isWanted: Bool, _ databases: [Database]) -> Decision {
+    static func decide(_ asking: NodeNumber, isWanted: Bool, _ databases: [MemberDatabaseState]) -> Decision {
         let others = databases.filter { $0.number != asking }
         if let busy = others.first(where: \.isRebuilding) {
             return .later(reason: "\(busy.id) is being rebuilt, and one database is rebuilt at a time")

@@ -13,7 +13,7 @@ package struct AgentAccount: Sendable {
     package let password: String
 
     /// Reads the password from the server's folder, or makes one.
-    package static func load(_ paths: ServerPaths) throws -> AgentAccount {
+    package static func load(_ paths: MariaDBPaths) throws -> AgentAccount {
         let path = paths.run + "/agent-password"
         if let data = FileManager.default.contents(atPath: path), !data.isEmpty {
             return AgentAccount(password: String(decoding: data, as: UTF8.self))

@@ -39,7 +39,7 @@ package enum ServerRoleRequirements {
         var observation: DatabaseObservation
         /// The values of the checked global variables, without those that the server lacks.
         var variables: [String: String]
-        var channel: ReplicaChannel?
+        var channel: ReplicaStatusRow?
         /// The GTID position that the agent had captured before the poll. The binlog must contain all of it.
         var captured: GTIDPosition
         /// Whether commits have waited for two polls, although everything captured is committed.

@@ -7,14 +7,14 @@ package protocol DatabaseServer: ReplaceableDataDirectory {
     var administration: SQLConfiguration { get }
 
     /// The error log, the schema files and the binlog are nil if the agent has no access to the server's files.
-    var errorLog: ErrorLog? { get }
-    var schemaFiles: SchemaFiles? { get }
+    var errorLog: ErrorLogTailer? { get }
+    var schemaFiles: UnsyncedSchemaFiles? { get }
     var binlog: BinlogDirectory? { get }
     /// The account that the agent maintains for itself; nil if the administrator provides one.
     var agentAccount: AgentAccount? { get }
 
     /// Adopts the server if it is running, and starts it otherwise. Returns when it accepts logins.
-    func start() async throws -> StartedServer
+    func start() async throws -> MariaDBStartResult
 
     /// The configured values of the variables that decide which statements the server accepts as a primary.
     var strictness: [ServerRoleRequirements.RequiredVariable] { get }
@@ -23,25 +23,25 @@ package protocol DatabaseServer: ReplaceableDataDirectory {
     var runsEvents: Bool { get }
 
     /// What `mariadb-backup` needs to copy this server while it runs.
-    func copySource(isPrimary: Bool) throws -> CopyDonor.Source
+    func copySource(isPrimary: Bool) throws -> PhysicalCopyDonor.MariabackupSettings
 }
 
 /// The steps that replace a server's data directory with a copy. All of them block.
 package protocol ReplaceableDataDirectory: Sendable {
     /// A receiver that stores a copy of another member's data beside this server's data directory.
-    func copyReceiver() throws -> CopyReceiver
+    func copyReceiver() throws -> PhysicalCopyReceiver
     /// Throws if this host cannot use or store the copy. Called while the server still runs.
-    func check(_ copy: CopyHeader) throws
+    func check(_ copy: PhysicalCopyHeader) throws
     /// Removes the old data if the disk cannot hold the copy as well. The server must be stopped.
-    func makeRoom(for copy: CopyHeader) throws
+    func makeRoom(for copy: PhysicalCopyHeader) throws
     /// Replaces this server's data directory with the completed copy.
     func finishReplacing() throws
     /// Deletes the old data directory that ``finishReplacing()`` set aside.
     func removeReplaced() throws
 }
 
-package struct StartedServer: Sendable {
-    var process: any RunningServer
+package struct MariaDBStartResult: Sendable {
+    var process: any RunningMariaDBHandle
     /// Whether the server was already running.
     var adopted: Bool
     /// Whether the data directory was just installed, and is empty.
@@ -50,14 +50,14 @@ package struct StartedServer: Sendable {
     var isCopy = false
 }
 
-protocol RunningServer: Sendable {
+protocol RunningMariaDBHandle: Sendable {
     /// Kills the server so that no waiting commit can complete. Returns when it has exited.
     func fence() async throws
     /// Shuts the server down cleanly. Safe only if no commit waits for its quorum.
     func stop() async throws
 }
 
-enum LoginAttempt: Sendable {
+enum MariaDBLoginOutcome: Sendable {
     case succeeded
     /// The server does not run, or is still starting.
     case noListener
@@ -76,7 +76,7 @@ extension DatabaseServer {
         }
     }
 
-    func attemptLogin(_ threads: NIOThreadPool) async -> LoginAttempt {
+    func attemptLogin(_ threads: NIOThreadPool) async -> MariaDBLoginOutcome {
         var configuration = administration
         configuration.connectTimeout = .seconds(2)
         configuration.readTimeout = .seconds(2)

@@ -10,7 +10,7 @@ import Reconciler
 import ReplicatedLog
 import Replication
 
-struct ServerTimeouts: Sendable {
+struct RoleAndHealthTimeouts: Sendable {
     /// The delay before a failed action of the role state machine is retried.
     var retry = Duration.seconds(1)
     /// How long a binlog dump may take to start. The server is silent while it searches a file of up to 1 GB for the
@@ -37,22 +37,26 @@ struct ServerTimeouts: Sendable {
 final class LocalDatabase: NodeComponent {
     let environment: NodeEnvironment
     let server: any DatabaseServer
-    let reconciler: RoleReconciler<DatabaseRole>
-    let capture: Capture
-    let relay: Relay
+    let reconciler: RoleReconciler<DatabaseRoleMachine>
+    let capture: SemiSyncBinlogCapture
+    let relay: BinlogRelay
     let records: PersistedDatabaseState
-    let timeouts: ServerTimeouts
+    let timeouts: RoleAndHealthTimeouts
     /// The administrative session; nil while the server is down. Each start opens a new one, so that a late statement
     /// never reaches the next server process.
-    var control: DatabaseControl? { didSet { loggedWarnings = [] } }
+    var control: MariaDBAdminSession? { didSet { loggedWarnings = [] } }
     private var loggedWarnings: Set<String> = []
 
-    init(_ server: any DatabaseServer, leadership: Leadership, timeouts: ServerTimeouts = ServerTimeouts()) {
+    init(
+        _ server: any DatabaseServer, leadership: LeadershipCoordinator,
+        timeouts: RoleAndHealthTimeouts = RoleAndHealthTimeouts()
+    ) {
         self.server = server
         self.timeouts = timeouts
         environment = leadership.environment
-        reconciler = RoleReconciler(DatabaseRole(), leadership: leadership, logger: environment.logger)
-        capture = Capture(consensus: leadership.consensus, batchEntriesMax: environment.configuration.wal.batchSize)
+        reconciler = RoleReconciler(DatabaseRoleMachine(), leadership: leadership, logger: environment.logger)
+        capture = SemiSyncBinlogCapture(
+            consensus: leadership.consensus, batchEntriesMax: environment.configuration.wal.batchSize)
         relay = leadership.consensus.relay
         records = PersistedDatabaseState(environment)
         capture.onEvent = { [weak reconciler] in reconciler?.handle($0) }
@@ -63,18 +67,19 @@ final class LocalDatabase: NodeComponent {
     static func configuredServer(_ environment: NodeEnvironment) throws -> any DatabaseServer {
         let (configuration, number) = (environment.configuration, environment.identity.number)
         let (clock, threads, logger) = (environment.clock, environment.threads, environment.logger)
-        let attached = try AttachedServer(configuration, number: number, clock: clock, threads: threads, logger: logger)
+        let attached = try UnmanagedMariaDB(
+            configuration, number: number, clock: clock, threads: threads, logger: logger)
         if let attached { return attached }
         guard configuration.database.managed else {
             throw AgentError("this node has no database of its own to run: see database.managed and replication.mode")
         }
-        let options = ServerOptions(configuration, number: number, user: geteuid() == 0 ? "root" : nil)
-        return ManagedServer(
+        let options = MariaDBOptionFileBuilder(configuration, number: number, user: geteuid() == 0 ? "root" : nil)
+        return ManagedMariaDB(
             options: options, account: try AgentAccount.load(options.paths), application: configuration.database.user,
             logger: logger, threads: threads, clock: clock)
     }
 
-    var paths: ServerPaths { ServerPaths(dataDirectory: configuration.node.dataDirectory) }
+    var paths: MariaDBPaths { MariaDBPaths(dataDirectory: configuration.node.dataDirectory) }
 
     /// The server's stable role; nil during a role change.
     var serverRole: ServerRoleRequirements.ServerRole? {
@@ -83,11 +88,12 @@ final class LocalDatabase: NodeComponent {
     }
 
     /// The settings with which the agent reads the server's binlog as a replica.
-    func dumpConfiguration(from start: GTIDPosition, semiSync: Bool) -> BinlogSource.Configuration {
-        BinlogSource.Configuration(
+    func dumpConfiguration(from start: GTIDPosition, semiSync: Bool) -> BinlogClient.Configuration {
+        BinlogClient.Configuration(
             address: configuration.socketPath.map { .unix(path: $0) }
                 ?? .tcp(host: configuration.database.host, port: configuration.database.port),
-            credentials: Credentials(user: server.administration.user, password: server.administration.password ?? ""),
+            credentials: MariaDBCredentials(
+                user: server.administration.user, password: server.administration.password ?? ""),
             serverID: CaptureServerID.of(identity.number), start: start, semiSync: semiSync,
             connectTimeout: timeouts.dumpStart, logger: logger)
     }
@@ -100,23 +106,23 @@ final class LocalDatabase: NodeComponent {
 
 /// Gives a component short names for the parts of its ``LocalDatabase``.
 @NodeLoop
-protocol DatabaseComponent: NodeComponent {
+protocol LocalDatabaseComponent: NodeComponent {
     var database: LocalDatabase { get }
 }
 
-extension DatabaseComponent {
+extension LocalDatabaseComponent {
     var environment: NodeEnvironment { database.environment }
     var server: any DatabaseServer { database.server }
-    var capture: Capture { database.capture }
+    var capture: SemiSyncBinlogCapture { database.capture }
     var records: PersistedDatabaseState { database.records }
-    var timeouts: ServerTimeouts { database.timeouts }
-    var control: DatabaseControl? { database.control }
-    var role: DatabaseRole { database.reconciler.machine }
+    var timeouts: RoleAndHealthTimeouts { database.timeouts }
+    var control: MariaDBAdminSession? { database.control }
+    var role: DatabaseRoleMachine { database.reconciler.machine }
     var serverID: UInt32 { UInt32(identity.number.rawValue) }
 
-    func handle(_ event: DatabaseEvent) { database.reconciler.handle(event) }
+    func handle(_ event: DatabaseRoleInput) { database.reconciler.handle(event) }
 
-    func requireControl() throws(ServerControlError) -> DatabaseControl {
+    func requireControl() throws(ServerControlError) -> MariaDBAdminSession {
         guard let control else { throw .wrongState("the server is not running") }
         return control
     }

@@ -11,17 +11,17 @@ import Replication
 package final class PersistedDatabaseState: NodeComponent {
     package let environment: NodeEnvironment
     private var applied = AppliedPosition()
-    /// The persisted ``ReplicaCheckpoint``, so that skipped transactions are still detected after an agent restart.
-    private(set) var replicaCheckpoint: ReplicaCheckpoint?
+    /// The persisted ``GapFreeReplicaCheckpoint``, so that skipped transactions are still detected after an agent restart.
+    private(set) var replicaCheckpoint: GapFreeReplicaCheckpoint?
     /// The scheduled events that an administrator has disabled. Nil if no leader has reported them yet; a promotion
     /// then enables no event.
     private(set) var disabledEvents: [String]?
-    /// The tables that ``LogReplay`` is filling, or was filling when it was interrupted.
+    /// The tables that ``LostTransactionReplay`` is filling, or was filling when it was interrupted.
     var halfFilledTables: [TableName] = [] {
         didSet { saveState(halfFilledTables.isEmpty ? nil : halfFilledTables, as: Self.halfFilledKey) }
     }
 
-    enum ContentFlag: String, Codable, Sendable {
+    enum DataValidityFlag: String, Codable, Sendable {
         /// The database was installed empty, and has not followed the log yet.
         case isBlank
         /// The database may hold writes that the log discarded after a forced recovery without this node.
@@ -32,14 +32,14 @@ package final class PersistedDatabaseState: NodeComponent {
     }
 
     /// The flags are cleared when the database is found to match the log, or is replaced.
-    var flags: Set<ContentFlag> = [] { didSet { if flags != oldValue { saveState(flags, as: Self.flagsKey) } } }
+    var flags: Set<DataValidityFlag> = [] { didSet { if flags != oldValue { saveState(flags, as: Self.flagsKey) } } }
 
     /// The latest DDL checkpoint; nil unless the database has been a primary since it was last compared with the log.
     var ddlCheckpoint: DDLCheckpoint? {
         didSet { if ddlCheckpoint != nil || oldValue != nil { saveState(ddlCheckpoint, as: Self.ddlCheckpointKey) } }
     }
 
-    /// The damaged objects that have already caused a rebuild. Persists ``CorruptObjectList/replacedFor``.
+    /// The damaged objects that have already caused a rebuild. Persists ``CorruptTableTracker/replacedFor``.
     var replacedForDamage: [String: Date] = [:] { didSet { saveState(replacedForDamage, as: Self.damageKey) } }
 
     /// The LSN at which the cluster last accepted a doubtful database, which may have differed from the log.
@@ -74,7 +74,7 @@ package final class PersistedDatabaseState: NodeComponent {
     var crashSafePosition: GTIDPosition { applied.position }
 
     /// Saves the applied position in the background. Losing the latest update in a crash is harmless.
-    func saveProgress(applied lsn: LSN, crashSafePosition: GTIDPosition, mark: ReplicaCheckpoint?) {
+    func saveProgress(applied lsn: LSN, crashSafePosition: GTIDPosition, mark: GapFreeReplicaCheckpoint?) {
         let now = AppliedPosition(lsn: lsn, position: crashSafePosition.isEmpty ? applied.position : crashSafePosition)
         guard now != applied || mark != replicaCheckpoint else { return }
         (applied, replicaCheckpoint) = (now, mark)
@@ -112,14 +112,14 @@ package final class PersistedDatabaseState: NodeComponent {
     }
 
     /// Seeds the disabled scheduled events of a cluster made from existing data. Its first leader enables the rest.
-    package nonisolated static func begin(in store: StateStore, disabledEvents: [String]) throws {
+    package nonisolated static func begin(in store: NodeStateStore, disabledEvents: [String]) throws {
         try store.save(disabledEvents, as: eventsKey)
     }
 }
 
 /// A checkpoint up to which the replica channel is known to have skipped nothing: only the agent had started it, and
 /// the database had every transaction through `applied`.
-struct ReplicaCheckpoint: Codable, Equatable, Sendable {
+struct GapFreeReplicaCheckpoint: Codable, Equatable, Sendable {
     /// The server's count of START SLAVE statements at the checkpoint.
     var starts: UInt64 = 0
     var applied: GTIDState

@@ -12,11 +12,11 @@ import Verification
 extension ReplicaVerification {
     /// Compares the definitions of these scopes, and records the differences in the status.
     func compareDefinitions(
-        _ scopes: [DefinitionScope], _ checks: ReplicatedChecksums
-    ) async throws -> DifferingTables {
+        _ scopes: [SchemaChecksumScope], _ checks: ReplicatedChecksums
+    ) async throws -> TablesWithSchemaDrift {
         try Task.checkCancellation()
         let begin = clock.now
-        var tables = DifferingTables()
+        var tables = TablesWithSchemaDrift()
         for scope in try await checks.differing(scopes) {
             verifier.status.table = "definitions"
             let found = try await persistentDifferences(in: scope, checks)
@@ -34,7 +34,7 @@ extension ReplicaVerification {
 
     /// Compares the options of the sequences that exist on all members.
     func compareSequences(
-        in range: TableNameRange, except differing: DifferingTables, _ checks: ReplicatedChecksums
+        in range: TableNameRange, except differing: TablesWithSchemaDrift, _ checks: ReplicatedChecksums
     ) async throws {
         let names = try await checks.runner.run { session throws(SQLError) in try range.sequences(session) }
             .filter { differing.allows($0.table, in: $0.schema) }
@@ -50,7 +50,7 @@ extension ReplicaVerification {
     /// Finds the differences that persist over several passes, in objects that no DDL statement has named meanwhile.
     /// One pass is not enough: DDL can run between the leader's read and the checksum statement's position in the log.
     private func persistentDifferences(
-        in scope: DefinitionScope, _ checks: ReplicatedChecksums
+        in scope: SchemaChecksumScope, _ checks: ReplicatedChecksums
     ) async throws -> ReplicatedChecksums.DefinitionDifferences {
         recentDDLWords = []
         var found = try await checks.differences(in: scope)
@@ -81,31 +81,34 @@ extension ReplicaVerification {
     /// Logs the leader's version of each differing definition again. Returns the members that still need a rebuild.
     func repairDefinitions() async throws -> Set<String> {
         let all = (status.definitions ?? []).map { one in
-            (node: one.node, ServerDefinitions.Difference(name: one.name, leader: one.leader, member: one.member))
+            (
+                node: one.node,
+                SchemaAndGrantDefinitions.Difference(name: one.name, leader: one.leader, member: one.member)
+            )
         }
-        let objects = Set(all.filter { DefinitionRepair.canRepair($1) }.map(\.1.object)).sorted()
+        let objects = Set(all.filter { SchemaDriftRepair.canRepair($1) }.map(\.1.object)).sorted()
         if !objects.isEmpty {
             let checks = ReplicatedChecksums(driver, name: "repair")
             defer { checks.close() }
-            try await checks.write { session throws(SQLError) in try DefinitionRepair.log(objects, session) }
-            let names = objects.prefix(Verifier.listedMax).joined(separator: ", ")
+            try await checks.write { session throws(SQLError) in try SchemaDriftRepair.log(objects, session) }
+            let names = objects.prefix(DataVerificationRunner.listedMax).joined(separator: ", ")
             logger.notice("the other members now have the leader's definition of: \(names)")
             history.record("verification.repair", names)
         }
-        return Set(all.filter { !DefinitionRepair.canRepair($1) }.map(\.node))
+        return Set(all.filter { !SchemaDriftRepair.canRepair($1) }.map(\.node))
     }
 }
 
 /// Repairs differing definitions by writing the leader's version to the binlog again.
-private enum DefinitionRepair {
+private enum SchemaDriftRepair {
     /// Whether logging the definition again repairs the difference. Tables and missing databases need a rebuild.
-    static func canRepair(_ difference: ServerDefinitions.Difference) -> Bool {
+    static func canRepair(_ difference: SchemaAndGrantDefinitions.Difference) -> Bool {
         let object = difference.object
         if SystemTable.holds(object) || object.hasPrefix("view ") || object.hasPrefix("trigger ") { return true }
         return object.hasPrefix("database ") && difference.leader != nil && difference.member != nil
     }
 
-    /// - Parameter objects: Names as in ``ServerDefinitions``, such as `view shop.totals`.
+    /// - Parameter objects: Names as in ``SchemaAndGrantDefinitions``, such as `view shop.totals`.
     static func log(_ objects: [String], _ session: SQLSession) throws(SQLError) {
         let rows = objects.filter(SystemTable.holds)
         if !rows.isEmpty { try SystemTable.log(rows, session) }

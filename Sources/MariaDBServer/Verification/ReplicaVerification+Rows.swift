@@ -21,17 +21,17 @@ extension ReplicaVerification {
             let differing = try await compareDefinitions([.tables(range)], checks)
             try await compareSequences(in: range, except: differing, checks)
             let tables = try await checks.runner.run { session throws(SQLError) in
-                try ComparedTable.find(in: range, session)
+                try TableChecksumQueries.find(in: range, session)
             }
             found = found || !tables.tables.isEmpty || !tables.unreadable.isEmpty
             for (table, reason) in tables.unreadable {
-                driver.health.found(CorruptObject(object: table, reason: reason))
+                driver.health.found(CorruptTableOrFile(object: table, reason: reason))
             }
             try await compare(verifier.comparableTables(in: tables, except: differing), &batch, checks)
         }
         try await collect(&batch, checks)
         if let damage = damageReport(only: only) { throw AgentError(damage) }
-        if let only, !found { throw Verifier.noTable(only, reason: status.skipped.first) }
+        if let only, !found { throw DataVerificationRunner.noTable(only, reason: status.skipped.first) }
     }
 
     /// Describes the tables that members cannot read; nil if none. Followers find damage as they compute checksums.
@@ -51,7 +51,7 @@ extension ReplicaVerification {
     /// Compares accounts, routines and databases, and returns the ranges of tables to compare next.
     private func plan(_ only: String?, _ checks: ReplicatedChecksums) async throws -> [TableNameRange] {
         if let only {
-            guard let name = TableNameRange.Name(only) else { throw Verifier.noTable(only) }
+            guard let name = TableNameRange.Name(only) else { throw DataVerificationRunner.noTable(only) }
             return [TableNameRange(only: name)]
         }
         // Replicate unlogged account changes first, so that they are not reported as differences.
@@ -65,7 +65,7 @@ extension ReplicaVerification {
     private struct ChecksumBatch {
         let run = UUID().uuidString
         /// The checksummed ranges. Each checksum is stored under its range's index.
-        var ranges: [(table: ComparedTable, range: ComparedTable.Range)] = []
+        var ranges: [(table: TableChecksumQueries, range: TableChecksumQueries.Range)] = []
     }
 
     private func collect(_ batch: inout ChecksumBatch, _ checks: ReplicatedChecksums) async throws {
@@ -74,7 +74,7 @@ extension ReplicaVerification {
             let found = items.compactMap { Int($0) }.map { batch.ranges[$0] }
             for ranges in Dictionary(grouping: found, by: \.table.description).values {
                 let table = ranges[0].table
-                let comparison = FollowerRangeComparison(table: table, follower: node, checks: checks)
+                let comparison = FollowerRowComparison(table: table, follower: node, checks: checks)
                 do {
                     try await verifier.recordRows(
                         in: ranges.map(\.range), of: table, at: node, mayVanish: true, using: comparison)
@@ -88,14 +88,14 @@ extension ReplicaVerification {
     }
 
     private func compare(
-        _ tables: [ComparedTable], _ batch: inout ChecksumBatch, _ checks: ReplicatedChecksums
+        _ tables: [TableChecksumQueries], _ batch: inout ChecksumBatch, _ checks: ReplicatedChecksums
     ) async throws {
         var rest = tables[...]
         while let first = rest.first {
             try Task.checkCancellation()
             verifier.status.table = first.description
             let begin = clock.now
-            let ranges: [ComparedTable.Range]
+            let ranges: [TableChecksumQueries.Range]
             do { ranges = try await checksumFirstRows(of: rest.prefix(Self.tablesTogetherMax), batch, checks) } catch {
                 guard Self.isAboutOneTable(error) || error.isDamage else { throw error }
                 // Clients hold locks there or have changed the table, or one of the tables is damaged.
@@ -128,12 +128,12 @@ extension ReplicaVerification {
     ///
     /// - Returns: The range covered in each table that there was time for.
     private func checksumFirstRows(
-        of tables: ArraySlice<ComparedTable>, _ batch: ChecksumBatch, _ checks: ReplicatedChecksums
-    ) async throws(SQLError) -> [ComparedTable.Range] {
+        of tables: ArraySlice<TableChecksumQueries>, _ batch: ChecksumBatch, _ checks: ReplicatedChecksums
+    ) async throws(SQLError) -> [TableChecksumQueries.Range] {
         let (run, first, target) = (batch.run, batch.ranges.count, Self.statementTarget)
         return try await checks.write { [clock] session throws(SQLError) in
             let begin = clock.now
-            var ranges: [ComparedTable.Range] = []
+            var ranges: [TableChecksumQueries.Range] = []
             try session.query("START TRANSACTION")
             do throws(SQLError) {
                 for table in tables where ranges.isEmpty || clock.now - begin < target / 2 {
@@ -149,7 +149,7 @@ extension ReplicaVerification {
     }
 
     private func compare(
-        _ table: ComparedTable, after start: [String]?, rows first: Int, _ batch: inout ChecksumBatch,
+        _ table: TableChecksumQueries, after start: [String]?, rows first: Int, _ batch: inout ChecksumBatch,
         _ checks: ReplicatedChecksums
     ) async throws {
         var walk = TableRangeIterator(
@@ -158,14 +158,14 @@ extension ReplicaVerification {
             try Task.checkCancellation()
             let begin = clock.now
             let (rest, rows, run, item) = (walk.remainder, walk.rows, batch.run, batch.ranges.count)
-            let range: ComparedTable.Range
+            let range: TableChecksumQueries.Range
             do {
                 range = try await checks.write { session throws(SQLError) in
                     try table.storeChecksum(ofFirst: rows, in: rest, run, item, session)
                 }
             } catch {
                 if error.isDamage {
-                    return driver.health.found(CorruptObject(object: table.description, reason: error.message))
+                    return driver.health.found(CorruptTableOrFile(object: table.description, reason: error.message))
                 }
                 guard Self.isAboutOneTable(error) else { throw error }
                 if Self.definitionChanged.contains(error.errno) { return skip(changed: table) }
@@ -189,36 +189,36 @@ extension ReplicaVerification {
     /// Errors from concurrent DDL: unknown schema, column, table or key, or a table newer than the transaction.
     private nonisolated static let definitionChanged: Set<UInt32> = [1049, 1054, 1146, 1176, 1412]
 
-    private func skip(changed table: ComparedTable) {
+    private func skip(changed table: TableChecksumQueries) {
         verifier.skip("\(table.description): it was changed during the comparison")
     }
 }
 
 /// Compares ranges of a table with one follower, through replicated checksum statements.
 @NodeLoop
-private struct FollowerRangeComparison: RangeComparison {
-    let table: ComparedTable
+private struct FollowerRowComparison: RowRangeComparison {
+    let table: TableChecksumQueries
     let follower: String
     let checks: ReplicatedChecksums
     /// Each round waits for all members to catch up, so one round covers the whole range.
     let partsPerRound = Int.max
     private nonisolated static let partRows = 1_000
 
-    func firstPart(of range: ComparedTable.Range) async throws -> ComparedTable.Range {
+    func firstPart(of range: TableChecksumQueries.Range) async throws -> TableChecksumQueries.Range {
         try await checks.runner.run { session throws(SQLError) in try table.prefix(Self.partRows, of: range, session) }
     }
 
-    func differing(among parts: [ComparedTable.Range]) async throws -> [ComparedTable.Range]? {
+    func differing(among parts: [TableChecksumQueries.Range]) async throws -> [TableChecksumQueries.Range]? {
         try await checks.answers { run in parts.enumerated().map { table.checksum(of: $1, run: run, item: "\($0)") } }
             .differing[follower]?.compactMap { Int($0) }.map { parts[$0] }
     }
 
-    func differingRows(in parts: [ComparedTable.Range]) async throws -> [String]? {
+    func differingRows(in parts: [TableChecksumQueries.Range]) async throws -> [String]? {
         try await checks.answers { run in parts.map { table.rows(of: $0, run: run) } }.differing[follower]
     }
 }
 
-extension ComparedTable {
+extension TableChecksumQueries {
     /// Stores the checksum of the first `rows` rows of a range, and returns the part that it covers.
     fileprivate func storeChecksum(
         ofFirst rows: Int, in range: Range = Range(), _ run: String, _ item: Int, _ session: SQLSession

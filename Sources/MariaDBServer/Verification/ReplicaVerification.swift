@@ -15,11 +15,11 @@ import Verification
 
 /// Compares the rows and definitions of a cluster's members while clients write, using ``ReplicatedChecksums``.
 @NodeLoop
-final class ReplicaVerification: VerificationBackend, DriverComponent {
-    let driver: DatabaseDriver
+final class ReplicaVerification: DataVerificationBackend, SupervisorComponent {
+    let driver: MariaDBSupervisor
     private let permits: RebuildPermits
-    let verifier: Verifier
-    let accounts: UnloggedAccountMonitor
+    let verifier: DataVerificationRunner
+    let accounts: UnloggedGrantMonitor
     private let startedAt: Date
     /// The fraction of time for which the current verification may work.
     private var share = 1.0
@@ -39,12 +39,12 @@ final class ReplicaVerification: VerificationBackend, DriverComponent {
     private static let resultReadDelay = Duration.seconds(5)
     private static let wordsMax = 10_000
 
-    init(_ driver: DatabaseDriver, _ permits: RebuildPermits) {
+    init(_ driver: MariaDBSupervisor, _ permits: RebuildPermits) {
         self.permits = permits
         self.driver = driver
-        verifier = Verifier(jobs: driver.jobs, clock: driver.clock)
+        verifier = DataVerificationRunner(jobs: driver.jobs, clock: driver.clock)
         startedAt = driver.clock.date
-        accounts = UnloggedAccountMonitor(driver)
+        accounts = UnloggedGrantMonitor(driver)
     }
 
     /// Starts a scheduled verification, or that of a suspect table, when it is due. Called periodically.
@@ -70,7 +70,7 @@ final class ReplicaVerification: VerificationBackend, DriverComponent {
     }
 
     /// Called for each DDL statement that this leader captures.
-    func noteDDL(_ definition: LoggedDDLStatement) {
+    func noteDDL(_ definition: BinlogDDLStatement) {
         if verifier.isRunning, recentDDLWords.count < Self.wordsMax {
             recentDDLWords.formUnion(Self.words(definition.text))
         }
@@ -87,7 +87,7 @@ final class ReplicaVerification: VerificationBackend, DriverComponent {
         accounts.stop()
     }
 
-    func begin(_ request: VerificationRequest) throws(AdministrationError) -> VerificationStatus {
+    func begin(_ request: DataVerificationRequest) throws(AdministrationError) -> DataVerificationStatus {
         guard driver.isPrimary else {
             throw .unavailable(reason: "the leader's database takes no writes now", retryAfterSeconds: 2)
         }
@@ -148,7 +148,7 @@ final class ReplicaVerification: VerificationBackend, DriverComponent {
         let members = cluster.membership.members.filter(\.role.hasDatabase)
         var differing = others.union(status.differences.map(\.node))
         guard !differing.isEmpty else { return }
-        var (request, reason) = (RebuildRequest(), nil as String?)
+        var (request, reason) = (MemberRebuildRequest(), nil as String?)
         switch repairs {
         case .nothing: return
         case .minority:

@@ -12,8 +12,8 @@ import Verification
 /// The leader runs a statement that computes a checksum and stores it. The statement is replicated instead of its result, so every member
 /// computes its own. (docs/decisions/0025)
 @NodeLoop
-final class ReplicatedChecksums: DriverComponent {
-    let driver: DatabaseDriver
+final class ReplicatedChecksums: SupervisorComponent {
+    let driver: MariaDBSupervisor
     /// The session for reads. Writes go through ``write(_:)``.
     let runner: SQLRunner
     /// Called with the ID of each member whose checksums cannot be collected.
@@ -39,7 +39,7 @@ final class ReplicatedChecksums: DriverComponent {
         }
     }
 
-    init(_ driver: DatabaseDriver, name: String) {
+    init(_ driver: MariaDBSupervisor, name: String) {
         self.driver = driver
         var login = driver.server.administration
         login.initStatements += Self.initStatements
@@ -64,10 +64,10 @@ final class ReplicatedChecksums: DriverComponent {
     /// Creates the checksum table if it is missing.
     func prepare() async throws(SQLError) {
         try await write { session throws(SQLError) in
-            if try session.rowsIfTableExists("SELECT 1 FROM \(ComparedTable.results) LIMIT 0") == nil {
+            if try session.rowsIfTableExists("SELECT 1 FROM \(TableChecksumQueries.results) LIMIT 0") == nil {
                 try session.query(
                     """
-                    CREATE TABLE IF NOT EXISTS \(ComparedTable.results) (run VARCHAR(40) CHARACTER SET ascii, \
+                    CREATE TABLE IF NOT EXISTS \(TableChecksumQueries.results) (run VARCHAR(40) CHARACTER SET ascii, \
                     item VARCHAR(255) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin, found BIGINT UNSIGNED, crc BIGINT UNSIGNED, \
                     PRIMARY KEY (run, item)) ENGINE=InnoDB
                     """)
@@ -77,7 +77,9 @@ final class ReplicatedChecksums: DriverComponent {
 
     /// Deletes the checksums that interrupted comparisons have left behind.
     func clear() async throws(SQLError) {
-        try await write { session throws(SQLError) in _ = try session.query("DELETE FROM \(ComparedTable.results)") }
+        try await write { session throws(SQLError) in
+            _ = try session.query("DELETE FROM \(TableChecksumQueries.results)")
+        }
     }
 
     /// Collects the checksums of a run from all members, then deletes them.
@@ -98,7 +100,7 @@ final class ReplicatedChecksums: DriverComponent {
             }
         }
         try await write { session throws(SQLError) in
-            _ = try session.execute("DELETE FROM \(ComparedTable.results) WHERE run = ?", [.string(run)])
+            _ = try session.execute("DELETE FROM \(TableChecksumQueries.results) WHERE run = ?", [.string(run)])
         }
         return answers
     }
@@ -107,7 +109,7 @@ final class ReplicatedChecksums: DriverComponent {
     func answers(_ statements: (_ run: String) -> [String]) async throws -> MemberResults {
         let run = UUID().uuidString
         // A placeholder row distinguishes a run without checksums from one whose rows were deleted.
-        for statement in ["INSERT INTO \(ComparedTable.results) VALUES ('\(run)', '', 0, 0)"] + statements(run) {
+        for statement in ["INSERT INTO \(TableChecksumQueries.results) VALUES ('\(run)', '', 0, 0)"] + statements(run) {
             try await write { session throws(SQLError) in _ = try session.query(statement) }
         }
         return try await answers(run)
@@ -116,7 +118,7 @@ final class ReplicatedChecksums: DriverComponent {
     // MARK: Definitions
 
     /// The scopes in which some member differs from the leader.
-    func differing(_ scopes: [DefinitionScope]) async throws -> [DefinitionScope] {
+    func differing(_ scopes: [SchemaChecksumScope]) async throws -> [SchemaChecksumScope] {
         let found = try await answers { run in
             scopes.enumerated().map { $1.checksum(run: run, item: "\($0)") }
         }
@@ -124,7 +126,7 @@ final class ReplicatedChecksums: DriverComponent {
     }
 
     struct DefinitionDifferences {
-        var members: [String: [ServerDefinitions.Difference]] = [:]
+        var members: [String: [SchemaAndGrantDefinitions.Difference]] = [:]
         var absent: [String] = []
         /// False if more definitions differ than fit into one response.
         var isExhaustive = true
@@ -134,17 +136,17 @@ final class ReplicatedChecksums: DriverComponent {
     private static let listedMax = 600
 
     /// Finds definitions that differ on other members: compares hash buckets, then the contents of unequal ones.
-    func differences(in scope: DefinitionScope) async throws -> DefinitionDifferences {
+    func differences(in scope: SchemaChecksumScope) async throws -> DefinitionDifferences {
         let sums = try await answers { run in [scope.checksums(run: run)] }
         var found = DefinitionDifferences(absent: sums.absent)
         let differing = sums.members.values.flatMap { sums.own.symmetricDifference($0) }
-        let batches = DefinitionScope.batches(of: differing, limit: Self.listedMax)
+        let batches = SchemaChecksumScope.batches(of: differing, limit: Self.listedMax)
         guard let chosen = batches.first else { return found }
         found.isExhaustive = batches.count == 1
         let definitions = try await answers { run in [scope.list(chosen, run: run)] }
         found.absent = definitions.absent
-        let own = ServerDefinitions(definitions.own)
-        found.members = definitions.members.mapValues { own.differences(at: ServerDefinitions($0)) }
+        let own = SchemaAndGrantDefinitions(definitions.own)
+        found.members = definitions.members.mapValues { own.differences(at: SchemaAndGrantDefinitions($0)) }
             .filter { !$0.value.isEmpty }
         return found
     }

@@ -20,7 +20,7 @@ extension CrashUnsafeChange {
         } else if Self.concernsAccounts(rest) {
             self = .account
         } else {
-            guard !sequences.isEmpty, let rows = TableRowEvents.of(sequences, in: rest) else { return nil }
+            guard !sequences.isEmpty, let rows = RowsEventExtractor.of(sequences, in: rest) else { return nil }
             self = .sequencesMoved(rows.found)
         }
     }

@@ -13,7 +13,7 @@ public struct FederatedTableTracker: Sendable {
     /// Updates the set of remote tables from the log's next transaction.
     /// - Returns: Whether the transaction truncates a remote table.
     public mutating func update(with events: ByteBuffer) -> Bool {
-        guard let event = LoggedDDLStatement.event(in: events), let query = QueryEvent(event.bytes), query.error == 0,
+        guard let event = BinlogDDLStatement.event(in: events), let query = QueryEvent(event.bytes), query.error == 0,
             let change = CrashUnsafeChange(events)
         else { return false }
         if case .schemaDropped(let schema) = change { names = names.filter { $0.schema != schema } }

@@ -22,7 +22,7 @@ public enum FollowerDDLRewriter {
     /// The transaction with its DDL statement rewritten for followers; nil if it needs no change, as is usual.
     public static func adapted(_ events: ByteBuffer) -> ByteBuffer? {
         // A statement that failed on the leader must fail on followers too.
-        guard let event = LoggedDDLStatement.event(in: events), let query = QueryEvent(event.bytes), query.error == 0,
+        guard let event = BinlogDDLStatement.event(in: events), let query = QueryEvent(event.bytes), query.error == 0,
             let text = adaptedText(of: query)
         else { return nil }
         var body = ByteBuffer(event.body.readableBytesView.dropLast(query.textBytes.count))
@@ -37,7 +37,7 @@ public enum FollowerDDLRewriter {
         if let (addition, index) = addition(to: text, query.sqlMode) {
             return Array(text[..<index]) + Array(addition.utf8) + Array(text[index...])
         }
-        return AccountStatementRewriter.quoted(text) ?? TableDDLRewriter.adapted(text, query.sqlMode)
+        return AccountNameEscaper.quoted(text) ?? TableDDLOptionStripper.adapted(text, query.sqlMode)
             ?? (text.count < query.textBytes.count ? Array(text) : nil)
     }
 
@@ -86,7 +86,7 @@ public enum FollowerDDLRewriter {
 }
 
 /// Repairs the account statements that the server generates without escaping names (sql/sql_acl.cc).
-private enum AccountStatementRewriter {
+private enum AccountNameEscaper {
     /// The fixed text around the quoted names, for each generated account statement.
     private static let forms = [
         ["SET PASSWORD FOR '", "'@'", "'='", "'"], ["SET DEFAULT ROLE '", "' FOR '", "'@'", "'"],
@@ -115,7 +115,7 @@ private enum AccountStatementRewriter {
 }
 
 /// Removes leader-specific options from CREATE TABLE, ALTER TABLE and CREATE INDEX.
-private enum TableDDLRewriter {
+private enum TableDDLOptionStripper {
     /// Keywords that may precede TABLE or INDEX.
     private static let attributes: Set<String> = ["fulltext", "ignore", "online", "or", "replace", "spatial", "unique"]
     /// The ALGORITHM and LOCK values that make a statement fail if the server cannot honour them.

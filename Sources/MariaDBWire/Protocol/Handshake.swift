@@ -6,7 +6,7 @@ package struct HandshakeV10: Equatable, Sendable, PacketEncodable {
     package var connectionID: UInt32
     /// The authentication challenge: 20 bytes, none of them NUL.
     package var salt: [UInt8]
-    package var capabilities: Capabilities
+    package var capabilities: MySQLCapabilities
     package var characterSet: UInt8 = 45
     package var status: UInt16 = 2
     package var plugin: String
@@ -14,7 +14,7 @@ package struct HandshakeV10: Equatable, Sendable, PacketEncodable {
     package static let saltBytes = 20
 
     package init(
-        serverVersion: String, connectionID: UInt32, salt: [UInt8], capabilities: Capabilities, plugin: String
+        serverVersion: String, connectionID: UInt32, salt: [UInt8], capabilities: MySQLCapabilities, plugin: String
     ) {
         self.serverVersion = serverVersion
         self.connectionID = connectionID
@@ -23,7 +23,7 @@ package struct HandshakeV10: Equatable, Sendable, PacketEncodable {
         self.plugin = plugin
     }
 
-    package init(_ payload: ByteBuffer) throws(WireError) {
+    package init(_ payload: ByteBuffer) throws(MySQLProtocolError) {
         var bytes = payload
         guard bytes.readInteger(as: UInt8.self) == 10, let version = bytes.readNullTerminatedSlice(),
             let connectionID = bytes.readInteger(endianness: .little, as: UInt32.self),
@@ -35,11 +35,11 @@ package struct HandshakeV10: Equatable, Sendable, PacketEncodable {
             let saltCount = bytes.readInteger(as: UInt8.self), bytes.readSlice(length: 6) != nil,
             let extended = bytes.readInteger(endianness: .little, as: UInt32.self),
             let second = bytes.readBytes(length: max(13, Int(saltCount) - 8)), saltCount <= 8 + second.count
-        else { throw WireError.malformed("greeting") }
+        else { throw MySQLProtocolError.malformed("greeting") }
         serverVersion = String(buffer: version)
         self.connectionID = connectionID
         salt = Array((first + second).prefix(Self.saltBytes))
-        capabilities = Capabilities(basic: UInt32(low) | UInt32(high) << 16, extended: extended)
+        capabilities = MySQLCapabilities(basic: UInt32(low) | UInt32(high) << 16, extended: extended)
         self.characterSet = characterSet
         self.status = status
         plugin = bytes.readNullTerminatedSlice().map { String(buffer: $0) } ?? NativePassword.plugin
@@ -66,7 +66,7 @@ package struct HandshakeV10: Equatable, Sendable, PacketEncodable {
 
 /// The client's answer to the greeting (protocol 4.1).
 package struct HandshakeResponse: Equatable, Sendable, PacketEncodable {
-    package var capabilities: Capabilities
+    package var capabilities: MySQLCapabilities
     package var packetBytesMax: UInt32 = 1 << 30
     package var characterSet: UInt8 = 45
     package var user: String
@@ -76,34 +76,38 @@ package struct HandshakeResponse: Equatable, Sendable, PacketEncodable {
     /// The connect attributes as they were sent, their length included; nil when there are none.
     package var attributes: ByteBuffer?
 
-    package init(capabilities: Capabilities, user: String, authentication: [UInt8], plugin: String?) {
+    package init(capabilities: MySQLCapabilities, user: String, authentication: [UInt8], plugin: String?) {
         self.capabilities = capabilities
         self.user = user
         self.authentication = authentication
         self.plugin = plugin
     }
 
-    package init(_ payload: ByteBuffer) throws(WireError) {
+    package init(_ payload: ByteBuffer) throws(MySQLProtocolError) {
         var bytes = payload
         guard let raw = bytes.readInteger(endianness: .little, as: UInt32.self),
             let packetBytesMax = bytes.readInteger(endianness: .little, as: UInt32.self),
             let characterSet = bytes.readInteger(as: UInt8.self), bytes.readSlice(length: 19) != nil,
             let extended = bytes.readInteger(endianness: .little, as: UInt32.self),
             let user = bytes.readNullTerminatedSlice()
-        else { throw WireError.malformed("handshake response") }
-        capabilities = Capabilities(basic: raw, extended: extended)
-        guard capabilities.contains(.protocol41) else { throw WireError.unexpected("client before protocol 4.1") }
+        else { throw MySQLProtocolError.malformed("handshake response") }
+        capabilities = MySQLCapabilities(basic: raw, extended: extended)
+        guard capabilities.contains(.protocol41) else {
+            throw MySQLProtocolError.unexpected("client before protocol 4.1")
+        }
         self.packetBytesMax = packetBytesMax
         self.characterSet = characterSet
         self.user = String(buffer: user)
         guard let reply = Self.readAuthentication(&bytes, capabilities) else {
-            throw WireError.malformed("authentication data")
+            throw MySQLProtocolError.malformed("authentication data")
         }
         authentication = Array(buffer: reply)
         if capabilities.contains(.connectWithDatabase) {
             // Some clients announce a database and send none.
             if bytes.readableBytes > 0 {
-                guard let name = bytes.readNullTerminatedSlice() else { throw WireError.malformed("database name") }
+                guard let name = bytes.readNullTerminatedSlice() else {
+                    throw MySQLProtocolError.malformed("database name")
+                }
                 database = name.readableBytes > 0 ? String(buffer: name) : nil
             }
         }
@@ -120,7 +124,8 @@ package struct HandshakeResponse: Equatable, Sendable, PacketEncodable {
         return rest.getSlice(at: rest.readerIndex, length: bytes.readerIndex - rest.readerIndex)
     }
 
-    private static func readAuthentication(_ bytes: inout ByteBuffer, _ capabilities: Capabilities) -> ByteBuffer? {
+    private static func readAuthentication(_ bytes: inout ByteBuffer, _ capabilities: MySQLCapabilities) -> ByteBuffer?
+    {
         if capabilities.contains(.lengthEncodedAuthentication) { return bytes.readLengthEncodedSlice() }
         if capabilities.contains(.secureConnection) {
             guard let count = bytes.readInteger(as: UInt8.self) else { return nil }
@@ -135,7 +140,7 @@ package struct HandshakeResponse: Equatable, Sendable, PacketEncodable {
 
     package static func isTLSRequest(_ payload: ByteBuffer) -> Bool {
         let flags = payload.getInteger(at: payload.readerIndex, endianness: .little, as: UInt32.self) ?? 0
-        return payload.readableBytes == tlsRequestBytes && Capabilities(rawValue: UInt64(flags)).contains(.tls)
+        return payload.readableBytes == tlsRequestBytes && MySQLCapabilities(rawValue: UInt64(flags)).contains(.tls)
     }
 
     /// The capabilities must agree with the fields: a database and attributes are written when their flags are set.

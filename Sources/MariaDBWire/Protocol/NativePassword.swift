@@ -2,7 +2,7 @@ import ClusterCore
 import Cryptography
 
 /// A MariaDB account. An empty password also serves for accounts that log in with `unix_socket`.
-public struct Credentials: Sendable, Hashable {
+public struct MariaDBCredentials: Sendable, Hashable {
     public var user: String
     public var password: String
 
@@ -51,7 +51,7 @@ package enum NativePassword {
     ///
     /// - Parameter certificate: The SHA-256 of the certificate's DER form.
     package static func proof(stored: [UInt8], salt: [UInt8], certificate: [UInt8]) -> String {
-        "\u{1}" + Digest.sha256(stored, salt, certificate).hex.uppercased()
+        "\u{1}" + CryptoHash.sha256(stored, salt, certificate).hex.uppercased()
     }
 
     package static func stored(passwordDigest: [UInt8]) -> [UInt8] { sha1(passwordDigest) }
@@ -59,5 +59,5 @@ package enum NativePassword {
     /// The password hash as the server stores it, and as `PASSWORD()` returns it.
     package static func stored(_ password: String) -> String { "*" + sha1(sha1(Array(password.utf8))).hex.uppercased() }
 
-    private static func sha1(_ bytes: [UInt8]) -> [UInt8] { Digest.sha1(bytes) }
+    private static func sha1(_ bytes: [UInt8]) -> [UInt8] { CryptoHash.sha1(bytes) }
 }

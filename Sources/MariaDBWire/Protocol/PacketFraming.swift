@@ -30,7 +30,7 @@ extension ByteBuffer {
     }
 
     /// The payload of a COM_QUERY.
-    package static func query(_ sql: String) -> ByteBuffer { command(Command.query, ByteBuffer(string: sql)) }
+    package static func query(_ sql: String) -> ByteBuffer { command(MySQLCommandCode.query, ByteBuffer(string: sql)) }
 
     /// The first byte of a payload, which identifies the command or the kind of response.
     package var firstByte: UInt8? { getInteger(at: readerIndex) }
@@ -63,7 +63,7 @@ extension ByteBuffer {
 }
 
 /// One logical packet, its continuation frames joined.
-package struct Packet: Equatable {
+package struct MySQLPacket: Equatable {
     /// The sequence number of the packet's last frame. The response carries the next number.
     package var sequence: UInt8
     package var payload: ByteBuffer
@@ -71,7 +71,7 @@ package struct Packet: Equatable {
 
 /// Joins frames into logical packets for the phases in which packets are small (handshake, commands, answers).
 /// The binlog stream has its own, streaming reader.
-package struct PacketDecoder {
+package struct MySQLPacketDecoder {
     /// A packet that announces more than this is refused before a byte of it is kept.
     package let payloadBytesMax: Int
     private var joined: ByteBuffer?
@@ -79,30 +79,30 @@ package struct PacketDecoder {
     package init(payloadBytesMax: Int) { self.payloadBytesMax = payloadBytesMax }
 
     /// The next whole packet of `buffer`, nil when more bytes are needed; what was used is consumed.
-    package mutating func next(from buffer: inout ByteBuffer) throws(WireError) -> Packet? {
+    package mutating func next(from buffer: inout ByteBuffer) throws(MySQLProtocolError) -> MySQLPacket? {
         while let header = buffer.getInteger(at: buffer.readerIndex, endianness: .little, as: UInt32.self) {
             let count = Int(header & 0xFF_FFFF)
             guard count + (joined?.readableBytes ?? 0) <= payloadBytesMax else {
-                throw WireError.packetTooLarge(bytes: count, max: payloadBytesMax)
+                throw MySQLProtocolError.packetTooLarge(bytes: count, max: payloadBytesMax)
             }
             guard buffer.readableBytes >= PacketFraming.headerBytes + count else { return nil }
             buffer.moveReaderIndex(forwardBy: PacketFraming.headerBytes)
             guard var part = buffer.readSlice(length: count) else { return nil }
             if joined == nil, count < PacketFraming.payloadBytesMax {
-                return Packet(sequence: UInt8(header >> 24), payload: part)
+                return MySQLPacket(sequence: UInt8(header >> 24), payload: part)
             }
             joined.setOrWriteBuffer(&part)
             if count < PacketFraming.payloadBytesMax {
                 defer { joined = nil }
-                return Packet(sequence: UInt8(header >> 24), payload: joined ?? ByteBuffer())
+                return MySQLPacket(sequence: UInt8(header >> 24), payload: joined ?? ByteBuffer())
             }
         }
         return nil
     }
 }
 
-/// A protocol violation by a peer. Public errors, such as ``BinlogSourceError``, carry only its text.
-package enum WireError: Error, Equatable, CustomStringConvertible {
+/// A protocol violation by a peer. Public errors, such as ``BinlogClientError``, carry only its text.
+package enum MySQLProtocolError: Error, Equatable, CustomStringConvertible {
     /// A packet announces more bytes than this phase allows.
     case packetTooLarge(bytes: Int, max: Int)
     /// A packet ends before the field, or the field has no valid value.

@@ -18,11 +18,11 @@ public final class BinlogReplicaSession: @unchecked Sendable {  // all state is 
     static let file = "wolfscale.000001"
 
     private let channel: any Channel
-    private let artificial: ArtificialEvents
+    private let artificial: ArtificialBinlogEvents
     private let logger: Logger
     private let heartbeat: TimeAmount?
     private let pendingBytesMax: Int
-    private var packetizer: EventPacketizer
+    private var packetizer: BinlogEventPacketizer
     private var pending: ByteBuffer
     private var lastWrite: NIODeadline
     private var heartbeatTask: Scheduled<Void>?
@@ -33,7 +33,7 @@ public final class BinlogReplicaSession: @unchecked Sendable {  // all state is 
     public private(set) var sentBytes: UInt64 = 0
 
     init(
-        _ request: ReplicaCommandResponder.Request, connectionID: UInt32, channel: any Channel,
+        _ request: ReplicaCommandResponder.DumpParameters, connectionID: UInt32, channel: any Channel,
         configuration: BinlogServer.Configuration
     ) {
         position = request.position ?? GTIDPosition()
@@ -44,10 +44,11 @@ public final class BinlogReplicaSession: @unchecked Sendable {  // all state is 
         eventLoop = channel.eventLoop
         lastWrite = channel.eventLoop.now
         logger = configuration.logger
-        artificial = ArtificialEvents(serverID: configuration.serverID, serverVersion: configuration.serverVersion)
+        artificial = ArtificialBinlogEvents(
+            serverID: configuration.serverID, serverVersion: configuration.serverVersion)
         heartbeat = request.heartbeat.map(TimeAmount.init)
         pendingBytesMax = configuration.pendingBytesMax
-        packetizer = EventPacketizer(semiSync: request.semiSync, sequence: 1)
+        packetizer = BinlogEventPacketizer(semiSync: request.semiSync, sequence: 1)
         pending = channel.allocator.buffer(capacity: 4096)
     }
 
@@ -66,7 +67,7 @@ public final class BinlogReplicaSession: @unchecked Sendable {  // all state is 
     public func send(events: ByteBuffer) {
         eventLoop.assertInEventLoop()
         guard !isClosed else { return }
-        do throws(WireError) {
+        do throws(MySQLProtocolError) {
             try packetizer.write(events, to: &pending)
             sentBytes += UInt64(events.readableBytes)
             if pending.readableBytes >= pendingBytesMax { flush() }
@@ -108,7 +109,7 @@ public final class BinlogReplicaSession: @unchecked Sendable {  // all state is 
         eventLoop.assertInEventLoop()
         guard !isClosed else { return }
         if packetizer.isAtBoundary {
-            let error = ServerError(code: code, sqlState: sqlState, message: message)
+            let error = MySQLErrorPacket(code: code, sqlState: sqlState, message: message)
             pending.writePacket(error.payload, sequence: packetizer.sequence)
             flush()
         }

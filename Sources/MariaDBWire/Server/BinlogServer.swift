@@ -22,7 +22,7 @@ public protocol BinlogServerDelegate: AnyObject, Sendable {
 ///
 /// To a replica with `rpl_semi_sync_slave_enabled=ON` it is a semi-sync primary that never asks for an acknowledgement,
 /// which makes the replica accept transactions that bear its own server id. Events are sent as they are:
-/// they must carry CRC32 checksums, as those of ``BinlogSource`` do.
+/// they must carry CRC32 checksums, as those of ``BinlogClient`` do.
 ///
 /// Bound to its event loop; all methods are for that loop. The delegate is held weakly.
 public final class BinlogServer: @unchecked Sendable {  // all state is confined to `eventLoop`
@@ -31,7 +31,7 @@ public final class BinlogServer: @unchecked Sendable {  // all state is confined
         /// The listening port; 0 picks a free one (see ``BinlogServer/localPort``).
         public var port: Int
         /// What replicas log in with: CHANGE MASTER TO MASTER_USER, MASTER_PASSWORD.
-        public var credentials: Credentials
+        public var credentials: MariaDBCredentials
         /// If set, replicas must use TLS: CHANGE MASTER TO MASTER_SSL=1.
         public var tls: ServerCertificate?
         /// The agent's server id, which must differ from every replica's.
@@ -47,7 +47,7 @@ public final class BinlogServer: @unchecked Sendable {  // all state is confined
         public var logger: Logger
 
         public init(
-            host: String, port: Int = 0, credentials: Credentials, serverID: UInt32,
+            host: String, port: Int = 0, credentials: MariaDBCredentials, serverID: UInt32,
             serverVersion: String = "10.11.19-MariaDB-wolfscale", pendingBytesMax: Int = 1 << 20,
             connectionsMax: Int = 64, loginTimeout: Duration = .seconds(10), logger: Logger
         ) {
@@ -66,12 +66,12 @@ public final class BinlogServer: @unchecked Sendable {  // all state is confined
     public let configuration: Configuration
     public let eventLoop: any EventLoop
     /// The credentials for new logins. A change does not affect connected replicas; see ``disconnectAll()``.
-    public var credentials: Credentials { didSet { expectsOldLoginUntil = .now() + .seconds(5) } }
+    public var credentials: MariaDBCredentials { didSet { expectsOldLoginUntil = .now() + .seconds(5) } }
     /// Failed logins are expected until then: a replica retries replaced credentials until it is stopped.
     private(set) var expectsOldLoginUntil = NIODeadline.distantPast
     weak var delegate: (any BinlogServerDelegate)?
     private var listener: (any Channel)?
-    private var connections: [UInt32: ReplicaConnection] = [:]
+    private var connections: [UInt32: BinlogServerConnection] = [:]
     private var lastConnectionID: UInt32 = 0
 
     /// Creates a server without a listener, for tests. Use ``start(_:on:delegate:)`` otherwise.
@@ -123,10 +123,10 @@ public final class BinlogServer: @unchecked Sendable {  // all state is confined
     func accept(_ channel: any Channel) throws {
         guard connections.count < configuration.connectionsMax else {
             configuration.logger.warning("the relay refuses a connection: \(connections.count) are open")
-            throw WireError.unexpected("connection beyond the limit")
+            throw MySQLProtocolError.unexpected("connection beyond the limit")
         }
         repeat { lastConnectionID &+= 1 } while lastConnectionID == 0 || connections[lastConnectionID] != nil
-        let connection = ReplicaConnection(server: self, channel: channel, connectionID: lastConnectionID)
+        let connection = BinlogServerConnection(server: self, channel: channel, connectionID: lastConnectionID)
         connections[lastConnectionID] = connection
         try channel.pipeline.syncOperations.addHandlers(FlushReentrancyGuard(), connection)
     }

@@ -4,7 +4,7 @@ import NIOCore
 /// Answers the commands that a MariaDB replica sends before its binlog dump. It does no I/O.
 struct ReplicaCommandResponder {
     /// The dump parameters that the replica has set so far.
-    struct Request: Equatable {
+    struct DumpParameters: Equatable {
         var position: GTIDPosition?
         var serverID: UInt32 = 0
         var semiSync = false
@@ -16,15 +16,15 @@ struct ReplicaCommandResponder {
     enum Reply: Equatable {
         case ok
         case rows(TextResultSet)
-        case error(ServerError)
+        case error(MySQLErrorPacket)
         /// Close the connection that a KILL names, and respond with OK.
         case kill(connectionID: UInt32)
-        case stream(Request)
+        case stream(DumpParameters)
         case quit
     }
 
     let serverID: UInt32
-    private(set) var request = Request()
+    private(set) var request = DumpParameters()
 
     init(serverID: UInt32) { self.serverID = serverID }
 
@@ -32,20 +32,20 @@ struct ReplicaCommandResponder {
     mutating func receive(_ payload: ByteBuffer, unixTime: Int) -> Reply {
         var bytes = payload
         switch bytes.readInteger(as: UInt8.self) {
-        case Command.quit: return .quit
-        case Command.ping, Command.initDatabase, Command.setOption: return .ok
-        case Command.query: return query(String(buffer: bytes), unixTime: unixTime)
-        case Command.registerReplica:
+        case MySQLCommandCode.quit: return .quit
+        case MySQLCommandCode.ping, MySQLCommandCode.initDatabase, MySQLCommandCode.setOption: return .ok
+        case MySQLCommandCode.query: return query(String(buffer: bytes), unixTime: unixTime)
+        case MySQLCommandCode.registerReplica:
             guard let id = bytes.readInteger(endianness: .little, as: UInt32.self) else { return Self.malformed }
             request.serverID = id
             return .ok
-        case Command.binlogDump:
+        case MySQLCommandCode.binlogDump:
             guard bytes.readSlice(length: 6) != nil, let id = bytes.readInteger(endianness: .little, as: UInt32.self)
             else { return Self.malformed }
             request.serverID = id
             request.file = String(buffer: bytes)
             return dump()
-        default: return .error(ServerError(code: 1047, sqlState: "08S01", message: "Unknown command"))
+        default: return .error(MySQLErrorPacket(code: 1047, sqlState: "08S01", message: "Unknown command"))
         }
     }
 
@@ -76,7 +76,7 @@ struct ReplicaCommandResponder {
             return number.map { .kill(connectionID: $0) } ?? Self.malformed
         }
         return .error(
-            ServerError(
+            MySQLErrorPacket(
                 code: 1235, sqlState: "42000", message: "The relay only supports the replication handshake, not SQL"))
     }
 
@@ -94,7 +94,8 @@ struct ReplicaCommandResponder {
         case "@rpl_semi_sync_slave": request.semiSync = value != "0"
         case "@slave_until_gtid":
             return .error(
-                ServerError(code: 1235, sqlState: "42000", message: "The relay does not support START SLAVE UNTIL"))
+                MySQLErrorPacket(code: 1235, sqlState: "42000", message: "The relay does not support START SLAVE UNTIL")
+            )
         default: break
         }
         return .ok
@@ -108,7 +109,8 @@ struct ReplicaCommandResponder {
     }
     /// Errno 1236 stops the replica's I/O thread for good; others make it try again.
     private func fatal(_ message: String) -> Reply {
-        .error(ServerError(code: 1236, sqlState: "HY000", message: message))
+        .error(MySQLErrorPacket(code: 1236, sqlState: "HY000", message: message))
     }
-    private static let malformed = Reply.error(ServerError(code: 1835, sqlState: "HY000", message: "Malformed packet"))
+    private static let malformed = Reply.error(
+        MySQLErrorPacket(code: 1835, sqlState: "HY000", message: "Malformed packet"))
 }

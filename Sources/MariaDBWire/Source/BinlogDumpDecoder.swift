@@ -17,7 +17,7 @@ struct BinlogDumpDecoder {
         /// How many bytes of the event remain, in total and before its checksum.
         var bytesLeft: Int
         var summedBytesLeft: Int
-        var checksum = EventChecksum()
+        var checksum = BinlogEventChecksum()
         var trailer: UInt32 = 0
     }
 
@@ -49,7 +49,7 @@ struct BinlogDumpDecoder {
     /// Discards the unfinished transaction after the connection has closed.
     func abandon() { assembler.abandon() }
 
-    mutating func receive(_ bytes: ByteBuffer) throws(BinlogSourceError) {
+    mutating func receive(_ bytes: ByteBuffer) throws(BinlogClientError) {
         if inbound.readableBytes == 0 {
             inbound = bytes
         } else {
@@ -61,12 +61,12 @@ struct BinlogDumpDecoder {
     }
 
     /// Uses up some of `inbound`; false when it needs more bytes.
-    private mutating func step() throws(BinlogSourceError) -> Bool {
+    private mutating func step() throws(BinlogClientError) -> Bool {
         guard frameBytesLeft > 0 else { return try readFrameHeader() }
         return event == nil ? try readPacketStart() : try readEventBody()
     }
 
-    private mutating func readFrameHeader() throws(BinlogSourceError) -> Bool {
+    private mutating func readFrameHeader() throws(BinlogClientError) -> Bool {
         guard let header = inbound.readInteger(endianness: .little, as: UInt32.self) else { return false }
         let continuesPacket = frameContinues
         frameBytesLeft = Int(header & 0xFF_FFFF)
@@ -84,7 +84,7 @@ struct BinlogDumpDecoder {
 
     // MARK: The start of a packet
 
-    private mutating func readPacketStart() throws(BinlogSourceError) -> Bool {
+    private mutating func readPacketStart() throws(BinlogClientError) -> Bool {
         guard let status = inbound.firstByte else { return false }
         guard status == 0x00 else { return try readEndOfStream(status) }
         let prefixBytes = semiSync ? 3 : 1
@@ -115,20 +115,20 @@ struct BinlogDumpDecoder {
         return true
     }
 
-    private func readSemiSyncFlag(at index: Int) throws(BinlogSourceError) -> Bool {
+    private func readSemiSyncFlag(at index: Int) throws(BinlogClientError) -> Bool {
         guard let (magic, flag) = inbound.getMultipleIntegers(at: index, as: (UInt8, UInt8).self),
             magic == Self.semiSyncMagic
-        else { throw BinlogSourceError(.semiSyncRefused, "the server's events have no semi-sync header") }
+        else { throw BinlogClientError(.semiSyncRefused, "the server's events have no semi-sync header") }
         return flag & 1 != 0
     }
 
     /// Reads the packet that ends the stream: ERR, or EOF if the server stops without an error.
-    private mutating func readEndOfStream(_ status: UInt8) throws(BinlogSourceError) -> Bool {
+    private mutating func readEndOfStream(_ status: UInt8) throws(BinlogClientError) -> Bool {
         guard frameBytesLeft <= Self.controlBytesMax else { throw Self.violation("packet of status \(status)") }
         guard let payload = inbound.getSlice(at: inbound.readerIndex, length: frameBytesLeft) else { return false }
         switch status {
-        case 0xFF: throw .replication(try decoding(ServerError(payload)))
-        case 0xFE: throw BinlogSourceError(.disconnected, "the server ended the stream")
+        case 0xFF: throw .replication(try decoding(MySQLErrorPacket(payload)))
+        case 0xFE: throw BinlogClientError(.disconnected, "the server ended the stream")
         default: throw Self.violation("packet of status \(status)")
         }
     }
@@ -142,7 +142,7 @@ struct BinlogDumpDecoder {
         }
     }
 
-    private mutating func handleControl(_ event: BinlogEvent, ackWanted: Bool) throws(BinlogSourceError) {
+    private mutating func handleControl(_ event: BinlogEvent, ackWanted: Bool) throws(BinlogClientError) {
         try verify(event)
         let (header, body) = (event.header, event.body)
         switch header.type {
@@ -157,7 +157,7 @@ struct BinlogDumpDecoder {
                 throw Self.violation("malformed FORMAT_DESCRIPTION event")
             }
             guard format.checksum == .crc32 else {
-                throw BinlogSourceError(.checksumsOff, "binlog file \(assembler.file) has no checksums")
+                throw BinlogClientError(.checksumsOff, "binlog file \(assembler.file) has no checksums")
             }
             formatDescription = ByteBuffer(bytes: event.bytes.readableBytesView)
             assembler.advance(to: header.logPosition)
@@ -170,7 +170,7 @@ struct BinlogDumpDecoder {
         }
     }
 
-    private func verify(_ event: BinlogEvent) throws(BinlogSourceError) {
+    private func verify(_ event: BinlogEvent) throws(BinlogClientError) {
         var checked = event
         if event.header.type == .formatDescription {
             // A FORMAT_DESCRIPTION event's checksum is always computed with the in-use flag cleared.
@@ -182,7 +182,7 @@ struct BinlogDumpDecoder {
 
     // MARK: Streamed events
 
-    private mutating func open(_ header: BinlogEventHeader, ackWanted: Bool) throws(BinlogSourceError) {
+    private mutating func open(_ header: BinlogEventHeader, ackWanted: Bool) throws(BinlogClientError) {
         let isCaptured = assembler.isInsideTransaction && header.type.isGroupEvent
         if !isCaptured, header.type.isGroupEvent, header.type != .incident,
             header.flags & BinlogEventHeader.ignorableFlag == 0
@@ -195,7 +195,7 @@ struct BinlogDumpDecoder {
             summedBytesLeft: Int(header.length) - BinlogEventHeader.checksumBytes)
     }
 
-    private mutating func readEventBody() throws(BinlogSourceError) -> Bool {
+    private mutating func readEventBody() throws(BinlogClientError) -> Bool {
         guard var open = event else { return true }
         let count = min(frameBytesLeft, inbound.readableBytes)
         guard count > 0 else { return false }
@@ -230,12 +230,12 @@ struct BinlogDumpDecoder {
         return true
     }
 
-    private static func violation(_ what: String) -> BinlogSourceError {
-        BinlogSourceError(.protocolViolation, what)
+    private static func violation(_ what: String) -> BinlogClientError {
+        BinlogClientError(.protocolViolation, what)
     }
 
-    private func corrupt(_ header: BinlogEventHeader) -> BinlogSourceError {
-        BinlogSourceError(
+    private func corrupt(_ header: BinlogEventHeader) -> BinlogClientError {
+        BinlogClientError(
             .corruptEvent, "\(header.type) ending at \(header.logPosition) of \(assembler.file) has a wrong checksum")
     }
 }

@@ -1,7 +1,7 @@
 import NIOCore
 
 /// The client's side of the login, without I/O: packets in, the packet to send out.
-struct ClientLogin {
+struct MySQLClientHandshake {
     enum Step: Equatable {
         case send(ByteBuffer, sequence: UInt8)
         /// Send `request` in plain text with this sequence number, begin TLS, and send `response` with the next one.
@@ -9,36 +9,36 @@ struct ClientLogin {
         case loggedIn(connectionID: UInt32)
     }
 
-    private let credentials: Credentials
+    private let credentials: MariaDBCredentials
     private let usesTLS: Bool
     /// The thread id from the server's greeting; nil until that arrives.
     private var connectionID: UInt32?
 
-    init(_ credentials: Credentials, usesTLS: Bool = false) {
+    init(_ credentials: MariaDBCredentials, usesTLS: Bool = false) {
         self.credentials = credentials
         self.usesTLS = usesTLS
     }
 
-    mutating func receive(_ packet: Packet) throws(BinlogSourceError) -> Step {
+    mutating func receive(_ packet: MySQLPacket) throws(BinlogClientError) -> Step {
         // A server that is full or blocks this host sends an error even instead of its greeting.
-        if packet.payload.firstByte == 0xFF { throw .login(try decoding(ServerError(packet.payload))) }
+        if packet.payload.firstByte == 0xFF { throw .login(try decoding(MySQLErrorPacket(packet.payload))) }
         guard let connectionID else { return try answerGreeting(packet) }
         switch packet.payload.firstByte {
         case 0x00: return .loggedIn(connectionID: connectionID)
         case 0xFE:
             let request = try decoding(AuthenticationSwitch(packet.payload))
             return .send(try answer(request), sequence: packet.sequence &+ 1)
-        default: throw BinlogSourceError(.protocolViolation, "unexpected answer to the login")
+        default: throw BinlogClientError(.protocolViolation, "unexpected answer to the login")
         }
     }
 
-    private mutating func answerGreeting(_ packet: Packet) throws(BinlogSourceError) -> Step {
+    private mutating func answerGreeting(_ packet: MySQLPacket) throws(BinlogClientError) -> Step {
         let greeting = try decoding(HandshakeV10(packet.payload))
         guard greeting.capabilities.isSuperset(of: [.protocol41, .pluginAuthentication]) else {
-            throw BinlogSourceError(.protocolViolation, "\(greeting.serverVersion) is too old a server")
+            throw BinlogClientError(.protocolViolation, "\(greeting.serverVersion) is too old a server")
         }
         guard !usesTLS || greeting.capabilities.contains(.tls) else {
-            throw BinlogSourceError(.tlsFailed, "the server offers no TLS")
+            throw BinlogClientError(.tlsFailed, "the server offers no TLS")
         }
         connectionID = greeting.connectionID
         let isNative = greeting.plugin == NativePassword.plugin
@@ -55,7 +55,7 @@ struct ClientLogin {
         return .encrypt(request: response.tlsRequest, response: response.payload, sequence: packet.sequence &+ 1)
     }
 
-    private func answer(_ request: AuthenticationSwitch) throws(BinlogSourceError) -> ByteBuffer {
+    private func answer(_ request: AuthenticationSwitch) throws(BinlogClientError) -> ByteBuffer {
         switch request.plugin {
         case NativePassword.plugin:
             ByteBuffer(bytes: NativePassword.reply(password: credentials.password, salt: request.data))
@@ -63,7 +63,7 @@ struct ClientLogin {
             // No password is sent: the server reads the socket's peer credentials.
             ByteBuffer()
         default:
-            throw BinlogSourceError(
+            throw BinlogClientError(
                 .authenticationUnsupported, "account \(credentials.user) logs in with \(request.plugin)")
         }
     }
@@ -84,16 +84,16 @@ struct BinlogDumpHandshake {
         case registration
     }
 
-    private let configuration: BinlogSource.Configuration
+    private let configuration: BinlogClient.Configuration
     private var state = State.settings
     private var reader = QueryResponseReader()
 
-    init(_ configuration: BinlogSource.Configuration) { self.configuration = configuration }
+    init(_ configuration: BinlogClient.Configuration) { self.configuration = configuration }
 
     /// The handshake's first query, which reads the server's binlog settings.
     func begin() -> ByteBuffer { .query("SELECT @@global.log_bin, @@global.binlog_checksum") }
 
-    mutating func receive(_ payload: ByteBuffer) throws(BinlogSourceError) -> Step {
+    mutating func receive(_ payload: ByteBuffer) throws(BinlogClientError) -> Step {
         let answer = try decoding(reader.receive(payload))
         if answer != nil { reader = QueryResponseReader() }
         switch (state, answer) {
@@ -107,17 +107,17 @@ struct BinlogDumpHandshake {
             state = .registration
             return .send(registration)
         case (.registration, .rows): return .sendAndStream(dump)
-        case (.registration, nil): throw BinlogSourceError(.protocolViolation, "unexpected answer to the registration")
+        case (.registration, nil): throw BinlogClientError(.protocolViolation, "unexpected answer to the registration")
         }
     }
 
-    private func check(_ set: TextResultSet) throws(BinlogSourceError) {
+    private func check(_ set: TextResultSet) throws(BinlogClientError) {
         guard let row = set.rows.first, row.count == 2 else {
-            throw BinlogSourceError(.protocolViolation, "unexpected answer to the first query")
+            throw BinlogClientError(.protocolViolation, "unexpected answer to the first query")
         }
-        guard row[0] == "1" else { throw BinlogSourceError(.binlogOff, "the server has no binlog") }
+        guard row[0] == "1" else { throw BinlogClientError(.binlogOff, "the server has no binlog") }
         guard row[1] == "CRC32" else {
-            throw BinlogSourceError(.checksumsOff, "binlog_checksum is \(row[1] ?? "NULL")")
+            throw BinlogClientError(.checksumsOff, "binlog_checksum is \(row[1] ?? "NULL")")
         }
     }
 
@@ -135,7 +135,7 @@ struct BinlogDumpHandshake {
 
     /// COM_REGISTER_SLAVE: server id, three empty strings (host, user, password), port, rank, primary's id.
     private var registration: ByteBuffer {
-        var payload = ByteBuffer(integer: Command.registerReplica)
+        var payload = ByteBuffer(integer: MySQLCommandCode.registerReplica)
         payload.writeInteger(configuration.serverID, endianness: .little)
         payload.writeRepeatingByte(0, count: 3 + 2 + 4 + 4)
         return payload
@@ -143,7 +143,7 @@ struct BinlogDumpHandshake {
 
     /// COM_BINLOG_DUMP: position, flags (2: send the annotations too), server id, file; GTID decides, not the file.
     private var dump: ByteBuffer {
-        var payload = ByteBuffer(integer: Command.binlogDump)
+        var payload = ByteBuffer(integer: MySQLCommandCode.binlogDump)
         payload.writeInteger(UInt32(4), endianness: .little)
         payload.writeInteger(UInt16(2), endianness: .little)
         payload.writeInteger(configuration.serverID, endianness: .little)

@@ -11,7 +11,7 @@ public struct CapturedTransaction: Sendable, Equatable {
     public let file: String
     /// The end in `file` of the last event that this fragment completes. Unlike `log_pos`, it is not cut to 32 bits.
     public let endOffset: UInt64
-    /// The server holds this commit until ``BinlogSource/acknowledge(file:offset:)``. Only on `whole`, `last` and
+    /// The server holds this commit until ``BinlogClient/acknowledge(file:offset:)``. Only on `whole`, `last` and
     /// `incident`.
     public let ackWanted: Bool
     /// The events as the server sent them, headers and checksums included, verified. Pieces may be cut inside an event;
@@ -75,9 +75,9 @@ final class TransactionAssembler {
     // MARK: Events of transactions
 
     /// A new transaction begins with this GTID event, which is complete.
-    func begin(_ event: GTIDEvent) throws(WireError) {
+    func begin(_ event: GTIDEvent) throws(MySQLProtocolError) {
         if let group {
-            throw WireError.unexpected("GTID \(event.gtid) before the end of \(group.gtid)")
+            throw MySQLProtocolError.unexpected("GTID \(event.gtid) before the end of \(group.gtid)")
         }
         group = OpenTransaction(gtid: event.gtid, isStandalone: event.flags.contains(.standalone))
     }

@@ -8,7 +8,7 @@ import Glibc
 package enum DurableFile {
     package static func write(
         _ text: String, to path: String, mode: mode_t = 0o600, replacing: Bool = true
-    ) throws(CommandFailure) {
+    ) throws(CLIError) {
         try write(Array(text.utf8), to: path, mode: mode, replacing: replacing)
     }
 
@@ -19,7 +19,7 @@ package enum DurableFile {
     ///   - replacing: If false, an existing file is an error.
     package static func write(
         _ bytes: [UInt8], to path: String, mode: mode_t = 0o600, replacing: Bool = true
-    ) throws(CommandFailure) {
+    ) throws(CLIError) {
         // The temporary name includes the PID, because two processes may write the same file.
         let draft = "\(path).\(getpid()).new"
         unlink(draft)
@@ -29,7 +29,7 @@ package enum DurableFile {
             close(file)
             unlink(draft)
         }
-        do throws(Descriptor.Failure) { try Descriptor(file).write(bytes) } catch {
+        do throws(BlockingFileDescriptor.Failure) { try BlockingFileDescriptor(file).write(bytes) } catch {
             throw failure(path, "written", error.code)
         }
         guard fsync(file) == 0 else { throw failure(path, "written") }
@@ -45,26 +45,26 @@ package enum DurableFile {
     }
 
     /// Creates a directory and its missing parents. An existing one is left as it is.
-    package static func makeDirectory(_ path: String, mode: mode_t = 0o700) throws(CommandFailure) {
+    package static func makeDirectory(_ path: String, mode: mode_t = 0o700) throws(CLIError) {
         guard access(path, F_OK) != 0 else { return }
         try makeDirectory(parent(of: path), mode: mode)
         guard mkdir(path, mode) == 0 || errno == EEXIST else { throw failure(path, "created") }
         try sync(parent(of: path))
     }
 
-    package static func makeLink(at path: String, to target: String) throws(CommandFailure) {
+    package static func makeLink(at path: String, to target: String) throws(CLIError) {
         guard symlink(target, path) == 0 else { throw failure(path, "created") }
         try sync(parent(of: path))
     }
 
     /// Syncs a temporary file or directory, and then renames it to its final path.
-    package static func publish(_ draft: String, as path: String) throws(CommandFailure) {
+    package static func publish(_ draft: String, as path: String) throws(CLIError) {
         try syncTree(draft)
         try move(draft, to: path)
     }
 
     /// Renames a file or directory whose content is on disk already. Across file systems, it is copied and then removed.
-    package static func move(_ source: String, to path: String) throws(CommandFailure) {
+    package static func move(_ source: String, to path: String) throws(CLIError) {
         guard rename(source, path) == 0 else {
             guard errno == EXDEV else { throw failure(source, "moved to \(path)") }
             try copy(source, to: path)
@@ -74,17 +74,17 @@ package enum DurableFile {
         if parent(of: source) != parent(of: path) { try sync(parent(of: source)) }
     }
 
-    package static func copy(_ source: String, to path: String) throws(CommandFailure) {
+    package static func copy(_ source: String, to path: String) throws(CLIError) {
         let draft = path + ".new"
         try delete(draft)
         do { try FileManager.default.copyItem(atPath: source, toPath: draft) } catch {
-            throw CommandFailure("\(source) cannot be copied to \(path): \(error.localizedDescription)")
+            throw CLIError("\(source) cannot be copied to \(path): \(error.localizedDescription)")
         }
         try publish(draft, as: path)
     }
 
     /// Removes a file or directory, if it exists. A directory is renamed first, so that it is never seen half deleted.
-    package static func remove(_ path: String) throws(CommandFailure) {
+    package static func remove(_ path: String) throws(CLIError) {
         let doomed = path + ".removing"
         try delete(doomed)
         if unlink(path) != 0 {
@@ -98,20 +98,20 @@ package enum DurableFile {
     // MARK: Files that other programs wrote
 
     /// Syncs the content of a file, or the names in a directory.
-    package static func sync(_ path: String) throws(CommandFailure) {
+    package static func sync(_ path: String) throws(CLIError) {
         // Some network file systems cannot sync a directory, and need not.
         try withDescriptor(of: path) { fsync($0) == 0 || errno == EINVAL }
     }
 
     /// Syncs a file, or a directory with everything in it.
-    package static func syncTree(_ path: String) throws(CommandFailure) {
+    package static func syncTree(_ path: String) throws(CLIError) {
         var status = stat()
         guard lstat(path, &status) == 0 else { throw failure(path, "synced") }
         switch status.st_mode & S_IFMT {
         case S_IFDIR:
             let names: [String]
             do { names = try FileManager.default.contentsOfDirectory(atPath: path) } catch {
-                throw CommandFailure("\(path) cannot be read: \(error.localizedDescription)")
+                throw CLIError("\(path) cannot be read: \(error.localizedDescription)")
             }
             for name in names { try syncTree("\(path)/\(name)") }
             try sync(path)
@@ -121,7 +121,7 @@ package enum DurableFile {
     }
 
     /// Syncs the whole file system of `path`. That is faster than ``syncTree(_:)`` for thousands of files.
-    package static func syncFileSystem(of path: String) throws(CommandFailure) {
+    package static func syncFileSystem(of path: String) throws(CLIError) {
         try withDescriptor(of: path) { wolfscale_sync_filesystem($0) == 0 }
     }
 
@@ -136,24 +136,24 @@ package enum DurableFile {
     }
 
     /// Creates a private directory and its missing parents. If root creates them, each goes to the owner of its parent.
-    package static func makeDirectoryInheritingOwner(_ path: String) throws(CommandFailure) {
+    package static func makeDirectoryInheritingOwner(_ path: String) throws(CLIError) {
         guard access(path, F_OK) != 0 else { return }
         try makeDirectoryInheritingOwner(parent(of: path))
         try makeDirectory(path)
         giveToOwnerOfFolder(URL(fileURLWithPath: path).path)
     }
 
-    private static func withDescriptor(of path: String, _ succeeds: (CInt) -> Bool) throws(CommandFailure) {
+    private static func withDescriptor(of path: String, _ succeeds: (CInt) -> Bool) throws(CLIError) {
         let descriptor = open(path, O_RDONLY | O_CLOEXEC)
         guard descriptor >= 0 else { throw failure(path, "synced") }
         defer { close(descriptor) }
         guard succeeds(descriptor) else { throw failure(path, "synced") }
     }
 
-    private static func delete(_ path: String) throws(CommandFailure) {
+    private static func delete(_ path: String) throws(CLIError) {
         guard access(path, F_OK) == 0 else { return }
         do { try FileManager.default.removeItem(atPath: path) } catch {
-            throw CommandFailure("\(path) cannot be removed: \(error.localizedDescription)")
+            throw CLIError("\(path) cannot be removed: \(error.localizedDescription)")
         }
     }
 
@@ -161,7 +161,7 @@ package enum DurableFile {
         URL(fileURLWithPath: path).deletingLastPathComponent().path
     }
 
-    private static func failure(_ path: String, _ participle: String, _ code: CInt = errno) -> CommandFailure {
-        CommandFailure("\(path) cannot be \(participle): \(String(cString: strerror(code)))")
+    private static func failure(_ path: String, _ participle: String, _ code: CInt = errno) -> CLIError {
+        CLIError("\(path) cannot be \(participle): \(String(cString: strerror(code)))")
     }
 }

@@ -41,7 +41,7 @@ extension FileManager {
 }
 
 /// Tests a data directory's lock file to find out whether an agent is running on it.
-package enum AgentLock {
+package enum AgentLockProbe {
     package enum State: Equatable {
         case held
         case free

@@ -20,8 +20,8 @@ package enum ChildProcess {
     /// - Parameter input: Standard input; `/dev/null` if nil.
     /// - Parameter isOwn: Whether the child is a `wolfscale` command for this node, which inherits our settings.
     package static func spawn(
-        _ arguments: [String], log: String, input: Descriptor? = nil, output: Descriptor? = nil,
-        errors: Descriptor? = nil, isOwn: Bool = false
+        _ arguments: [String], log: String, input: BlockingFileDescriptor? = nil, output: BlockingFileDescriptor? = nil,
+        errors: BlockingFileDescriptor? = nil, isOwn: Bool = false
     ) throws(ServerControlError) -> pid_t {
         var actions = posix_spawn_file_actions_t()
         posix_spawn_file_actions_init(&actions)
@@ -90,10 +90,10 @@ package enum ChildProcess {
             status: Int32, text: String
         )
     {
-        let file = outputFile.map { Descriptor(open($0, O_WRONLY | O_CLOEXEC)) }
+        let file = outputFile.map { BlockingFileDescriptor(open($0, O_WRONLY | O_CLOEXEC)) }
         if let outputFile, file?.number == -1 { throw ServerControlError.commandFailed("can't write \(outputFile)") }
         defer { file?.close() }
-        let (reader, writer) = try Descriptor.pipe()
+        let (reader, writer) = try BlockingFileDescriptor.pipe()
         defer { reader.close() }
         let pid: pid_t
         do {

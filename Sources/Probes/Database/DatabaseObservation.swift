@@ -48,7 +48,7 @@ public struct DatabaseObservation: Sendable, Hashable {
 }
 
 /// One row of SHOW ALL SLAVES STATUS. Columns that a server version lacks are nil or empty.
-public struct ReplicaChannel: Sendable, Hashable {
+public struct ReplicaStatusRow: Sendable, Hashable {
     public enum IOState: String, Sendable, Hashable {
         case running = "Yes"
         case connecting = "Connecting"
@@ -85,8 +85,8 @@ public struct ReplicaChannel: Sendable, Hashable {
         source = "\(row["Master_Host"] ?? ""):\(row["Master_Port"] ?? "")"
         io = row["Slave_IO_Running"].flatMap { IOState(rawValue: $0) } ?? .stopped
         isApplying = row["Slave_SQL_Running"] == "Yes"
-        ioFailure = ReplicaChannel.failure(row["Last_IO_Errno"], row["Last_IO_Error"])
-        sqlFailure = ReplicaChannel.failure(row["Last_SQL_Errno"], row["Last_SQL_Error"])
+        ioFailure = ReplicaStatusRow.failure(row["Last_IO_Errno"], row["Last_IO_Error"])
+        sqlFailure = ReplicaStatusRow.failure(row["Last_SQL_Errno"], row["Last_SQL_Error"])
         secondsBehind = row["Seconds_Behind_Master"].flatMap { UInt64($0) }
         receivedPosition = row["Gtid_IO_Pos"].flatMap { GTIDPosition($0) }
         appliedPosition = row["Gtid_Slave_Pos"].flatMap { GTIDPosition($0) }
@@ -94,11 +94,11 @@ public struct ReplicaChannel: Sendable, Hashable {
 
     private static func failure(_ errno: String?, _ message: String?) -> Failure? {
         guard let errno = errno.flatMap({ UInt32($0) }), errno != 0 else { return nil }
-        return Failure(errno: errno, message: ErrorRedaction.withoutLiterals(message ?? ""))
+        return Failure(errno: errno, message: SQLErrorRedactor.withoutLiterals(message ?? ""))
     }
 }
 
-extension ReplicaChannel {
+extension ReplicaStatusRow {
     /// The `CHANGE MASTER` options that disable TLS, which replicas require by default from 11.4 on (MDEV-31857).
     public static let withoutTLS = "MASTER_SSL=0, MASTER_SSL_VERIFY_SERVER_CERT=0"
 }

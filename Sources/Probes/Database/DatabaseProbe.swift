@@ -69,8 +69,8 @@ public enum DatabaseProbe {
     }
 
     /// The status of all replica channels. Blocks while a STOP SLAVE is in progress.
-    public static func replicaChannels(_ session: SQLSession) throws(SQLError) -> [ReplicaChannel] {
-        try session.query("SHOW ALL SLAVES STATUS").dictionaries.map { ReplicaChannel($0) }
+    public static func replicaChannels(_ session: SQLSession) throws(SQLError) -> [ReplicaStatusRow] {
+        try session.query("SHOW ALL SLAVES STATUS").dictionaries.map { ReplicaStatusRow($0) }
     }
 
     /// Lists application tables that do not use InnoDB. Their writes are visible before the quorum has them, and are

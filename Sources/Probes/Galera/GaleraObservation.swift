@@ -43,7 +43,7 @@ public struct GaleraObservation: Sendable, Hashable {
     /// `event_scheduler` is ON.
     public var runsEvents = false
     /// The bridge's replica channel; nil if this node has none.
-    public var channel: ReplicaChannel?
+    public var channel: ReplicaStatusRow?
     /// `gtid_domain_id`: the domain of transactions that stay on this node.
     public var localDomain: UInt32 = 0
     /// `wsrep_max_ws_size` and `wsrep_max_ws_rows`; 0 is no limit.
@@ -51,7 +51,7 @@ public struct GaleraObservation: Sendable, Hashable {
     public var writeSetRowsMax: UInt64 = 0
     public var filters: [ReplicationFilter] = []
     public var binlog = BinlogStatus.open
-    public var resultSettings: QueryResultSettings?
+    public var resultSettings: ResultAffectingVariables?
 
     public enum BinlogStatus: Sendable, Hashable {
         case open

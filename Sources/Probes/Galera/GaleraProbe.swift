@@ -47,14 +47,14 @@ public enum GaleraProbe {
             binlogPosition: try variables.parsed("gtid_binlog_pos") { GTIDPosition($0) },
             binlogState: try variables.parsed("gtid_binlog_state") { GTIDState($0) },
             binlogStart: try binlogStart(session), isReadOnly: variables.flag("read_only"),
-            runsEvents: variables.flag("event_scheduler"), channel: channel.map { ReplicaChannel($0) },
+            runsEvents: variables.flag("event_scheduler"), channel: channel.map { ReplicaStatusRow($0) },
             localDomain: variables.number("gtid_domain_id"),
             writeSetBytesMax: variables.number("wsrep_max_ws_size"),
             writeSetRowsMax: variables.number("wsrep_max_ws_rows"),
             filters: try ReplicationFilter.read(session, channel: channel),
             binlog: try DatabaseProbe.isBinlogOpen(session)
                 ? .open : variables.flag("has_binlog") ? .failed : .disabled,
-            resultSettings: try QueryResultSettings.read(session))
+            resultSettings: try ResultAffectingVariables.read(session))
     }
 
     /// Waits until the node has applied everything that the cluster has certified so far, and then reads its state.

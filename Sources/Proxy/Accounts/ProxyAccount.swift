@@ -7,22 +7,22 @@ public struct ProxyAccount: Sendable, Equatable {
     public var host: String
     public var user: String
     /// The account's authentication methods, in the order in which the server tries them. One must succeed.
-    public var methods: [Method]
+    public var methods: [AuthMethod]
     public var isLocked: Bool
-    public var transport: Transport
+    public var transport: TLSRequirement
     /// The stored public key of an `ed25519` or `parsec` password. Clients trust the TLS certificate of a server that
     /// proves it knows this key.
     public var passwordKey: [UInt8]?
 
     /// The TLS requirement in an account's `REQUIRE` clause.
-    public enum Transport: Sendable, Equatable {
+    public enum TLSRequirement: Sendable, Equatable {
         case any
         case encrypted
         /// `REQUIRE X509`, `ISSUER`, `SUBJECT`, `CIPHER`.
         case certified
     }
 
-    public enum Method: Sendable, Equatable {
+    public enum AuthMethod: Sendable, Equatable {
         /// SHA1(SHA1(password)).
         case native([UInt8])
         /// `mysql_native_password` without a password.
@@ -30,7 +30,9 @@ public struct ProxyAccount: Sendable, Equatable {
         case other(plugin: String)
     }
 
-    public init(host: String, user: String, methods: [Method], isLocked: Bool = false, transport: Transport = .any) {
+    public init(
+        host: String, user: String, methods: [AuthMethod], isLocked: Bool = false, transport: TLSRequirement = .any
+    ) {
         self.host = host
         self.user = user
         self.methods = methods
@@ -50,7 +52,7 @@ public protocol ProxyAccountSource: Sendable {
 }
 
 /// Caches database accounts for a few seconds, so that a burst of logins queries the database once.
-package final class AccountCache: Sendable {
+package final class ProxyAccountCache: Sendable {
     private struct Entry {
         var accounts: [ProxyAccount]
         var read: NIODeadline

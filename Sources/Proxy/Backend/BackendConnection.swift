@@ -26,26 +26,26 @@ protocol BackendConnectionDelegate: AnyObject {
 enum BackendCloseReason: Equatable {
     case cannotConnect(String)
     /// The server sent an ERR packet, during the login or unsolicited (KILL, shutdown).
-    case serverError(ServerError, atLogin: Bool)
+    case serverError(MySQLErrorPacket, atLogin: Bool)
     case lost(String)
     /// The session itself closed the connection.
     case closed
 
     /// The error with which the server rejected the login; nil if the connection closed for another reason.
-    var refusal: ServerError? {
+    var refusal: MySQLErrorPacket? {
         guard case .serverError(let error, atLogin: true) = self, !error.announcesDisconnect else { return nil }
         return error
     }
 }
 
-extension ServerError {
+extension MySQLErrorPacket {
     /// Whether the server is shutting down, or killing its connections after a leader change.
     var announcesDisconnect: Bool { code == 1053 || code == 1927 }
 }
 
 /// One connection to a database for one client. It logs in, runs the proxy's internal statements, and forwards the
 /// client's commands and their responses unparsed. Confined to its event loop.
-final class BackendConnection: ChannelInboundHandler, DeferredFlushable, @unchecked Sendable {  // confined to the loop
+final class BackendConnection: ChannelInboundHandler, DeferredFlushConnection, @unchecked Sendable {  // confined to the loop
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
 
@@ -68,7 +68,7 @@ final class BackendConnection: ChannelInboundHandler, DeferredFlushable, @unchec
     private var isBegun = false
     /// The source address that the database sees, if it differs from the socket's local address.
     private var seenAddress: String?
-    private var decoder = PacketDecoder(payloadBytesMax: 1 << 20)
+    private var decoder = MySQLPacketDecoder(payloadBytesMax: 1 << 20)
     private var context: ChannelHandlerContext?
     /// Received bytes that cannot be parsed until more arrive.
     private var pending: ByteBuffer?
@@ -77,8 +77,8 @@ final class BackendConnection: ChannelInboundHandler, DeferredFlushable, @unchec
     var hasPendingFlush = false
 
     private struct InternalQuery {
-        var shape: ResponseShape
-        var reader: ResponseReader
+        var shape: MySQLResponseKind
+        var reader: MySQLResponseScanner
         var bytes = ByteBuffer()
         var then: (InternalQueryResult) -> Void
         var ifLost: (() -> Void)?
@@ -98,11 +98,11 @@ final class BackendConnection: ChannelInboundHandler, DeferredFlushable, @unchec
         self.delegate = delegate
     }
 
-    var capabilities: Capabilities { login.capabilities }
+    var capabilities: MySQLCapabilities { login.capabilities }
     /// The server's thread id (`CONNECTION_ID()`) for this connection.
     var threadID: UInt32 { login.greeting?.connectionID ?? 0 }
     var serverVersion: String? { login.greeting?.serverVersion }
-    var loginFlags: ServerStatus { login.flags }
+    var loginFlags: ServerStatusFlags { login.flags }
     var isWritable: Bool { context?.channel.isWritable ?? false }
     /// Whether one of the proxy's internal statements is in flight.
     var isRunning: Bool { running != nil }
@@ -130,7 +130,7 @@ final class BackendConnection: ChannelInboundHandler, DeferredFlushable, @unchec
         self.login = login
         self.delegate = delegate
         isReady = false
-        decoder = PacketDecoder(payloadBytesMax: 1 << 20)
+        decoder = MySQLPacketDecoder(payloadBytesMax: 1 << 20)
         send(payload: self.login.changeUser(earlier))
     }
 
@@ -151,7 +151,7 @@ final class BackendConnection: ChannelInboundHandler, DeferredFlushable, @unchec
 
     /// COM_STMT_CLOSE, which has no answer.
     func closeStatement(_ id: UInt32) {
-        send(payload: .command(Command.closeStatement, ByteBuffer(integer: id, endianness: .little)))
+        send(payload: .command(MySQLCommandCode.closeStatement, ByteBuffer(integer: id, endianness: .little)))
     }
 
     /// Forwards the client's response to the database's authentication challenge.
@@ -163,12 +163,12 @@ final class BackendConnection: ChannelInboundHandler, DeferredFlushable, @unchec
     ///
     /// - Parameter ifLost: Called instead of `then` if the connection ends first.
     func run(
-        _ payload: ByteBuffer, shape: ResponseShape, then: @escaping (InternalQueryResult) -> Void,
+        _ payload: ByteBuffer, shape: MySQLResponseKind, then: @escaping (InternalQueryResult) -> Void,
         ifLost: (() -> Void)? = nil
     ) {
         precondition(running == nil, "two internal statements are in flight")
         running = InternalQuery(
-            shape: shape, reader: ResponseReader(shape, capabilities: capabilities), then: then, ifLost: ifLost)
+            shape: shape, reader: MySQLResponseScanner(shape, capabilities: capabilities), then: then, ifLost: ifLost)
         send(payload: payload)
     }
 
@@ -196,7 +196,7 @@ final class BackendConnection: ChannelInboundHandler, DeferredFlushable, @unchec
     ///   take COM_QUIT as a sign of life: GET_LOCK() would keep waiting for a client that is gone.
     func close(isBusy: Bool = false) {
         guard !isEnded else { return }
-        if isReady, running == nil, !isBusy { send(payload: ByteBuffer(bytes: [Command.quit])) }
+        if isReady, running == nil, !isBusy { send(payload: ByteBuffer(bytes: [MySQLCommandCode.quit])) }
         end(.closed)
     }
 
@@ -225,7 +225,9 @@ final class BackendConnection: ChannelInboundHandler, DeferredFlushable, @unchec
 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
         if event is TLSHandler.HandshakeCompleted { isNegotiatingTLS = false }
-        guard let source = event as? DatabaseVisibleAddress else { return context.fireUserInboundEventTriggered(event) }
+        guard let source = event as? SourceAddressSeenByBackend else {
+            return context.fireUserInboundEventTriggered(event)
+        }
         seenAddress = source.address
     }
 
@@ -272,7 +274,7 @@ final class BackendConnection: ChannelInboundHandler, DeferredFlushable, @unchec
     private func refuseAddress(_ address: String) {
         end(
             .serverError(
-                ServerError(
+                MySQLErrorPacket(
                     code: 1045, sqlState: "28000",
                     message: "Access denied: the database would see the proxy's address \(address), which matches "
                         + "another account than the client's address; let the same account match both"),
@@ -288,7 +290,7 @@ final class BackendConnection: ChannelInboundHandler, DeferredFlushable, @unchec
             guard header != nil else { return refuseAddress(address) }
             begin()
         }
-        do throws(WireError) {
+        do throws(MySQLProtocolError) {
             while !isReady, let packet = try decoder.next(from: &bytes) {
                 switch login.receive(packet) {
                 case .send(let payload, let sequence):

@@ -17,7 +17,7 @@ public protocol BackendDialler: Sendable {
 
 /// A pipeline event with the source address that the database sees, if that is not the connection's local address. It
 /// is fired before the database's first bytes.
-public struct DatabaseVisibleAddress: Sendable {
+public struct SourceAddressSeenByBackend: Sendable {
     public var address: String
     public init(address: String) { self.address = address }
 
@@ -26,7 +26,7 @@ public struct DatabaseVisibleAddress: Sendable {
 }
 
 /// Connects by TCP, or by Unix socket to a database on the proxy's host.
-public struct DirectDialler: BackendDialler {
+public struct DirectBackendDialler: BackendDialler {
     public var timeout: TimeAmount
 
     public init(timeout: TimeAmount = .seconds(2)) { self.timeout = timeout }
@@ -54,11 +54,11 @@ public struct DirectDialler: BackendDialler {
                 .channelInitializer { channel in
                     Self.writingDirectly(channel).flatMap { initializer(channel) }.map {
                         channel.pipeline.fireUserInboundEventTriggered(
-                            DatabaseVisibleAddress(address: DatabaseVisibleAddress.socket))
+                            SourceAddressSeenByBackend(address: SourceAddressSeenByBackend.socket))
                     }
                 }
                 .connect(unixDomainSocketPath: socket)
-        case .member: return eventLoop.makeFailedFuture(UnreachableBackendError(address: address))
+        case .member: return eventLoop.makeFailedFuture(LoopbackOnlyBackendError(address: address))
         }
     }
 
@@ -67,7 +67,7 @@ public struct DirectDialler: BackendDialler {
     }
 }
 
-struct UnreachableBackendError: Error, CustomStringConvertible {
+struct LoopbackOnlyBackendError: Error, CustomStringConvertible {
     var address: BackendAddress
     var description: String {
         "the database of \(address) listens on its own loopback only; set proxy.tunnel = true on all members, or let it listen "
@@ -132,11 +132,11 @@ public final class DatabaseTLS: Sendable {
     }
 }
 
-extension ServerError {
+extension MySQLErrorPacket {
     /// The error for a TLS failure towards the database. It avoids the client library's TLS error code, because clients
     /// reject such codes (2000 and up) from a server.
-    static func withoutTLS(_ reason: String) -> ServerError {
-        ServerError(
+    static func withoutTLS(_ reason: String) -> MySQLErrorPacket {
+        MySQLErrorPacket(
             code: 1105, sqlState: "HY000",
             message: "\(tlsFailure), as proxy.database_tls or the account's REQUIRE SSL demands: \(reason)")
     }

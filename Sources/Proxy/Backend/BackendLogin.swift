@@ -10,7 +10,7 @@ struct BackendLogin {
         /// Relay this authentication challenge to the client, and its response to ``BackendConnection/reply(_:)``.
         case ask(ByteBuffer, sequence: UInt8)
         case loggedIn
-        case refused(ServerError)
+        case refused(MySQLErrorPacket)
         case broken(String)
     }
 
@@ -21,9 +21,9 @@ struct BackendLogin {
     private(set) var greeting: HandshakeV10?
     private var salt: [UInt8] = []
     /// The negotiated capabilities. They follow the client's, so that packets can be forwarded unchanged.
-    private(set) var capabilities: Capabilities = []
+    private(set) var capabilities: MySQLCapabilities = []
     /// The server status flags in the OK packet that ended the login.
-    private(set) var flags: ServerStatus = .autocommit
+    private(set) var flags: ServerStatusFlags = .autocommit
 
     /// - Parameter isEncrypted: Requires TLS. Only the SSL request is sent in plain text.
     init(_ response: HandshakeResponse, schema: String?, secret: BackendCredential, isEncrypted: Bool = false) {
@@ -33,16 +33,16 @@ struct BackendLogin {
         self.isEncrypted = isEncrypted
     }
 
-    mutating func receive(_ packet: Packet) -> Step {
-        do throws(WireError) {
+    mutating func receive(_ packet: MySQLPacket) -> Step {
+        do throws(MySQLProtocolError) {
             if packet.payload.firstByte == 0xFF {
-                return .refused(try ServerError(packet.payload))
+                return .refused(try MySQLErrorPacket(packet.payload))
             }
             return try greeting == nil ? answer(packet) : result(packet)
         } catch { return .broken("\(error)") }
     }
 
-    private mutating func answer(_ packet: Packet) throws(WireError) -> Step {
+    private mutating func answer(_ packet: MySQLPacket) throws(MySQLProtocolError) -> Step {
         let greeting = try HandshakeV10(packet.payload)
         self.greeting = greeting
         salt = greeting.salt
@@ -60,8 +60,8 @@ struct BackendLogin {
         return .encrypt(request: response.tlsRequest, response: response.payload, sequence: packet.sequence &+ 1)
     }
 
-    private func agreed(_ greeting: HandshakeV10) -> Capabilities {
-        // IGNORE_SPACE is a setting of the session (``SessionSettings/ignoresSpace``).
+    private func agreed(_ greeting: HandshakeV10) -> MySQLCapabilities {
+        // IGNORE_SPACE is a setting of the session (``ProxySessionSettings/ignoresSpace``).
         var flags = response.capabilities.subtracting([.tls, .compress, .connectWithDatabase, .ignoreSpace])
         flags.formUnion([
             .protocol41, .secureConnection, .pluginAuthentication, .lengthEncodedAuthentication, .sessionTracking,
@@ -86,7 +86,7 @@ struct BackendLogin {
         capabilities = earlier.capabilities
         salt = earlier.salt
         let reply = secret.nativeReply(salt: salt)
-        var payload = ByteBuffer(bytes: [Command.changeUser])
+        var payload = ByteBuffer(bytes: [MySQLCommandCode.changeUser])
         payload.writeNullTerminatedString(response.user)
         payload.writeInteger(UInt8(reply.count))
         payload.writeBytes(reply)
@@ -99,10 +99,10 @@ struct BackendLogin {
         return payload
     }
 
-    private mutating func result(_ packet: Packet) throws(WireError) -> Step {
+    private mutating func result(_ packet: MySQLPacket) throws(MySQLProtocolError) -> Step {
         switch packet.payload.firstByte {
         case 0x00:
-            flags = packet.payload.withUnsafeReadableBytes { StatusPacket($0)?.flags } ?? .autocommit
+            flags = packet.payload.withUnsafeReadableBytes { OKOrEOFPacket($0)?.flags } ?? .autocommit
             return .loggedIn
         case 0xFE, 0x01:
             if secret == .relayed { return .ask(packet.payload, sequence: packet.sequence &+ 1) }

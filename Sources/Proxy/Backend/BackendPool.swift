@@ -36,7 +36,7 @@ final class BackendPool: BackendConnectionDelegate, @unchecked Sendable {  // al
         guard !isClosed, idle.count < connectionsMax, connection.isReusable else { return false }
         connection.setDelegate(self)
         idle.append(IdleConnection(connection: connection))
-        connection.run(ByteBuffer(bytes: [Command.resetConnection]), shape: .onePacket) { [self] answer in
+        connection.run(ByteBuffer(bytes: [MySQLCommandCode.resetConnection]), shape: .onePacket) { [self] answer in
             guard let index = idle.lastIndex(where: { $0.connection === connection }) else { return }
             idle.remove(at: index)
             if case .error = answer { return connection.close() }

@@ -6,20 +6,24 @@ enum InternalQueryResult: Equatable {
     /// The first value of a result set; nil for NULL, for no rows, and for a plain OK.
     case value(String?)
     /// An OK packet that reports session state changes.
-    case changes([SessionChange])
+    case changes([SessionTrackEntry])
     /// - Parameter definitions: The prepared statement's column definition packets; empty if it has no columns.
     case prepared(statementID: UInt32, definitions: ByteBuffer)
-    case error(ServerError)
+    case error(MySQLErrorPacket)
 
-    /// - Parameter bytes: The complete response, as delimited by a ``ResponseReader``.
-    static func decode(_ bytes: ByteBuffer, shape: ResponseShape, capabilities: Capabilities) -> InternalQueryResult {
+    /// - Parameter bytes: The complete response, as delimited by a ``MySQLResponseScanner``.
+    static func decode(_ bytes: ByteBuffer, shape: MySQLResponseKind, capabilities: MySQLCapabilities)
+        -> InternalQueryResult
+    {
         var bytes = bytes
-        var decoder = PacketDecoder(payloadBytesMax: BackendConnection.internalBytesMax)
+        var decoder = MySQLPacketDecoder(payloadBytesMax: BackendConnection.internalBytesMax)
         var payloads: [ByteBuffer] = []
-        do throws(WireError) {
+        do throws(MySQLProtocolError) {
             while let packet = try decoder.next(from: &bytes) { payloads.append(packet.payload) }
-            if let error = payloads.first(where: { $0.firstByte == 0xFF }) { return .error(try ServerError(error)) }
-        } catch { return .error(ServerError(code: 2027, sqlState: "HY000", message: "\(error)")) }
+            if let error = payloads.first(where: { $0.firstByte == 0xFF }) {
+                return .error(try MySQLErrorPacket(error))
+            }
+        } catch { return .error(MySQLErrorPacket(code: 2027, sqlState: "HY000", message: "\(error)")) }
         guard var head = payloads.first else { return .value(nil) }
         if shape == .prepared, let id: UInt32 = head.getInteger(at: head.readerIndex + 1, endianness: .little) {
             return .prepared(statementID: id, definitions: definitions(payloads, capabilities))
@@ -33,18 +37,20 @@ enum InternalQueryResult: Equatable {
         return .value(row < payloads.count - 1 ? payloads[row].readLengthEncodedString() : nil)
     }
 
-    private static func sessionChanges(in head: ByteBuffer) -> [SessionChange] {
-        var changes: [SessionChange] = []
+    private static func sessionChanges(in head: ByteBuffer) -> [SessionTrackEntry] {
+        var changes: [SessionTrackEntry] = []
         head.withUnsafeReadableBytes { payload in
-            guard payload.first == 0x00, let range = StatusPacket(payload)?.changes else { return }
-            SessionChange.read(UnsafeRawBufferPointer(rebasing: payload[range])) { change, _ in changes.append(change) }
+            guard payload.first == 0x00, let range = OKOrEOFPacket(payload)?.changes else { return }
+            SessionTrackEntry.read(UnsafeRawBufferPointer(rebasing: payload[range])) { change, _ in
+                changes.append(change)
+            }
         }
         return changes
     }
 
     /// Extracts the column definitions from a COM_STMT_PREPARE response. They follow the parameter definitions; each
     /// list ends with an EOF packet unless CLIENT_DEPRECATE_EOF is set.
-    private static func definitions(_ payloads: [ByteBuffer], _ capabilities: Capabilities) -> ByteBuffer {
+    private static func definitions(_ payloads: [ByteBuffer], _ capabilities: MySQLCapabilities) -> ByteBuffer {
         var packets = ByteBuffer()
         let head = payloads[0]
         guard

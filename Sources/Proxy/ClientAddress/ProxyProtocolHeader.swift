@@ -2,14 +2,14 @@ import Channels
 import NIOCore
 
 /// The source and destination of a client's TCP connection, as the client sees them.
-struct ConnectionEndpoints: Hashable, Sendable {
+struct TCPAddressPair: Hashable, Sendable {
     var source: IPAddress
     var sourcePort: UInt16
     var destination: IPAddress
     var destinationPort: UInt16
 }
 
-extension ConnectionEndpoints {
+extension TCPAddressPair {
     /// The endpoints of an accepted connection; nil if it is not TCP.
     init?(accepted channel: any Channel) {
         guard let remote = channel.remoteAddress, let local = channel.localAddress,
@@ -25,7 +25,7 @@ extension ConnectionEndpoints {
 /// (haproxy.org/download/3.0/doc/proxy-protocol.txt).
 struct ProxyProtocolHeader: Equatable {
     /// Nil for a LOCAL or UNKNOWN header, in which case the socket's own addresses apply.
-    var ends: ConnectionEndpoints?
+    var ends: TCPAddressPair?
 
     enum ParseResult: Equatable {
         /// The input does not start with a PROXY header. Nothing was consumed.
@@ -88,7 +88,7 @@ struct ProxyProtocolHeader: Equatable {
         guard let sourcePort = Self.port(words[4]), let destinationPort = Self.port(words[5]) else {
             throw ProxyProtocolError("a port that is not a number from 0 to 65535")
         }
-        ends = ConnectionEndpoints(
+        ends = TCPAddressPair(
             source: source, sourcePort: sourcePort, destination: destination, destinationPort: destinationPort)
     }
 
@@ -122,7 +122,7 @@ struct ProxyProtocolHeader: Equatable {
 
     /// Reads the addresses and ports of a version 2 header, ignoring any TLV extensions.
     private static func readEndpoints(_ body: inout ByteBuffer, family: UInt8) throws(ProxyProtocolError)
-        -> ConnectionEndpoints?
+        -> TCPAddressPair?
     {
         let addressBytes: Int
         switch family {
@@ -134,7 +134,7 @@ struct ProxyProtocolHeader: Equatable {
         guard let source = body.readBytes(length: addressBytes), let destination = body.readBytes(length: addressBytes),
             let (sourcePort, destinationPort) = body.readMultipleIntegers(as: (UInt16, UInt16).self)
         else { throw ProxyProtocolError("truncated addresses") }
-        return ConnectionEndpoints(
+        return TCPAddressPair(
             source: IPAddress(bytes: source), sourcePort: sourcePort, destination: IPAddress(bytes: destination),
             destinationPort: destinationPort)
     }
@@ -152,7 +152,7 @@ struct ProxyProtocolHeader: Equatable {
         buffer.writeMultipleIntegers(ends.sourcePort, ends.destinationPort)
     }
 
-    init(ends: ConnectionEndpoints?) { self.ends = ends }
+    init(ends: TCPAddressPair?) { self.ends = ends }
 }
 
 struct ProxyProtocolError: Error, Equatable, CustomStringConvertible {

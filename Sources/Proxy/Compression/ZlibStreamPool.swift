@@ -114,7 +114,7 @@ final class Inflater {
     /// Decompresses until the input ends or `outputBytesMax` (positive) is reached. Throws on invalid data.
     func inflate(
         _ input: ByteBuffer, inputBytesMax: Int, to output: inout ByteBuffer, outputBytesMax: Int
-    ) throws(CompressionError) -> Progress {
+    ) throws(CompressedPacketError) -> Progress {
         var result = Z_OK
         let produced = output.writeWithUnsafeMutableBytes(minimumWritableBytes: outputBytesMax) { room in
             input.withUnsafeReadableBytes { bytes in

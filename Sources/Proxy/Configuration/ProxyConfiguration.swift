@@ -47,7 +47,7 @@ public struct ProxyConfiguration: Sendable {
         self.number = number
     }
 
-    func tls(to address: BackendAddress, in view: ProxyView) -> DatabaseTLS? {
+    func tls(to address: BackendAddress, in view: ProxyClusterView) -> DatabaseTLS? {
         switch address {
         case .tcp, .local: databaseTLS
         case .member: view.encryptsTunnels ? tunnelledDatabaseTLS : nil

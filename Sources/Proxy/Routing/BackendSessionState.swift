@@ -18,14 +18,14 @@ struct BackendSessionState {
     /// The leader's epoch; 0 for a replica.
     let epoch: UInt64
     var isReady = false
-    var capabilities: Capabilities = []
-    var settings: ConnectionSettings
+    var capabilities: MySQLCapabilities = []
+    var settings: AppliedSessionSettings
     /// The proxy's internal statement that is in flight on this connection.
-    var step: SessionSetupStep?
+    var step: BackendSetupStatement?
     /// The client itself answered the server's authentication challenge, so the proxy cannot repeat the login.
     var hasRelayedLogin = false
     /// Session state that exists only on this connection: user variables, temporary tables, locks and the like.
-    var heldState: StatementEffects = []
+    var heldState: StatementSessionEffects = []
     var isInTransaction = false
     var untracked = UntrackedSessionState()
     /// The connection has written something for which the server has not reported a GTID yet.
@@ -39,7 +39,7 @@ struct BackendSessionState {
 
     /// The settings that the connection still has from before the client's COM_RESET_CONNECTION. Client pools reset at
     /// each checkout and then repeat the same settings, so most connections need no real reset.
-    var settingsBeforeReset: SessionSettings?
+    var settingsBeforeReset: ProxySessionSettings?
     /// The connection needs COM_RESET_CONNECTION before it can take the session's settings.
     var needsReset = false
 
@@ -55,11 +55,11 @@ struct BackendSessionState {
     init(number: UInt64, epoch: UInt64, schema: String?) {
         self.number = number
         self.epoch = epoch
-        settings = ConnectionSettings(schema: schema)
+        settings = AppliedSessionSettings(schema: schema)
     }
 
     /// The statement that enables session state tracking on the server; nil if the proxy has enabled it.
-    private func track(_ wanted: SessionSettings, at role: BackendRole) -> SessionSetupStep? {
+    private func track(_ wanted: ProxySessionSettings, at role: BackendRole) -> BackendSetupStatement? {
         switch settings.tracking {
         case .nobody:
             // Fail if the server is read-only, as after a switchover, even for accounts that may bypass read_only. The
@@ -69,13 +69,13 @@ struct BackendSessionState {
                 role == .replica || settings.isAtLeader ? "1" : "IF(CONCAT(@@global.read_only) IN ('0','OFF'),1,2)"
             let mode =
                 wanted.ignoresSpace && !settings.ignoresSpace ? ",sql_mode=CONCAT(@@sql_mode,',IGNORE_SPACE')" : ""
-            return SessionSetupStep(
+            return BackendSetupStatement(
                 "SET SESSION session_track_schema=\(isOn),session_track_state_change=1,session_track_system_variables='*'"
-                    + mode + (role == .replica ? "," + SessionSettings.replicaModes : ""),
+                    + mode + (role == .replica ? "," + ProxySessionSettings.replicaModes : ""),
                 then { ($0.tracking, $0.isAtLeader, $0.ignoresSpace) = (.proxy, role == .leader, wanted.ignoresSpace) }
             )
         case .client:
-            return SessionSetupStep(
+            return BackendSetupStatement(
                 "SELECT CONCAT(@@session_track_schema,@@session_track_state_change,"
                     + "@@session_track_transaction_info<>'OFF',@@session_track_system_variables)", .readTracking)
         case .proxy: return nil
@@ -83,16 +83,18 @@ struct BackendSessionState {
     }
 
     /// The statement that fetches unreported session state from the leader. Nil when all state is known.
-    func untrackedStateQuery(_ wanted: SessionSettings) -> SessionSetupStep? {
+    func untrackedStateQuery(_ wanted: ProxySessionSettings) -> BackendSetupStatement? {
         guard untracked != UntrackedSessionState() else { return nil }
         if let step = track(wanted, at: .leader) { return step }
         return untracked.hasVariables
-            ? SessionSetupStep(untracked.statement, .readVariables)
-            : SessionSetupStep(UntrackedSessionState.temporaryTablesQuery, .readTables)
+            ? BackendSetupStatement(untracked.statement, .readVariables)
+            : BackendSetupStatement(UntrackedSessionState.temporaryTablesQuery, .readTables)
     }
 
     /// The next statement that replays the session's settings on this connection. Nil when it has them all.
-    mutating func nextSetupStep(_ wanted: SessionSettings, at role: BackendRole, writes: Bool) -> SessionSetupStep? {
+    mutating func nextSetupStep(_ wanted: ProxySessionSettings, at role: BackendRole, writes: Bool)
+        -> BackendSetupStatement?
+    {
         if let settingsBeforeReset {
             self.settingsBeforeReset = nil
             if wanted.hasSameValues(as: settingsBeforeReset) {
@@ -102,16 +104,18 @@ struct BackendSessionState {
                 needsReset = true
             }
         }
-        if needsReset { return SessionSetupStep(Command.resetConnection, ByteBuffer(), .reset, .onePacket) }
+        if needsReset {
+            return BackendSetupStatement(MySQLCommandCode.resetConnection, ByteBuffer(), .reset, .onePacket)
+        }
         if let step = track(wanted, at: role) { return step }
         if settings.isReadOnly, writes {
             // Resetting the version replays the client's own tx_read_only, if any.
-            return SessionSetupStep(
+            return BackendSetupStatement(
                 "SET SESSION tx_read_only=DEFAULT", then { ($0.isReadOnly, $0.version) = (false, 0) })
         }
         if let names = wanted.names, settings.namesVersion < names.version {
             // SET NAMES can assign other variables too, so all variables and a replica's modes are replayed after it.
-            return SessionSetupStep(
+            return BackendSetupStatement(
                 names.value,
                 then {
                     ($0.namesVersion, $0.version) = (names.version, 0)
@@ -120,16 +124,18 @@ struct BackendSessionState {
         }
         if settings.version < wanted.version {
             if let statement = wanted.statement(since: settings.version, at: role) {
-                return SessionSetupStep(statement, then { $0.version = wanted.version })
+                return BackendSetupStatement(statement, then { $0.version = wanted.version })
             }
             settings.version = wanted.version
         }
         if let schema = wanted.schema, schema != settings.schema {
-            return SessionSetupStep(Command.initDatabase, ByteBuffer(string: schema), then { $0.schema = schema })
+            return BackendSetupStatement(
+                MySQLCommandCode.initDatabase, ByteBuffer(string: schema), then { $0.schema = schema })
         }
         if let isOn = wanted.multiStatements, isOn != settings.multiStatements {
-            return SessionSetupStep(
-                Command.setOption, ByteBuffer(bytes: [isOn ? 0 : 1, 0]), then { $0.multiStatements = isOn }, .onePacket)
+            return BackendSetupStatement(
+                MySQLCommandCode.setOption, ByteBuffer(bytes: [isOn ? 0 : 1, 0]), then { $0.multiStatements = isOn },
+                .onePacket)
         }
         return nil
     }
@@ -144,7 +150,7 @@ struct BackendSessionState {
     }
 
     /// Records that the client has reset its session, while this connection has not been reset yet.
-    mutating func willReset(from session: SessionSettings) {
+    mutating func willReset(from session: ProxySessionSettings) {
         // Nothing has run on this connection since the client's last reset.
         if settingsBeforeReset != nil { return }
         let hasAll = settings.version == session.version && settings.tracking == .proxy && !needsReset
@@ -154,7 +160,7 @@ struct BackendSessionState {
         statements = [:]
     }
 
-    func then(_ change: (inout ConnectionSettings) -> Void) -> SessionSetupStep.Purpose {
+    func then(_ change: (inout AppliedSessionSettings) -> Void) -> BackendSetupStatement.Purpose {
         var settings = settings
         change(&settings)
         return .settings(settings)
@@ -162,7 +168,7 @@ struct BackendSessionState {
 }
 
 /// The settings that a connection was given.
-struct ConnectionSettings: Equatable {
+struct AppliedSessionSettings: Equatable {
     /// Who last set `session_track_…`, which decides what the server reports.
     enum SessionTrackingOwner {
         case nobody
@@ -178,30 +184,30 @@ struct ConnectionSettings: Equatable {
     var version: UInt64 = 0
     var multiStatements: Bool?
     var ignoresSpace = false
-    /// The proxy has set `tx_read_only`, so that a retried command cannot write (``ClientCommand/isRetry``).
+    /// The proxy has set `tx_read_only`, so that a retried command cannot write (``InFlightClientCommand/isRetry``).
     var isReadOnly = false
     /// The ``version`` at which the proxy set `wsrep_sync_wait`. The client may have changed it since.
     var syncWaitVersion: UInt64?
 }
 
 /// A statement of the proxy's own that prepares a connection for the client's command.
-struct SessionSetupStep: Equatable {
+struct BackendSetupStatement: Equatable {
     enum Purpose: Equatable {
         /// The connection has these settings afterwards.
-        case settings(ConnectionSettings)
+        case settings(AppliedSessionSettings)
         case reset
         /// Reads the `session_track_…` settings that the client chose.
         case readTracking
         /// Makes the server report session variables whose changes it has not reported.
         case readVariables
-        /// Reads the server's default isolation level into ``SessionStateMachine/defaultIsolation``.
+        /// Reads the server's default isolation level into ``ProxySessionMachine/defaultIsolation``.
         case readIsolation
         /// Asks whether the session has made temporary tables.
         case readTables
         case prepare(UInt32)
         /// Asks the leader for the session's last GTID.
         case readPosition
-        /// Reads the leader's GTID position. The result goes to ``SessionStateMachine/leaderReported(_:)``.
+        /// Reads the leader's GTID position. The result goes to ``ProxySessionMachine/leaderReported(_:)``.
         case readLeaderPosition
         /// Waits until the replica has applied the session's own writes, or those of other sessions.
         case awaitPosition(GTIDPosition, isOwn: Bool)
@@ -209,11 +215,11 @@ struct SessionSetupStep: Equatable {
 
     let payload: ByteBuffer
     let purpose: Purpose
-    let shape: ResponseShape
+    let shape: MySQLResponseKind
 
-    init(_ command: UInt8, _ body: ByteBuffer, _ purpose: Purpose, _ shape: ResponseShape = .results) {
+    init(_ command: UInt8, _ body: ByteBuffer, _ purpose: Purpose, _ shape: MySQLResponseKind = .results) {
         (self.payload, self.purpose, self.shape) = (.command(command, body), purpose, shape)
     }
 
-    init(_ text: String, _ purpose: Purpose) { self.init(Command.query, ByteBuffer(string: text), purpose) }
+    init(_ text: String, _ purpose: Purpose) { self.init(MySQLCommandCode.query, ByteBuffer(string: text), purpose) }
 }

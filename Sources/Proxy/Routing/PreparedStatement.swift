@@ -9,7 +9,7 @@ import Statements
 struct PreparedStatement {
     /// The SQL text; nil if it is too long to keep. The statement then cannot be prepared on another connection.
     var text: ByteBuffer?
-    var summary = StatementSummary.unknown
+    var summary = StatementClassification.unknown
     let parameterCount: Int
     /// The column definitions that the client has.
     var columns: ColumnDefinitionsDigest?
@@ -46,7 +46,7 @@ struct BackendPreparedStatement {
 }
 
 /// A session's prepared statements, keyed by the statement ids that the client knows.
-struct PreparedStatementTable {
+struct PreparedStatementsByID {
     static let ownIDs: ClosedRange<UInt32> = 0x4000_0000...0x7FFF_FFFF
 
     var byID: [UInt32: PreparedStatement] = [:]

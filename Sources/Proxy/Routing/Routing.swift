@@ -3,7 +3,7 @@ import NIOCore
 import Statements
 
 /// The databases that a session can use now.
-struct AvailableServers: Equatable {
+struct BackendAvailability: Equatable {
     /// Nil while there is no leader.
     var leaderEpoch: UInt64?
     var hasReplica = false
@@ -17,7 +17,7 @@ struct AvailableServers: Equatable {
 }
 
 /// Routes a command to the leader or a replica, according to the state on the session's connections.
-extension SessionStateMachine {
+extension ProxySessionMachine {
     enum Route: Equatable {
         case to(BackendRole)
         case awaitLeader
@@ -26,15 +26,15 @@ extension SessionStateMachine {
     }
 
     /// Session state that pins reads to the leader: through a view or a lock, any read can depend on it.
-    private static let leaderPinningEffects: StatementEffects = [
+    private static let leaderPinningEffects: StatementSessionEffects = [
         .leaderOnly, .temporaryTable, .nextTransaction, .tableLocks, .userVariables, .serverState, .opaque,
     ]
     /// The statement effects that are refused in a READ ONLY transaction on a replica.
-    private static let unsupportedOnReplica: StatementEffects = [
+    private static let unsupportedOnReplica: StatementSessionEffects = [
         .userVariables, .temporaryTable, .serverState, .leaderOnly, .lastInsertID, .unreported, .tracking,
     ]
 
-    func route(_ request: ClientCommand) -> Route {
+    func route(_ request: InFlightClientCommand) -> Route {
         let summary = request.summary
         if replica?.isInTransaction == true {
             return summary.effects.isDisjoint(with: Self.unsupportedOnReplica) ? .to(.replica) : .refuse
@@ -72,17 +72,17 @@ extension SessionStateMachine {
 /// them go to the leader (decision 32).
 ///
 /// No transaction is open at the replica meanwhile. The client sees the flags that one server would send.
-extension SessionStateMachine {
-    static let isolationQuery = SessionSetupStep("SELECT @@global.tx_isolation", .readIsolation)
+extension ProxySessionMachine {
+    static let isolationQuery = BackendSetupStatement("SELECT @@global.tx_isolation", .readIsolation)
     private static let ownSnapshots: Set<String> = ["READ-COMMITTED", "READ-UNCOMMITTED"]
 
     /// Whether a replica could serve this read of an `autocommit = 0` session, if the isolation level allows.
-    func isReadBeforeWrite(_ request: ClientCommand) -> Bool {
+    func isReadBeforeWrite(_ request: InFlightClientCommand) -> Bool {
         !flags.contains(.autocommit) && leader?.isInTransaction != true && request.summary.route == .replica
             && !request.wantsLeader && replica?.isInTransaction != true && reads.consistency != .leader
     }
 
-    func mayReadOnReplicaBeforeWrite(_ request: ClientCommand) -> Bool {
+    func mayReadOnReplicaBeforeWrite(_ request: InFlightClientCommand) -> Bool {
         guard isReadBeforeWrite(request) else { return false }
         let own = settings.variables["tx_isolation"] ?? settings.variables["transaction_isolation"]
         return Self.ownSnapshots.contains(own?.value ?? defaultIsolation ?? "")
@@ -98,13 +98,13 @@ extension SessionStateMachine {
     }
 }
 
-extension ServerStatus {
+extension ServerStatusFlags {
     /// The status flags that a server with `autocommit = 0` would send after a read.
-    var withOpenTransaction: ServerStatus { subtracting(.autocommit).union(.inTransaction) }
+    var withOpenTransaction: ServerStatusFlags { subtracting(.autocommit).union(.inTransaction) }
 }
 
 /// Why a statement was routed to the leader or a replica, as `SHOW WOLFSCALE ROUTE` reports it.
-enum RouteReason: String {
+enum QueryRouteReason: String {
     case nothing = "the session has sent no statement yet"
     case reads = "a follower can answer it"
     case tableLocks = "the session holds LOCK TABLES"
@@ -120,9 +120,9 @@ enum RouteReason: String {
     case sessionState = "the session has user variables, temporary tables, locks or settings that only the leader has"
 }
 
-extension SessionStateMachine {
+extension ProxySessionMachine {
     /// Explains a routing decision. Keep it in step with ``route(_:)``.
-    func reason(for request: ClientCommand, at role: BackendRole) -> RouteReason {
+    func reason(for request: InFlightClientCommand, at role: BackendRole) -> QueryRouteReason {
         if role == .replica { return .reads }
         if leader?.heldState.contains(.tableLocks) == true { return .tableLocks }
         if request.summary.effects.contains(.writes) { return .writes }
@@ -140,7 +140,7 @@ extension SessionStateMachine {
     }
 
     /// Rewrites `SHOW WOLFSCALE ROUTE` into a SELECT of constants for a database to answer. Nil for other statements.
-    func routeQuery(for request: ClientCommand) -> ByteBuffer? {
+    func routeQuery(for request: InFlightClientCommand) -> ByteBuffer? {
         guard request.summary.verb == .show, let text = request.text, text.readableBytes < 64,
             String(buffer: text).uppercased().split(whereSeparator: { $0.isWhitespace || $0 == ";" })
                 == ["SHOW", "WOLFSCALE", "ROUTE"]

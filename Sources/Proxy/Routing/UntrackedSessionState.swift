@@ -37,7 +37,7 @@ struct UntrackedSessionState: Equatable {
         "SELECT VARIABLE_VALUE FROM information_schema.SESSION_STATUS WHERE VARIABLE_NAME='COM_CREATE_TEMPORARY_TABLE'"
 }
 
-extension SessionStateMachine {
+extension ProxySessionMachine {
     /// Queries the leader before another server takes over. Nil if no session state is untracked.
     mutating func fetchUntrackedState() -> Action? {
         guard let leader, leader.isReady, let step = leader.untrackedStateQuery(settings) else { return nil }
@@ -45,7 +45,7 @@ extension SessionStateMachine {
     }
 
     /// Records the session state that a finished command may have changed without the leader reporting it.
-    mutating func recordUntrackedState(_ request: ClientCommand, failed: Bool) {
+    mutating func recordUntrackedState(_ request: InFlightClientCommand, failed: Bool) {
         let effects = request.summary.effects
         if request.summary.mayCreateTemporaryTables {
             leader?.untracked.mayHaveTables = true
@@ -53,7 +53,7 @@ extension SessionStateMachine {
         }
         guard !failed, !effects.isDisjoint(with: [.tracking, .unreported]) else { return }
         if let names = assignedVariables(request) {
-            leader?.untracked.variables.formUnion(names.subtracting(SessionSettings.ignored))
+            leader?.untracked.variables.formUnion(names.subtracting(ProxySessionSettings.ignored))
             let isDrivers = effects.contains(.tracking) || names == ["sql_select_limit"]
             if isDrivers, leader?.untracked.variables.isEmpty == false { leader?.untracked.isDue = true }
         } else {
@@ -61,9 +61,9 @@ extension SessionStateMachine {
         }
     }
 
-    private func assignedVariables(_ request: ClientCommand) -> Set<String>? {
+    private func assignedVariables(_ request: InFlightClientCommand) -> Set<String>? {
         guard let text = request.statement.map({ statements.byID[$0]?.text }) ?? request.text else { return nil }
-        return text.withUnsafeReadableBytes { AssignedVariables.names(in: $0, dialect: dialect) }
+        return text.withUnsafeReadableBytes { SetVariableNameParser.names(in: $0, dialect: dialect) }
     }
 
     /// Whether a reported variable only has its value for the current `SET STATEMENT … FOR …`.

@@ -4,7 +4,7 @@ import Logging
 import MariaDBWire
 import NIOCore
 
-/// Opens and closes the session's database connections, following the records in its ``SessionStateMachine``.
+/// Opens and closes the session's database connections, following the records in its ``ProxySessionMachine``.
 extension ProxySession {
     func connection(_ role: BackendRole) -> BackendConnection? { role == .leader ? leader : replica }
 
@@ -73,15 +73,15 @@ extension ProxySession {
     private func dialAddress(to address: BackendAddress, isEncrypted: Bool) -> BackendAddress {
         guard case .local(_, let host, let port) = address,
             isEncrypted || headerForDatabases != nil || login.secret == .relayed
-                || !mayLogIn(from: DatabaseVisibleAddress.socket)
+                || !mayLogIn(from: SourceAddressSeenByBackend.socket)
         else { return address }
         return .tcp(host: host, port: port)
     }
 
     private func isReached(by dialAddress: BackendAddress, seenAs visible: String) -> Bool {
         switch dialAddress {
-        case .local: visible == DatabaseVisibleAddress.socket
-        case .tcp: visible != DatabaseVisibleAddress.socket
+        case .local: visible == SourceAddressSeenByBackend.socket
+        case .tcp: visible != SourceAddressSeenByBackend.socket
         case .member: true
         }
     }
@@ -156,10 +156,10 @@ extension ProxySession {
 
     /// Handles an unsolicited packet: the error with which the database closes the connection.
     func receiveUnsolicited(_ backend: BackendConnection, _ bytes: inout ByteBuffer) {
-        var decoder = PacketDecoder(payloadBytesMax: 1 << 16)
-        do throws(WireError) {
+        var decoder = MySQLPacketDecoder(payloadBytesMax: 1 << 16)
+        do throws(MySQLProtocolError) {
             guard let packet = try decoder.next(from: &bytes) else { return }
-            let error = try ServerError(packet.payload)
+            let error = try MySQLErrorPacket(packet.payload)
             logger.info("a database closed a session", metadata: ["at": "\(backend.address)", "error": "\(error)"])
             let epoch = backend.epoch
             guard backend === leader, error.code == Self.connectionWasKilled else { return }

@@ -25,7 +25,7 @@ extension ProxySession {
 
     func requestPosition(of backend: BackendConnection) {
         worker.positionRequests.add(
-            LeaderPositionRequests.Waiter(connection: backend, isSynced: machine.syncsAtLeader) { [self] in
+            LeaderGTIDQueryBatcher.Waiter(connection: backend, isSynced: machine.syncsAtLeader) { [self] in
                 leader === backend && machine.leader?.step?.purpose == .readLeaderPosition
             } resume: { [self] position in
                 drive { $0.leaderReported(position) }
@@ -34,8 +34,9 @@ extension ProxySession {
 
     /// - Parameter isOwn: The position is the session's own. A client can set any position, so a timeout does not mark
     ///   the replica as lagging.
-    func awaitPosition(_ position: GTIDPosition, isOwn: Bool, by step: SessionSetupStep, at backend: BackendConnection)
-    {
+    func awaitPosition(
+        _ position: GTIDPosition, isOwn: Bool, by step: BackendSetupStatement, at backend: BackendConnection
+    ) {
         let address = backend.address
         if worker[address].applied.covers(position) { return drive { $0.answered(.value("0"), at: .replica) } }
         let waits = isOwn || worker[address].allowsWait(now: eventLoop.now)
@@ -57,7 +58,7 @@ extension ProxySession {
 ///
 /// A read only gets the answer to a request that was sent after it began. Requests overlap, so that a read over a WAN
 /// waits for one round trip, not two. Each runs on the connection of one waiting session.
-final class LeaderPositionRequests {
+final class LeaderGTIDQueryBatcher {
     struct Waiter {
         let connection: BackendConnection
         /// The connection has `wsrep_sync_wait`, so its position includes the writes on other Galera nodes.
@@ -68,7 +69,7 @@ final class LeaderPositionRequests {
         let resume: (GTIDPosition?) -> Void
     }
 
-    private unowned let worker: ProxyWorker
+    private unowned let worker: ProxyEventLoopState
     private var queued: [Waiter] = []
     private var inFlight = 0
     private var timer: Scheduled<Void>?
@@ -76,7 +77,7 @@ final class LeaderPositionRequests {
     /// The minimum interval between overlapping position requests.
     private static let spacing = TimeAmount.milliseconds(2)
 
-    init(worker: ProxyWorker) { self.worker = worker }
+    init(worker: ProxyEventLoopState) { self.worker = worker }
 
     func add(_ waiter: Waiter) {
         queued.append(waiter)
@@ -106,7 +107,7 @@ final class LeaderPositionRequests {
         inFlight += 1
         worker.counters.positionRequests += 1
         let gaps = worker.shared.writes.current.gaps
-        sender.connection.run(SessionSetupStep.leaderPosition.payload, shape: .results) { [self] answer in
+        sender.connection.run(BackendSetupStatement.leaderPosition.payload, shape: .results) { [self] answer in
             guard case .value(let text?) = answer, let whole = GTIDPosition(text) else {
                 finish(retrying: others)
                 if sender.isWaiting() { sender.resume(nil) }
@@ -131,7 +132,7 @@ final class LeaderPositionRequests {
 }
 
 /// What one event loop has learned about a replica from its sessions' waits.
-struct ReplicaProgress {
+struct ReplicaApplyProgress {
     /// The replica certainly has these transactions.
     private(set) var applied = GTIDPosition()
     /// Set while the replica is lagging: when the next read may wait for it.

@@ -35,14 +35,14 @@ extension ProxySession {
                 }
                 return kill(at: found.target, victim: query ? nil : found.session)
             }
-            findElsewhere(KillTargetQuery(connection: id, endsClient: !query))
+            findElsewhere(KillTargetLookup(connection: id, endsClient: !query))
         }
     }
 
     /// Looks for the KILL's victim on the other members' proxies.
-    private func findElsewhere(_ question: KillTargetQuery) {
+    private func findElsewhere(_ question: KillTargetLookup) {
         let proxy = ProxyConnectionID.proxy(of: question.connection)
-        let promise = eventLoop.makePromise(of: (SessionLocation, BackendAddress?)?.self)
+        let promise = eventLoop.makePromise(of: (SessionBackendThread, BackendAddress?)?.self)
         promise.completeWithTask { [finder = worker.shared.finder] in await finder?.find(question, at: proxy) }
         promise.futureResult.whenComplete { [self] result in
             guard machine.phase == .ready, machine.current != nil else { return }
@@ -53,7 +53,7 @@ extension ProxySession {
         }
     }
 
-    private func target(_ location: SessionLocation, _ replica: BackendAddress?) -> KillTarget? {
+    private func target(_ location: SessionBackendThread, _ replica: BackendAddress?) -> KillTarget? {
         if location.isAtLeader {
             return view.leader.map {
                 KillTarget(threadID: location.thread, address: $0.address, isReplica: false, epoch: $0.epoch)

@@ -8,7 +8,7 @@ import TLS
 /// What the proxy knows about a client from its connection and its login.
 struct ClientLoginState {
     let salt = NativePassword.makeSalt()
-    var decoder = PacketDecoder(payloadBytesMax: ProxySession.loginBytesMax)
+    var decoder = MySQLPacketDecoder(payloadBytesMax: ProxySession.loginBytesMax)
     /// The sequence number of the next login packet to the client.
     var sequence: UInt8 = 0
     var handshake: HandshakeResponse?
@@ -17,7 +17,7 @@ struct ClientLoginState {
     var certificateFingerprint: [UInt8]?
     var isEncrypted: Bool { certificateFingerprint != nil }
     /// The client's address and the proxy's, or those of a PROXY header. Nil without TCP.
-    var ends: ConnectionEndpoints?
+    var ends: TCPAddressPair?
     /// True until the client's first bytes were checked for a PROXY header.
     var mayGetProxyHeader = true
     /// The accounts with the client's user name, and the host pattern of the one that matched.
@@ -47,13 +47,13 @@ extension ProxySession {
     }
 
     /// The capabilities of MariaDB 10.11, except TLS, which is added if the proxy has a certificate.
-    static let capabilities = Capabilities(rawValue: 0x81FF_F7FE)
+    static let capabilities = MySQLCapabilities(rawValue: 0x81FF_F7FE)
         .union([.progress, .bulkExecute, .extendedMetadata, .cachedMetadata])
         .subtracting(.tls)
 
     func receiveLogin() {
         guard !login.mayGetProxyHeader || takeProxyHeader() else { return }
-        do throws(WireError) {
+        do throws(MySQLProtocolError) {
             guard let packet = try login.decoder.next(from: &input) else { return }
             login.sequence = packet.sequence &+ 1
             switch machine.phase {
@@ -66,7 +66,7 @@ extension ProxySession {
         } catch { refuse(1043, "08S01", "Bad handshake: \(error)") }
     }
 
-    private func receiveHello(_ payload: ByteBuffer) throws(WireError) {
+    private func receiveHello(_ payload: ByteBuffer) throws(MySQLProtocolError) {
         if !login.isEncrypted, HandshakeResponse.isTLSRequest(payload) { return encrypt() }
         guard login.isEncrypted || !worker.configuration.requiresTLS else {
             return refuse(
@@ -119,7 +119,7 @@ extension ProxySession {
     /// - Parameter isFresh: Whether the accounts were just reloaded. If not, a refusal reloads them and retries.
     private func decide(_ found: [ProxyAccount], isFresh: Bool, reply: [UInt8]) {
         let user = login.handshake?.user ?? ""
-        let decision = LoginDecision.make(
+        let decision = ProxyLoginDecision.make(
             accounts: found, user: user, address: login.clientAddress,
             resolvesLoopback: worker.configuration.resolvesLoopback,
             reply: reply, salt: login.salt)
@@ -168,7 +168,7 @@ extension ProxySession {
     }
 
     private func account(from address: String) -> ProxyAccount? {
-        LoginDecision.account(
+        ProxyLoginDecision.account(
             of: login.accounts, user: login.handshake?.user ?? "", address: address,
             resolvesLoopback: worker.configuration.resolvesLoopback)
     }
@@ -214,7 +214,7 @@ extension ProxySession {
         // Bytes after the SSL request belong to the TLS handshake and must never pass for decrypted input.
         let rest = input
         input = ByteBuffer()
-        login.decoder = PacketDecoder(payloadBytesMax: Self.loginBytesMax)
+        login.decoder = MySQLPacketDecoder(payloadBytesMax: Self.loginBytesMax)
         if rest.readableBytes > 0 { context.pipeline.fireChannelRead(rest) }
     }
 
@@ -264,7 +264,7 @@ extension ProxySession {
     /// Switches to the compressed protocol, which starts after the login's OK packet.
     private func compress() {
         guard let context else { return close() }
-        let handler = CompressionHandler(tools: worker.zlibStreams, rest: input)
+        let handler = MySQLCompressionHandler(tools: worker.zlibStreams, rest: input)
         compression = handler
         input = ByteBuffer()
         do { try context.pipeline.syncOperations.addHandler(handler, position: .before(self)) } catch { close() }
@@ -292,13 +292,13 @@ extension ProxySession {
         if response.capabilities.contains(.connectAttributes) {
             response.attributes = bytes.readableBytes > 0 ? bytes : nil
         }
-        machine = SessionStateMachine(worker.configuration)
+        machine = ProxySessionMachine(worker.configuration)
         closeDroppedConnections()
         take(response)
         // MariaDB honours CLIENT_IGNORE_SPACE only at the first login.
         machine.settings.ignoresSpace = false
         login.sequence = 1
-        login.decoder = PacketDecoder(payloadBytesMax: Self.loginBytesMax)
+        login.decoder = MySQLPacketDecoder(payloadBytesMax: Self.loginBytesMax)
         authenticate(plugin: plugin, reply: Array(buffer: reply))
     }
 

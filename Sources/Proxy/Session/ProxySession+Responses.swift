@@ -13,9 +13,9 @@ extension ProxySession: BackendConnectionDelegate {
             if streaming == nil { backend.flush() } else { stream() }
             return complete()
         }
-        let hasColumns = machine.current?.statement != nil || machine.current?.command == Command.prepare
+        let hasColumns = machine.current?.statement != nil || machine.current?.command == MySQLCommandCode.prepare
         let isCached = hasColumns && backend.capabilities.contains(.cachedMetadata)
-        response.reader = ResponseReader(shape, capabilities: backend.capabilities, digestsColumns: isCached)
+        response.reader = MySQLResponseScanner(shape, capabilities: backend.capabilities, digestsColumns: isCached)
         response.reader.reportsOmittedColumns = isCached && machine.missingDefinitions != nil
         response.renumbering = nil
         if streaming == nil { worker.flushes.add(backend) } else { stream() }
@@ -97,7 +97,7 @@ extension ProxySession: BackendConnectionDelegate {
                 let number = bytes.getInteger(at: bytes.readerIndex + payload.lowerBound - 1, as: UInt8.self) ?? 1
                 forward(&bytes, count)
                 count = 0
-                streaming = PacketStreamScanner(
+                streaming = PacketBoundaryScanner(
                     until: .emptyPacket, numbersFrom: compression == nil ? nil : number &+ 1)
                 flush()
                 if input.readableBytes > 0 { stream() }
@@ -123,7 +123,7 @@ extension ProxySession: BackendConnectionDelegate {
     }
 
     /// Reads an OK or EOF packet, and strips the session state changes that only the proxy subscribed to.
-    private func takeStatusPacket(_ bytes: inout ByteBuffer, _ count: Int, _ status: StatusPacket, checksBinlog: Bool)
+    private func takeStatusPacket(_ bytes: inout ByteBuffer, _ count: Int, _ status: OKOrEOFPacket, checksBinlog: Bool)
         -> ByteBuffer?
     {
         guard let packet = bytes.readSlice(length: PacketFraming.headerBytes + count) else { return nil }
@@ -159,7 +159,7 @@ extension ProxySession: BackendConnectionDelegate {
         else { return close() }
         // Set the column count packet's "metadata follows" byte.
         packet.setInteger(UInt8(1), at: packet.writerIndex - 1)
-        response.renumbering = PacketStreamScanner(
+        response.renumbering = PacketBoundaryScanner(
             until: .none, numbersFrom: packet.getInteger(at: packet.readerIndex + 3) ?? 1)
         forward(packet)
         forward(definitions)

@@ -3,8 +3,8 @@ import Logging
 import MariaDBWire
 import NIOCore
 
-/// One client's channel handler. It feeds events to the ``SessionStateMachine`` and executes its actions.
-final class ProxySession: ChannelInboundHandler, DeferredFlushable, @unchecked Sendable {  // confined to the loop
+/// One client's channel handler. It feeds events to the ``ProxySessionMachine`` and executes its actions.
+final class ProxySession: ChannelInboundHandler, DeferredFlushConnection, @unchecked Sendable {  // confined to the loop
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
 
@@ -16,16 +16,16 @@ final class ProxySession: ChannelInboundHandler, DeferredFlushable, @unchecked S
 
     /// The parser state of the response that is being forwarded to the client.
     struct ForwardedResponse {
-        var reader = ResponseReader(.results, capabilities: [])
+        var reader = MySQLResponseScanner(.results, capabilities: [])
         /// Rewrites a response's sequence numbers after the proxy has inserted packets.
-        var renumbering: PacketStreamScanner?
+        var renumbering: PacketBoundaryScanner?
     }
 
     private enum InputLoopState { case idle, running, rerunRequested }
 
-    let worker: ProxyWorker
+    let worker: ProxyEventLoopState
     let connectionID: UInt32
-    var machine: SessionStateMachine
+    var machine: ProxySessionMachine
     /// The version of the shared confirmed writes that was last copied to ``ReadConsistencyState/confirmed``.
     private var writesVersion: UInt64 = 0
     var context: ChannelHandlerContext?
@@ -34,7 +34,7 @@ final class ProxySession: ChannelInboundHandler, DeferredFlushable, @unchecked S
 
     var login = ClientLoginState()
     var timers = Timers()
-    var compression: CompressionHandler?
+    var compression: MySQLCompressionHandler?
 
     // MARK: Databases
 
@@ -46,7 +46,7 @@ final class ProxySession: ChannelInboundHandler, DeferredFlushable, @unchecked S
     var activeBackend: BackendConnection?
     var response = ForwardedResponse()
     /// Set while the rest of a large command, or a LOAD DATA LOCAL file, is forwarded to ``activeBackend``.
-    var streaming: PacketStreamScanner?
+    var streaming: PacketBoundaryScanner?
     var pendingKill: PendingKill?
     /// A KILL CONNECTION for this session has passed through a proxy.
     var isKilled = false
@@ -63,34 +63,34 @@ final class ProxySession: ChannelInboundHandler, DeferredFlushable, @unchecked S
     static let largeHeadBytes = 192 << 10
     static let inputBytesMax = 256 << 10
 
-    init(worker: ProxyWorker, connectionID: UInt32) {
+    init(worker: ProxyEventLoopState, connectionID: UInt32) {
         self.worker = worker
         self.connectionID = connectionID
-        machine = SessionStateMachine(worker.configuration)
+        machine = ProxySessionMachine(worker.configuration)
     }
 
-    var view: ProxyView { worker.view }
+    var view: ProxyClusterView { worker.view }
     var logger: Logger { worker.logger }
     var eventLoop: any EventLoop { worker.eventLoop }
 
     // MARK: Executing the state machine's actions
 
-    func drive(_ event: (inout SessionStateMachine) -> SessionStateMachine.Action) {
+    func drive(_ event: (inout ProxySessionMachine) -> ProxySessionMachine.Action) {
         machine.servers = servers
         perform(event(&machine))
     }
 
     func advance() { drive { $0.next() } }
 
-    var servers: AvailableServers {
-        AvailableServers(
+    var servers: BackendAvailability {
+        BackendAvailability(
             leaderEpoch: view.leader?.epoch,
             hasReplica: login.secret != .relayed && view.replicas.contains { mayTry($0.address) },
             isLeaderCertain: worker.shared.trustsLeader,
             hasLease: worker.shared.hasSiteLease, isDraining: view.drain != nil, isGalera: view.bridgedDomains != nil)
     }
 
-    func perform(_ action: SessionStateMachine.Action) {
+    func perform(_ action: ProxySessionMachine.Action) {
         closeDroppedConnections()
         switch action {
         case .wait: break
@@ -145,7 +145,7 @@ final class ProxySession: ChannelInboundHandler, DeferredFlushable, @unchecked S
         (timers.failoverWait, timers.pause) = (nil, nil)
     }
 
-    private func run(_ step: SessionSetupStep, at role: BackendRole) {
+    private func run(_ step: BackendSetupStatement, at role: BackendRole) {
         guard let backend = connection(role) else { return close() }
         if case .awaitPosition(let position, let isOwn) = step.purpose {
             return awaitPosition(position, isOwn: isOwn, by: step, at: backend)
@@ -162,7 +162,7 @@ final class ProxySession: ChannelInboundHandler, DeferredFlushable, @unchecked S
         }
     }
 
-    private func finish(_ reply: SessionStateMachine.Reply) {
+    private func finish(_ reply: ProxySessionMachine.Reply) {
         stopWaiting()
         // If the client is still sending a large command, its rest would be parsed as the next command.
         let isCut = streaming != nil
@@ -180,7 +180,7 @@ final class ProxySession: ChannelInboundHandler, DeferredFlushable, @unchecked S
 
     func channelActive(context: ChannelHandlerContext) {
         worker.opened(self)
-        login.ends = ConnectionEndpoints(accepted: context.channel)
+        login.ends = TCPAddressPair(accepted: context.channel)
         startLoginTimeout()
         greet()
     }
@@ -249,7 +249,7 @@ final class ProxySession: ChannelInboundHandler, DeferredFlushable, @unchecked S
         let isLarge = count > Self.inspectedBytesMax
         let needed = PacketFraming.headerBytes + (isLarge ? Self.largeHeadBytes : count)
         guard input.readableBytes >= needed else { return false }
-        var counter = PacketStreamScanner(until: .shortPacket, numbersFrom: compression == nil ? nil : 0)
+        var counter = PacketBoundaryScanner(until: .shortPacket, numbersFrom: compression == nil ? nil : 0)
         guard let packet = isLarge ? counter.take(from: &input) : input.readSlice(length: needed) else { return false }
         if isLarge, !counter.isEnded { streaming = counter }
         if input.readableBytes == 0 { input = ByteBuffer() }
@@ -297,7 +297,7 @@ final class ProxySession: ChannelInboundHandler, DeferredFlushable, @unchecked S
         return payload
     }
 
-    func answer(_ reply: SessionStateMachine.Reply, sequence: UInt8 = 1) {
+    func answer(_ reply: ProxySessionMachine.Reply, sequence: UInt8 = 1) {
         switch reply {
         case .nothing: break
         case .ok: answer(okPayload, sequence: sequence)

@@ -18,13 +18,13 @@ package final class ProxySharedState: Sendable {
     private let base: UInt32
     /// Records a failed login in the event history.
     private let journal: @Sendable (String) -> Void
-    let finder: (any SessionFinder)?
-    let writes = SharedConfirmedWrites()
+    let finder: (any KillTargetFinder)?
+    let writes = SharedCausalReadWatermark()
 
     /// - Parameter number: The member's number, which becomes part of each connection id.
     package init(
         number: UInt16, connectionsMax: Int, journal: @escaping @Sendable (String) -> Void = { _ in },
-        finder: (any SessionFinder)? = nil
+        finder: (any KillTargetFinder)? = nil
     ) {
         self.journal = journal
         self.connectionsMax = connectionsMax
@@ -32,14 +32,14 @@ package final class ProxySharedState: Sendable {
         base = ProxyConnectionID.base(number)
     }
 
-    private let tlsLimiter = NIOLockedValueBox(LogLimiter())
+    private let tlsLimiter = NIOLockedValueBox(LogLineRateLimiter())
 
     /// Logs a TLS failure, at most once in ten seconds.
     func warnOfTLS(_ logger: Logger, _ message: String) {
         _ = tlsLimiter.withLockedValue { $0.warn(logger, message) }
     }
 
-    private let headerLimiter = NIOLockedValueBox(LogLimiter())
+    private let headerLimiter = NIOLockedValueBox(LogLineRateLimiter())
 
     /// Logs a rejected PROXY header, at most once in ten seconds.
     func warnOfHeader(_ logger: Logger, _ message: String) {
@@ -129,7 +129,7 @@ struct FailedLoginThrottle {
     static let delay = TimeAmount.seconds(2)
     private static let addressesMax = 10_000
 
-    private var limiter = LogLimiter()
+    private var limiter = LogLineRateLimiter()
     private var counts: [String: Int] = [:]
     private var minute = NIODeadline.uptimeNanoseconds(0)
 

@@ -7,7 +7,7 @@ import Synchronization
 ///
 /// Members exchange unencrypted batches inside TLS, so each host may have its own keys, or none.
 public final class LogCipher: Sendable {
-    private let state = Mutex<(active: MasterKey?, known: [KeyID: MasterKey])>((nil, [:]))
+    private let state = Mutex<(active: MasterKey?, known: [MasterKeyID: MasterKey])>((nil, [:]))
 
     /// - Parameter active: The key that encrypts new entries; nil leaves them unencrypted.
     /// - Parameter others: Keys used only for decryption.
@@ -23,10 +23,10 @@ public final class LogCipher: Sendable {
 
     var active: MasterKey? { state.withLock { $0.active } }
 
-    func knows(_ id: KeyID) -> Bool { state.withLock { $0.known[id] != nil } }
+    func knows(_ id: MasterKeyID) -> Bool { state.withLock { $0.known[id] != nil } }
 
     /// Decrypts a stored batch.
-    func open(_ batch: Batch) throws(BatchDecodingError) -> Batch {
+    func open(_ batch: LogBatch) throws(LogBatchDecodingError) -> LogBatch {
         guard let id = batch.keyID, let encryption = batch.header.encryption else { return batch }
         guard let master = state.withLock({ $0.known[id] }) else { throw .unknownKey(id) }
         let plain = batch.withPayload { payload in
@@ -34,7 +34,7 @@ public final class LogCipher: Sendable {
                 switch encryption {
                 case .masterKey: master.directLogKey
                 case .segmentKey:
-                    master.derive(for: .log, salt: payload[BatchEncryption.idBytes..<encryption.prefixBytes])
+                    master.derive(for: .log, salt: payload[WALEncryptionFormat.idBytes..<encryption.prefixBytes])
                 }
             return key.open(
                 UnsafeRawBufferPointer(rebasing: payload[encryption.prefixBytes...]), at: batch.header.associatedData)
@@ -45,7 +45,7 @@ public final class LogCipher: Sendable {
 }
 
 /// How a stored payload is encrypted. The raw value is the batch's format version.
-enum BatchEncryption: UInt8, Sendable {
+enum WALEncryptionFormat: UInt8, Sendable {
     /// Encrypted directly with the master key. Only earlier releases write this format.
     case masterKey = 3
     case segmentKey = 4
@@ -54,28 +54,28 @@ enum BatchEncryption: UInt8, Sendable {
 
     /// The bytes before the nonce: the master key's id, and the salt of a derived key.
     var prefixBytes: Int { Self.idBytes + (self == .segmentKey ? MasterKey.saltBytes : 0) }
-    var addedBytes: Int { prefixBytes + SealingKey.addedBytes }
+    var addedBytes: Int { prefixBytes + AESGCMKey.addedBytes }
 }
 
 /// A derived key that encrypts batches of one segment.
-struct SegmentKey {
-    let masterID: KeyID
+struct SegmentEncryptionKey {
+    let masterID: MasterKeyID
     private let salt = MasterKey.randomSalt()
-    private let key: SealingKey
+    private let key: AESGCMKey
 
     init(_ master: MasterKey) {
         masterID = master.id
         key = master.derive(for: .log, salt: salt)
     }
 
-    func seal(_ batch: Batch) -> Batch {
+    func seal(_ batch: LogBatch) -> LogBatch {
         guard batch.kind.holdsRows else { return batch }
         var sealed = ByteBuffer()
-        sealed.reserveCapacity(batch.header.storedBytes + BatchEncryption.segmentKey.addedBytes)
+        sealed.reserveCapacity(batch.header.storedBytes + WALEncryptionFormat.segmentKey.addedBytes)
         sealed.writeInteger(masterID.rawValue, endianness: .little)
         sealed.writeBytes(salt)
         batch.withPayload { payload in
-            let length = payload.count + SealingKey.addedBytes
+            let length = payload.count + AESGCMKey.addedBytes
             _ = sealed.writeWithUnsafeMutableBytes(minimumWritableBytes: length) { space in
                 key.seal(payload, at: batch.header.associatedData, into: space)
                 return length
@@ -85,7 +85,7 @@ struct SegmentKey {
     }
 }
 
-extension BatchKind {
+extension LogBatchKind {
     /// Whether batches of this kind contain user data. No-ops and memberships do not, and are never encrypted.
     var holdsRows: Bool {
         switch self {
@@ -95,11 +95,11 @@ extension BatchKind {
     }
 }
 
-extension Batch {
+extension LogBatch {
     /// The master key that decrypts this batch; nil if it is not encrypted.
-    var keyID: KeyID? {
+    var keyID: MasterKeyID? {
         guard header.encryption != nil else { return nil }
-        return bytes.little(UInt32.self, at: bytes.readerIndex + header.headerBytes).map(KeyID.init)
+        return bytes.little(UInt32.self, at: bytes.readerIndex + header.headerBytes).map(MasterKeyID.init)
     }
 
     fileprivate func withPayload<Result>(_ body: (UnsafeRawBufferPointer) throws -> Result) rethrows -> Result {
@@ -108,15 +108,15 @@ extension Batch {
         }
     }
 
-    func replacing(payload: ByteBuffer, encryption: BatchEncryption?) -> Batch {
-        Batch(header, capacity: payload.readableBytes) { header, bytes in
+    func replacing(payload: ByteBuffer, encryption: WALEncryptionFormat?) -> LogBatch {
+        LogBatch(header, capacity: payload.readableBytes) { header, bytes in
             header.encryption = encryption
             bytes.writeImmutableBuffer(payload)
         }
     }
 }
 
-extension BatchHeader {
+extension LogBatchHeader {
     /// The batch's LSN and term, authenticated with its ciphertext so that swapped payloads are detected.
     fileprivate var associatedData: [UInt8] {
         withUnsafeBytes(of: (first.rawValue.littleEndian, term.rawValue.littleEndian)) { Array($0) }

@@ -5,7 +5,7 @@ import Glibc
 /// What can go wrong in the write-ahead log. The description says what happened, where, and what to do next.
 public enum WALError: Error, Hashable, Sendable {
     /// A malformed batch from a peer, or from a file whose location is reported separately.
-    case invalidBatch(BatchDecodingError)
+    case invalidBatch(LogBatchDecodingError)
     /// Entries that cannot be put into one batch, with the reason. A mistake of the caller.
     case invalidEntries(String)
     /// A limit of the format or the configuration was exceeded. The values are bytes unless `what` names another unit.
@@ -28,7 +28,7 @@ public enum WALError: Error, Hashable, Sendable {
     case badMetadata(path: String, reason: String)
     case newerFormat(path: String, version: UInt32)
     /// The log is encrypted, and the key is missing.
-    case unknownKey(path: String, key: KeyID)
+    case unknownKey(path: String, key: MasterKeyID)
     /// The requested entry was purged; the log begins at `first`.
     case purged(requested: LSN, first: LSN)
     /// The requested entry does not exist yet; the log ends at `last`.
@@ -92,7 +92,7 @@ extension WALError: CustomStringConvertible {
             "\(path) has format version \(version), which this version of the agent does not know: install the newer "
                 + "agent"
         case .unknownKey(let path, let key):
-            "\(path): \(BatchDecodingError.unknownKey(key)). Nothing was changed"
+            "\(path): \(LogBatchDecodingError.unknownKey(key)). Nothing was changed"
         case .purged(let requested, let first):
             "LSN \(requested) is no longer kept, the log begins at LSN \(first): the reader needs provisioning"
         case .beyondEnd(let requested, let last):
@@ -108,7 +108,7 @@ extension WALError: CustomStringConvertible {
     }
 }
 
-public enum BatchDecodingError: Error, Hashable, Sendable {
+public enum LogBatchDecodingError: Error, Hashable, Sendable {
     /// The input is truncated. `needed` counts from the batch's first byte.
     case incomplete(needed: Int, available: Int)
     /// Zeros where a batch should begin: unwritten space.
@@ -125,12 +125,12 @@ public enum BatchDecodingError: Error, Hashable, Sendable {
     /// The payload does not decompress to the declared size, or its entries do not fill it exactly.
     case payload(String)
     /// The batch is encrypted with a key that the log lacks.
-    case unknownKey(KeyID)
+    case unknownKey(MasterKeyID)
     /// The batch is valid, but its LSN or term does not continue the previous batch.
     case discontinuous(expected: LSN, found: LSN, term: Term)
 }
 
-extension BatchDecodingError: CustomStringConvertible {
+extension LogBatchDecodingError: CustomStringConvertible {
     public var description: String {
         switch self {
         case .incomplete(let needed, let available): "it needs \(needed) bytes, there are \(available)"

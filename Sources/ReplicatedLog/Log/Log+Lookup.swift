@@ -59,7 +59,7 @@ extension Log {
         try history(through: lsn).open.map { min($0.first.previous, lsn) } ?? lsn
     }
 
-    private func history(through lsn: LSN) throws(WALError) -> GTIDHistory {
+    private func history(through lsn: LSN) throws(WALError) -> LogGTIDTracker {
         try withConsistentLayout { () throws(WALError) in
             try monitor.withLock { state throws(WALError) in try state.checkInRange(lsn) }
             return try scan.history(through: lsn)
@@ -70,7 +70,7 @@ extension Log {
     public func term(at lsn: LSN) -> Term? { monitor.withLock { $0.term(at: lsn) } }
 }
 
-extension LogState {
+extension WALSharedState {
     func view(of index: Int) -> LogScanner.SegmentSnapshot {
         LogScanner.SegmentSnapshot(
             segment: segments[index], layout: layout,

@@ -6,7 +6,7 @@ extension Log {
     ///
     /// Returns at least one batch, and more up to `bytesMax` in total. Empty at the end of the log; nil on a cache
     /// miss, when the caller must use ``read(from:bytesMax:)``.
-    public func cached(from: LSN, bytesMax: Int) -> [Batch]? {
+    public func cached(from: LSN, bytesMax: Int) -> [LogBatch]? {
         monitor.withLock { state in
             from == state.last.next ? [] : state.recent.from(from, bytesMax: bytesMax)
         }
@@ -17,10 +17,10 @@ extension Log {
     ///
     /// Returns at least one batch, and more up to `bytesMax` in total or the end of the segment. Empty at the end of
     /// the log.
-    public func read(from: LSN, bytesMax: Int) throws(WALError) -> [Batch] {
+    public func read(from: LSN, bytesMax: Int) throws(WALError) -> [LogBatch] {
         try withConsistentLayout { () throws(WALError) in
             enum ReadSource {
-                case memory([Batch])
+                case memory([LogBatch])
                 case disk(LogScanner.SegmentSnapshot)
             }
             let source: ReadSource = try monitor.withLock { state throws(WALError) in
@@ -39,13 +39,13 @@ extension Log {
     }
 
     private func readFromDisk(_ from: LSN, _ view: LogScanner.SegmentSnapshot, bytesMax: Int) throws(WALError)
-        -> [Batch]
+        -> [LogBatch]
     {
         let segment = view.segment
         let offset = hints.offset(of: from, in: segment, layout: view.layout) ?? segment.start(for: from).offset
         let window = min(max(bytesMax, Self.readWindowBytes.lowerBound), Self.readWindowBytes.upperBound)
         var scanner = try scan.scanner(of: segment, layout: view.layout, from: offset, windowBytes: window)
-        var batches: [Batch] = []
+        var batches: [LogBatch] = []
         var size = 0
         var expected = from
         do throws(WALError) {
@@ -79,7 +79,7 @@ extension Log {
 
     /// Reads up to `limit` batch headers from one segment, starting with the batch that contains `from`. Empty only at
     /// the end of the log. Payloads are neither read nor verified.
-    public func headers(from: LSN, limit: Int) throws(WALError) -> [BatchHeader] {
+    public func headers(from: LSN, limit: Int) throws(WALError) -> [LogBatchHeader] {
         try withConsistentLayout { () throws(WALError) in
             let view: LogScanner.SegmentSnapshot? = try monitor.withLock { state throws(WALError) in
                 if from == state.last.next { return nil }
@@ -87,7 +87,7 @@ extension Log {
                 return state.view(of: state.segmentIndex(of: from))
             }
             guard let view else { return [] }
-            var headers: [BatchHeader] = []
+            var headers: [LogBatchHeader] = []
             let start = from <= view.segment.last ? view.segment.start(for: from) : view.segment.atEnd
             let _: Void? = try scan.walk(view, from: start) { header, _ in
                 if header.last >= from { headers.append(header) }
@@ -111,12 +111,12 @@ extension Log {
     }
 }
 
-extension Segment {
-    fileprivate var atEnd: ScanStart { ScanStart(lsn: last.next, offset: end, history: GTIDHistory()) }
+extension WALSegment {
+    fileprivate var atEnd: SegmentScanStart { SegmentScanStart(lsn: last.next, offset: end, history: LogGTIDTracker()) }
 }
 
 /// Remembers the file offsets at which sequential readers stopped, to spare them a scan from the last index point.
-final class ReadOffsetCache: Sendable {
+final class WALReadOffsetCache: Sendable {
     private struct CachedOffset {
         let lsn: LSN
         let segment: LSN
@@ -127,7 +127,7 @@ final class ReadOffsetCache: Sendable {
     private static let hintsMax = 16
     private let hints = Mutex<[CachedOffset]>([])
 
-    func offset(of lsn: LSN, in segment: Segment, layout: UInt64) -> UInt64? {
+    func offset(of lsn: LSN, in segment: WALSegment, layout: UInt64) -> UInt64? {
         hints.withLock { hints in
             let index = hints.firstIndex { $0.lsn == lsn && $0.segment == segment.first && $0.layout == layout }
             guard let index else { return nil }
@@ -135,7 +135,7 @@ final class ReadOffsetCache: Sendable {
         }
     }
 
-    func note(_ lsn: LSN, in segment: Segment, at offset: UInt64, layout: UInt64) {
+    func note(_ lsn: LSN, in segment: WALSegment, at offset: UInt64, layout: UInt64) {
         hints.withLock { hints in
             if hints.count >= Self.hintsMax { hints.removeFirst() }
             hints.append(CachedOffset(lsn: lsn, segment: segment.first, offset: offset, layout: layout))

@@ -64,9 +64,9 @@ extension Log {
     }
 }
 
-extension LogState {
+extension WALSharedState {
     /// Drops purgeable segments from the in-memory state and returns them, oldest first.
-    fileprivate mutating func purge(through: LSN, olderThan: UInt64) -> [Segment] {
+    fileprivate mutating func purge(through: LSN, olderThan: UInt64) -> [WALSegment] {
         var count = 0
         for index in segments.indices.dropLast() {
             guard let sealedAt = segments[index].sealedAt, segments[index].last <= through, sealedAt < olderThan else {

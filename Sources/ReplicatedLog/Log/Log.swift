@@ -3,7 +3,7 @@ import Logging
 import Synchronization
 
 /// Reports that log entries have been synced to disk, or that the log has failed permanently.
-public struct DurableNotice: Sendable {
+public struct WALSyncNotice: Sendable {
     /// Everything up to this LSN is on disk.
     public let result: Result<LSN, WALError>
     /// ``Log/generation`` when the entries were appended. A notice with an older generation may refer to truncated
@@ -26,10 +26,10 @@ public struct DurableNotice: Sendable {
 public final class Log: Sendable {
     public typealias Options = WALOptions
 
-    let monitor: ConditionMonitor<LogState>
+    let monitor: MutexWithCondition<WALSharedState>
     let store: SegmentStore
     let scan: LogScanner
-    let hints = ReadOffsetCache()
+    let hints = WALReadOffsetCache()
     private let writer: LogWriter
     private let requests = Mutex<Void>(())
     private let thread: Mutex<JoinableThread?>
@@ -42,12 +42,13 @@ public final class Log: Sendable {
     /// - Parameter onDurable: Called on the writer thread after each sync. It must not truncate, reset or close the
     ///   log.
     package static func open(
-        directory: String, options: WALOptions, committed: LSN, logger: Logger, disk: any Disk = PosixDisk(),
-        hasWriterThread: Bool = true, onDurable: @escaping @Sendable (DurableNotice) -> Void
-    ) throws(WALError) -> (log: Log, recovery: RecoveryReport) {
+        directory: String, options: WALOptions, committed: LSN, logger: Logger,
+        disk: any WALFileSystem = PosixFileSystem(),
+        hasWriterThread: Bool = true, onDurable: @escaping @Sendable (WALSyncNotice) -> Void
+    ) throws(WALError) -> (log: Log, recovery: WALRecoveryReport) {
         let store = SegmentStore(disk: disk, directory: directory, options: options)
         let recovered = try LogRecovery(store: store, committed: committed, logger: logger).run()
-        let state = LogState(segments: recovered.segments, history: recovered.history)
+        let state = WALSharedState(segments: recovered.segments, history: recovered.history)
         let log = try Log(
             state: state, store: store, file: recovered.file, logger: logger, hasWriterThread: hasWriterThread,
             onDurable: onDurable)
@@ -55,10 +56,10 @@ public final class Log: Sendable {
     }
 
     private init(
-        state: LogState, store: SegmentStore, file: any DiskFile, logger: Logger, hasWriterThread: Bool,
-        onDurable: @escaping @Sendable (DurableNotice) -> Void
+        state: WALSharedState, store: SegmentStore, file: any WALFileHandle, logger: Logger, hasWriterThread: Bool,
+        onDurable: @escaping @Sendable (WALSyncNotice) -> Void
     ) throws(WALError) {
-        monitor = ConditionMonitor(state)
+        monitor = MutexWithCondition(state)
         self.store = store
         scan = LogScanner(monitor: monitor, store: store, files: SegmentFileCache(filesMax: store.options.openFilesMax))
         writer = LogWriter(scan: scan, file: file, logger: logger, onDurable: onDurable)
@@ -74,7 +75,7 @@ public final class Log: Sendable {
     }
 
     /// Replaces the `onDurable` callback, which runs after each sync.
-    public func notify(_ body: @escaping @Sendable (DurableNotice) -> Void) {
+    public func notify(_ body: @escaping @Sendable (WALSyncNotice) -> Void) {
         writer.receiver.withLock { $0.notify = body }
     }
 
@@ -97,7 +98,7 @@ public final class Log: Sendable {
     public var queuedBytes: Int { monitor.withLock { $0.queuedBytes } }
 
     /// Throws if appending `batch` would exceed the write queue or another limit.
-    func checkRoom(for batch: Batch) throws(WALError) {
+    func checkRoom(for batch: LogBatch) throws(WALError) {
         try monitor.withLock { state throws(WALError) in try state.checkRoom(for: batch, options: store.options) }
     }
     /// The log's encryption keys; nil if it was opened without any.
@@ -107,10 +108,10 @@ public final class Log: Sendable {
     public var failure: WALError? { monitor.withLock { $0.failure } }
 
     /// Queues a batch for writing. It must directly follow the last entry, with the same or a later term. Its entries
-    /// are readable immediately, and durable once a ``DurableNotice`` covers them.
+    /// are readable immediately, and durable once a ``WALSyncNotice`` covers them.
     ///
     /// - Parameter wakes: If false, the caller must call ``wake()`` to start the write.
-    public func append(_ batch: Batch, wakes: Bool = true) throws(WALError) {
+    public func append(_ batch: LogBatch, wakes: Bool = true) throws(WALError) {
         try monitor.withLock { state throws(WALError) in try state.append(batch, options: store.options) }
         if wakes { monitor.wakeAll() }
     }
@@ -122,14 +123,14 @@ public final class Log: Sendable {
     /// if that is busy or more than `bytesMax` is queued.
     ///
     /// - Returns: The notice, instead of passing it to `onDurable`; nil if nothing was written.
-    public func writeInline(bytesMax: Int) -> DurableNotice? {
+    public func writeInline(bytesMax: Int) -> WALSyncNotice? {
         let notice = writer.writeInline(bytesMax: bytesMax)
         if notice == nil { wake() }
         return notice
     }
 
     /// Queues consecutive batches for one sync, up to `groupBytesMax`. Those before a rejected one stay queued.
-    public func append(contentsOf batches: [Batch]) throws(WALError) {
+    public func append(contentsOf batches: [LogBatch]) throws(WALError) {
         defer { monitor.wakeAll() }
         try monitor.withLock { state throws(WALError) in
             for batch in batches { try state.append(batch, options: store.options) }
@@ -142,7 +143,7 @@ public final class Log: Sendable {
 
     /// Removes all entries and restarts the log after `baseline`. Durable on return; increments ``generation``. A crash
     /// leaves the log empty or shortened, and the reset must be repeated (``LogMetadata/installing``).
-    func reset(to baseline: Baseline) throws(WALError) { try perform(.reset(baseline)) }
+    func reset(to baseline: RaftSnapshotMetadata) throws(WALError) { try perform(.reset(baseline)) }
 
     /// The timestamp for the leader's next batch: the current time, but never earlier than the last batch's.
     func nextAppendedMs() -> UInt64 {
@@ -183,15 +184,15 @@ public final class Log: Sendable {
 
 /// The starting point of a log, like Raft's snapshot metadata: a copy of the database holds everything up to
 /// `position`, and the log holds what follows.
-public struct Baseline: Hashable, Sendable, Codable {
+public struct RaftSnapshotMetadata: Hashable, Sendable, Codable {
     /// The last log entry that the database copy includes. It is committed.
-    public var position: LogPosition
+    public var position: RaftLogPosition
     /// The cluster membership as of `position`.
     public var membership: MembershipRecord
     /// The GTID state of the database copy.
     public var state: GTIDState
 
-    public init(position: LogPosition, membership: MembershipRecord, state: GTIDState) {
+    public init(position: RaftLogPosition, membership: MembershipRecord, state: GTIDState) {
         self.position = position
         self.membership = membership
         self.state = state

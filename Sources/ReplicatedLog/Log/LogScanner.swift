@@ -3,7 +3,7 @@ import Synchronization
 
 /// Searches the log by reading batch headers from the nearest sparse index point, about 256 KiB at most.
 struct LogScanner: Sendable {
-    let monitor: ConditionMonitor<LogState>
+    let monitor: MutexWithCondition<WALSharedState>
     let store: SegmentStore
     let files: SegmentFileCache
 
@@ -12,14 +12,15 @@ struct LogScanner: Sendable {
 
     /// A snapshot of a segment. For the active segment, `tail` has the headers of batches not yet on disk.
     struct SegmentSnapshot {
-        let segment: Segment
+        let segment: WALSegment
         let layout: UInt64
-        let tail: [BatchHeader]
+        let tail: [LogBatchHeader]
     }
 
     /// Calls `visit` for each batch header from `start`, including unwritten ones, until it returns non-nil.
     func walk<Result>(
-        _ view: SegmentSnapshot, from start: ScanStart, _ visit: (BatchHeader, GTIDHistory) throws(WALError) -> Result?
+        _ view: SegmentSnapshot, from start: SegmentScanStart,
+        _ visit: (LogBatchHeader, LogGTIDTracker) throws(WALError) -> Result?
     ) throws(WALError) -> Result? {
         var history = start.history
         var scanner = try scanner(of: view.segment, layout: view.layout, from: start.offset)
@@ -36,9 +37,9 @@ struct LogScanner: Sendable {
     }
 
     /// The GTID history up to and including `lsn`, which must be in the log or be its base.
-    func history(through lsn: LSN) throws(WALError) -> GTIDHistory {
+    func history(through lsn: LSN) throws(WALError) -> LogGTIDTracker {
         enum HistorySource {
-            case known(GTIDHistory)
+            case known(LogGTIDTracker)
             case inSegment(SegmentSnapshot)
         }
         let answer: HistorySource = monitor.withLock { state in
@@ -67,7 +68,7 @@ struct LogScanner: Sendable {
     }
 
     /// The file offset at which the batch after `lsn` begins, or would begin.
-    func offset(after lsn: LSN, in segment: Segment, layout: UInt64) throws(WALError) -> UInt64 {
+    func offset(after lsn: LSN, in segment: WALSegment, layout: UInt64) throws(WALError) -> UInt64 {
         var scanner = try scanner(of: segment, layout: layout, from: segment.start(for: lsn.next).offset)
         while let header = try peek(&scanner, segment), header.first <= lsn {
             guard header.last <= lsn else {
@@ -79,14 +80,14 @@ struct LogScanner: Sendable {
     }
 
     func scanner(
-        of segment: Segment, layout: UInt64, from offset: UInt64, windowBytes: Int = LogScanner.windowBytes
-    ) throws(WALError) -> BatchScanner {
+        of segment: WALSegment, layout: UInt64, from offset: UInt64, windowBytes: Int = LogScanner.windowBytes
+    ) throws(WALError) -> SegmentBatchReader {
         let file = try files.file(segment.first, layout: layout, store: store)
-        return BatchScanner(
+        return SegmentBatchReader(
             file, from: offset, to: segment.end, windowBytes: windowBytes, cipher: store.options.cipher)
     }
 
-    func peek(_ scanner: inout BatchScanner, _ segment: Segment) throws(WALError) -> BatchHeader? {
+    func peek(_ scanner: inout SegmentBatchReader, _ segment: WALSegment) throws(WALError) -> LogBatchHeader? {
         do throws(WALError) {
             return try scanner.peekHeader()
         } catch {
@@ -98,7 +99,7 @@ struct LogScanner: Sendable {
 extension WALError {
     /// Converts a scan failure into an error that names the segment, offset and LSN.
     /// - Parameter lsn: The entry expected at `offset`. Defaults to the nearest indexed one.
-    func reading(_ segment: Segment, at offset: UInt64, lsn: LSN? = nil) -> WALError {
+    func reading(_ segment: WALSegment, at offset: UInt64, lsn: LSN? = nil) -> WALError {
         guard case .invalidBatch(let fault) = self else { return self }
         let nearest = segment.lastStart { segment.index.points[$0].offset <= offset }
         return .corrupt(
@@ -110,9 +111,9 @@ extension WALError {
 final class SegmentFileCache: Sendable {
     fileprivate struct CachedFile {
         let first: LSN
-        /// ``LogState/layout`` when the file was opened: after a truncation, its name may refer to another file.
+        /// ``WALSharedState/layout`` when the file was opened: after a truncation, its name may refer to another file.
         let layout: UInt64
-        let file: any DiskFile
+        let file: any WALFileHandle
     }
 
     private let filesMax: Int
@@ -120,7 +121,7 @@ final class SegmentFileCache: Sendable {
 
     init(filesMax: Int) { self.filesMax = max(filesMax, 1) }
 
-    func file(_ first: LSN, layout: UInt64, store: SegmentStore) throws(WALError) -> any DiskFile {
+    func file(_ first: LSN, layout: UInt64, store: SegmentStore) throws(WALError) -> any WALFileHandle {
         if let known = entries.withLock({ $0.use(first, layout) }) { return known }
         let file = try store.open(first)
         entries.withLock { entries in
@@ -135,7 +136,7 @@ final class SegmentFileCache: Sendable {
 }
 
 extension [SegmentFileCache.CachedFile] {
-    fileprivate mutating func use(_ first: LSN, _ layout: UInt64) -> (any DiskFile)? {
+    fileprivate mutating func use(_ first: LSN, _ layout: UInt64) -> (any WALFileHandle)? {
         guard let index = firstIndex(where: { $0.first == first && $0.layout == layout }) else { return nil }
         let entry = remove(at: index)
         append(entry)

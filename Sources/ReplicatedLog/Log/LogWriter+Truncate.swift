@@ -21,13 +21,13 @@ extension LogWriter {
     }
 
     /// Removes all entries and restarts the log after `baseline`.
-    func reset(to baseline: Baseline) throws(WALError) {
+    func reset(to baseline: RaftSnapshotMetadata) throws(WALError) {
         do throws(WALError) {
             let firsts = monitor.withLock { $0.segments.map(\.first) }
             try store.remove(firsts.reversed())
             let header = SegmentHeader(
                 first: baseline.position.lsn.next, previousTerm: baseline.position.term, created: options.nowSeconds,
-                history: GTIDHistory(frontier: GTIDHighWaterMarks(baseline.state)))
+                history: LogGTIDTracker(frontier: GTIDHighWaterMarks(baseline.state)))
             let created = try store.create(header)
             file = created.file
             zeroedEnd = 0
@@ -38,7 +38,7 @@ extension LogWriter {
         }
     }
 
-    private func planTruncation(after: LSN) throws(WALError) -> TruncationPlan {
+    private func planTruncation(after: LSN) throws(WALError) -> WALTruncationPlan {
         let (view, durable) = try monitor.withLock { state throws(WALError) in
             try state.checkInRange(after)
             if let batch = state.recent.batch(holding: after), batch.last != after {
@@ -47,15 +47,15 @@ extension LogWriter {
             return (state.view(of: state.segmentIndex(of: after)), state.durable)
         }
         let history = try scan.history(through: after)
-        guard after < durable else { return TruncationPlan(after: after, history: history, place: nil) }
+        guard after < durable else { return WALTruncationPlan(after: after, history: history, place: nil) }
         let end = try scan.offset(after: after, in: view.segment, layout: view.layout)
-        return TruncationPlan(
-            after: after, history: history, place: TruncationPlan.FilePosition(first: view.segment.first, end: end))
+        return WALTruncationPlan(
+            after: after, history: history, place: WALTruncationPlan.FilePosition(first: view.segment.first, end: end))
     }
 }
 
 /// The state that the log will have after a truncation.
-struct TruncationPlan {
+struct WALTruncationPlan {
     struct FilePosition {
         /// The first LSN of the segment that becomes the active one.
         let first: LSN
@@ -64,14 +64,14 @@ struct TruncationPlan {
     }
 
     let after: LSN
-    let history: GTIDHistory
+    let history: LogGTIDTracker
     /// Where to truncate on disk; nil if none of the removed entries was written yet.
     let place: FilePosition?
 }
 
-extension LogState {
+extension WALSharedState {
     /// Truncates the in-memory state and returns the first LSNs of the dropped segments, ascending.
-    mutating func truncate(_ plan: TruncationPlan) -> [LSN] {
+    mutating func truncate(_ plan: WALTruncationPlan) -> [LSN] {
         recent.truncate(after: plan.after)
         last = plan.after
         appended = plan.history
@@ -89,8 +89,8 @@ extension LogState {
         return removed
     }
 
-    mutating func reset(to segment: Segment) {
-        var fresh = LogState(segments: [segment], history: segment.header.history)
+    mutating func reset(to segment: WALSegment) {
+        var fresh = WALSharedState(segments: [segment], history: segment.header.history)
         fresh.generation = generation + 1
         fresh.layout = layout + 1
         fresh.statistics = statistics
@@ -100,8 +100,8 @@ extension LogState {
     }
 }
 
-extension Segment {
-    mutating func truncate(after lsn: LSN, end: UInt64, history: GTIDHistory) {
+extension WALSegment {
+    mutating func truncate(after lsn: LSN, end: UInt64, history: LogGTIDTracker) {
         index.truncate(after: lsn, history: history)
         termRuns.removeAll { $0.first > lsn }
         memberships.removeAll { $0 > lsn }

@@ -7,52 +7,52 @@ import Synchronization
 /// Boxes the durability callback. A bare closure in a `Mutex` gains a reabstraction thunk each time it is read, so its
 /// call stack would grow without bound.
 struct DurabilityCallback: Sendable {
-    var notify: @Sendable (DurableNotice) -> Void
+    var notify: @Sendable (WALSyncNotice) -> Void
 }
 
 /// The only modifier of segment files. Its thread writes all queued batches, syncs once (group commit) and reports the
 /// durable LSN. A caller may do the same inline (``writeInline(bytesMax:)``).
 ///
-/// `@unchecked Sendable`: its variables belong to the thread that set ``LogState/isWriting``; all other state is behind
+/// `@unchecked Sendable`: its variables belong to the thread that set ``WALSharedState/isWriting``; all other state is behind
 /// the monitor.
 final class LogWriter: @unchecked Sendable {
     /// An operation that the writer thread runs between group commits while the caller blocks.
     enum BlockingRequest: Sendable {
         case truncate(after: LSN)
-        case reset(Baseline)
+        case reset(RaftSnapshotMetadata)
     }
 
     private enum NextTask {
-        case write([Batch], generation: UInt64)
+        case write([LogBatch], generation: UInt64)
         case request(BlockingRequest)
         case stop
     }
 
-    let monitor: ConditionMonitor<LogState>
+    let monitor: MutexWithCondition<WALSharedState>
     let store: SegmentStore
     let scan: LogScanner
     let logger: Logger
     let receiver: Mutex<DurabilityCallback>
 
     /// The newest segment's file.
-    var file: any DiskFile
+    var file: any WALFileHandle
     /// The offset up to which the active segment has been written, with batches or zeros.
     var zeroedEnd: UInt64 = 0
     /// Batches about to be written to the active segment, already encrypted if the log has a key.
-    private var pending: [Batch] = []
+    private var pending: [LogBatch] = []
     /// The size of the pending batches before encryption.
     private var pendingBytes = 0
     private let zeros: ByteBuffer
     /// Encrypts new batches; nil if the log is not encrypted.
-    private var key: SegmentKey?
+    private var key: SegmentEncryptionKey?
     /// The first LSN of the segment for which ``key`` was selected.
     private var keyedSegment: LSN?
 
     var options: WALOptions { store.options }
 
     init(
-        scan: LogScanner, file: any DiskFile, logger: Logger,
-        onDurable: @escaping @Sendable (DurableNotice) -> Void
+        scan: LogScanner, file: any WALFileHandle, logger: Logger,
+        onDurable: @escaping @Sendable (WALSyncNotice) -> Void
     ) {
         self.scan = scan
         monitor = scan.monitor
@@ -85,7 +85,7 @@ final class LogWriter: @unchecked Sendable {
         }
     }
 
-    private func take(_ state: inout LogState) -> ([Batch], generation: UInt64)? {
+    private func take(_ state: inout WALSharedState) -> ([LogBatch], generation: UInt64)? {
         guard state.mayWrite, let batches = state.recent.from(state.taken.next, bytesMax: options.groupBytesMax),
             let newest = batches.last
         else { return nil }
@@ -97,8 +97,8 @@ final class LogWriter: @unchecked Sendable {
     /// or more than `bytesMax` is queued.
     ///
     /// - Returns: The notice, instead of passing it to `onDurable`; nil if nothing was written.
-    func writeInline(bytesMax: Int) -> DurableNotice? {
-        let work = monitor.withLock { state -> ([Batch], generation: UInt64)? in
+    func writeInline(bytesMax: Int) -> WALSyncNotice? {
+        let work = monitor.withLock { state -> ([LogBatch], generation: UInt64)? in
             guard !state.isWriting, state.request == nil, !state.isClosing, state.queuedBytes <= bytesMax else {
                 return nil
             }
@@ -107,7 +107,7 @@ final class LogWriter: @unchecked Sendable {
             return work
         }
         guard let work else { return nil }
-        var notice: DurableNotice?
+        var notice: WALSyncNotice?
         write(work.0, generation: work.generation) { notice = $0 }
         let leavesWork = monitor.withLock { state in
             state.isWriting = false
@@ -117,7 +117,7 @@ final class LogWriter: @unchecked Sendable {
         return notice
     }
 
-    private func write(_ batches: [Batch], generation: UInt64, notify: (DurableNotice) -> Void) {
+    private func write(_ batches: [LogBatch], generation: UInt64, notify: (WALSyncNotice) -> Void) {
         do throws(WALError) {
             try selectKey()
             var space = newestSegmentSpace()
@@ -140,7 +140,7 @@ final class LogWriter: @unchecked Sendable {
             pending.removeAll()
             pendingBytes = 0
             fail(error)
-            notify(DurableNotice(result: .failure(error), generation: generation))
+            notify(WALSyncNotice(result: .failure(error), generation: generation))
         }
     }
 
@@ -154,19 +154,19 @@ final class LogWriter: @unchecked Sendable {
         var scanner = try scan.scanner(of: segment, layout: layout, from: segment.beginning.offset)
         let first = try scanner.nextWithRows()
         if let first, first.keyID != master?.id || first.header.encryption == .masterKey { try roll() }
-        key = master.map(SegmentKey.init)
+        key = master.map(SegmentEncryptionKey.init)
         keyedSegment = monitor.withLock { $0.segments.last?.first }
     }
 
-    private func newestSegmentSpace() -> SegmentUsage {
+    private func newestSegmentSpace() -> WALSegmentFillLevel {
         monitor.withLock { state in
             let segment = state.segments[state.segments.count - 1]
-            return SegmentUsage(end: segment.end, isEmpty: segment.isEmpty, isSealed: segment.sealedAt != nil)
+            return WALSegmentFillLevel(end: segment.end, isEmpty: segment.isEmpty, isSealed: segment.sealedAt != nil)
         }
     }
 
     /// Writes and syncs the pending batches, records them in the shared state, and reports the durable LSN.
-    private func flush(generation: UInt64, notify: (DurableNotice) -> Void) throws(WALError) {
+    private func flush(generation: UInt64, notify: (WALSyncNotice) -> Void) throws(WALError) {
         guard let newest = pending.last else { return }
         let offset = newestSegmentSpace().end
         var buffers = pending.map(\.bytes)
@@ -179,7 +179,7 @@ final class LogWriter: @unchecked Sendable {
         monitor.withLock { $0.publish(pending, queuedBytes: pendingBytes, time: time, options: options) }
         pending.removeAll(keepingCapacity: true)
         pendingBytes = 0
-        notify(DurableNotice(result: .success(newest.last), generation: generation))
+        notify(WALSyncNotice(result: .success(newest.last), generation: generation))
     }
 
     private func padding(after end: UInt64, in buffers: inout [ByteBuffer]) -> UInt64 {
@@ -231,12 +231,12 @@ final class LogWriter: @unchecked Sendable {
     }
 }
 
-private struct SegmentUsage {
+private struct WALSegmentFillLevel {
     var end: UInt64
     var isEmpty: Bool
     let isSealed: Bool
 
-    func isFull(before batch: Batch, limit: Int) -> Bool {
+    func isFull(before batch: LogBatch, limit: Int) -> Bool {
         isSealed || (!isEmpty && end + UInt64(batch.bytes.readableBytes) > UInt64(limit))
     }
 }

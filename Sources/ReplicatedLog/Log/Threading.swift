@@ -4,7 +4,7 @@ import Glibc
 /// State behind a lock that a thread can also wait on: `Synchronization.Mutex` has no condition variable.
 ///
 /// `@unchecked Sendable`: `state` is touched only with the lock held.
-package final class ConditionMonitor<State>: @unchecked Sendable {
+package final class MutexWithCondition<State>: @unchecked Sendable {
     private let condition = NSCondition()
     private var state: State
 

@@ -8,18 +8,18 @@ struct LogRecovery {
     let logger: Logger
 
     struct RecoveredLog {
-        let segments: [Segment]
-        let history: GTIDHistory
+        let segments: [WALSegment]
+        let history: LogGTIDTracker
         /// The active segment's open file.
-        let file: any DiskFile
-        let report: RecoveryReport
+        let file: any WALFileHandle
+        let report: WALRecoveryReport
     }
 
     /// The longest valid prefix of the log, and the corruption that ends it.
     private struct ValidPrefix {
-        var segments: [Segment] = []
-        var history = GTIDHistory()
-        var file: (any DiskFile)?
+        var segments: [WALSegment] = []
+        var history = LogGTIDTracker()
+        var file: (any WALFileHandle)?
         /// The first corruption found, and the segment that contains it.
         var damage: (segment: LSN, what: SegmentLoader.Corruption)?
         /// The first LSNs of the segments after the valid prefix, ascending.
@@ -85,28 +85,28 @@ struct LogRecovery {
         if prefix.segments.isEmpty, let damage = prefix.damage, damage.segment > LSN(1), damage.segment > committed {
             // The oldest segment's header is lost, and with it the term and GTID state at which the log begins.
             throw .corrupt(
-                segment: Segment.name(damage.segment), offset: 0, lsn: damage.segment, reason: damage.what.reason)
+                segment: WALSegment.name(damage.segment), offset: 0, lsn: damage.segment, reason: damage.what.reason)
         }
         guard last < committed else { return }
         throw .corruptCommitted(
-            segment: Segment.name(prefix.damage?.segment ?? prefix.segments.last?.first ?? LSN(1)),
+            segment: WALSegment.name(prefix.damage?.segment ?? prefix.segments.last?.first ?? LSN(1)),
             offset: prefix.damage?.what.offset ?? prefix.segments.last?.end ?? 0, lsn: last.next, committed: committed,
             reason: prefix.damage?.what.reason ?? "the log ends before it")
     }
 
-    private func truncateCorruption(_ prefix: inout ValidPrefix) throws(WALError) -> RecoveryReport.TruncatedTail? {
+    private func truncateCorruption(_ prefix: inout ValidPrefix) throws(WALError) -> WALRecoveryReport.TruncatedTail? {
         guard let damage = prefix.damage else { return nil }
         try store.remove(prefix.rest.reversed())
         if let newest = prefix.segments.last, newest.first == damage.segment, let file = prefix.file {
             try store.truncate(file, to: newest.end)
         }
-        return RecoveryReport.TruncatedTail(
-            segment: Segment.name(damage.segment), offset: damage.what.offset,
+        return WALRecoveryReport.TruncatedTail(
+            segment: WALSegment.name(damage.segment), offset: damage.what.offset,
             after: prefix.segments.last?.last ?? .zero, bytes: damage.what.bytes,
             segmentsRemoved: prefix.rest.filter { $0 != damage.segment }.count, reason: damage.what.reason)
     }
 
-    private func openNewest(_ prefix: inout ValidPrefix) throws(WALError) -> any DiskFile {
+    private func openNewest(_ prefix: inout ValidPrefix) throws(WALError) -> any WALFileHandle {
         if let file = prefix.file {
             let newest = prefix.segments.count - 1
             if prefix.segments[newest].sealedAt == nil { try reserveIfPossible(file) }
@@ -114,7 +114,7 @@ struct LogRecovery {
             return file
         }
         let header = SegmentHeader(
-            first: LSN(1), previousTerm: .zero, created: store.options.nowSeconds, history: GTIDHistory())
+            first: LSN(1), previousTerm: .zero, created: store.options.nowSeconds, history: LogGTIDTracker())
         let created = try store.create(header)
         prefix.segments = [created.segment]
         return created.file
@@ -122,13 +122,13 @@ struct LogRecovery {
 
     /// Rewrites and syncs the active segment's tail. Only older segments and entries up to `committed` are known to
     /// have been synced.
-    private func rewriteAndSync(_ newest: Segment, _ file: any DiskFile) throws(WALError) {
+    private func rewriteAndSync(_ newest: WALSegment, _ file: any WALFileHandle) throws(WALError) {
         let start = committed < newest.last ? newest.start(for: committed.next).offset : newest.end
         try store.rewriteAndSync(file, from: start, to: newest.sealedAt == nil ? newest.end : newest.fileBytes)
     }
 
     /// On a full disk the log must still open, so that old segments can be purged.
-    private func reserveIfPossible(_ file: any DiskFile) throws(WALError) {
+    private func reserveIfPossible(_ file: any WALFileHandle) throws(WALError) {
         do throws(WALError) {
             try store.reserve(file)
         } catch {
@@ -138,15 +138,15 @@ struct LogRecovery {
     }
 
     private func report(
-        _ prefix: ValidPrefix, cut: RecoveryReport.TruncatedTail?, duration: Duration
-    ) throws(WALError) -> RecoveryReport {
+        _ prefix: ValidPrefix, cut: WALRecoveryReport.TruncatedTail?, duration: Duration
+    ) throws(WALError) -> WALRecoveryReport {
         let oldest = prefix.segments[0]
         let newest = prefix.segments[prefix.segments.count - 1]
         var termRuns = prefix.segments.flatMap(\.termRuns)
         if newest.last >= oldest.first, termRuns.first?.first != oldest.first {
-            termRuns.insert(TermRun(first: oldest.first, term: oldest.header.previousTerm), at: 0)
+            termRuns.insert(RaftTermStart(first: oldest.first, term: oldest.header.previousTerm), at: 0)
         }
-        return RecoveryReport(
+        return WALRecoveryReport(
             base: oldest.first.previous, baseTerm: oldest.header.previousTerm, termRuns: termRuns, last: newest.last,
             memberships: try newestMemberships(prefix.segments), state: prefix.history.frontier.state, cut: cut,
             duration: duration)
@@ -155,7 +155,7 @@ struct LogRecovery {
     private static let membershipsMax = 4
     private static let membershipWindowBytes = 32 << 10
 
-    private func newestMemberships(_ segments: [Segment]) throws(WALError) -> [MembershipRecord] {
+    private func newestMemberships(_ segments: [WALSegment]) throws(WALError) -> [MembershipRecord] {
         var records: [MembershipRecord] = []
         for segment in segments.reversed() {
             for lsn in segment.memberships.reversed() where records.count < Self.membershipsMax {
@@ -165,12 +165,12 @@ struct LogRecovery {
         return records.reversed()
     }
 
-    private func membership(at lsn: LSN, in segment: Segment) throws(WALError) -> MembershipRecord {
+    private func membership(at lsn: LSN, in segment: WALSegment) throws(WALError) -> MembershipRecord {
         let start = segment.start(for: lsn).offset
         let file = try store.open(segment.first)
-        var scanner = BatchScanner(
+        var scanner = SegmentBatchReader(
             file, from: start, to: segment.end, windowBytes: Self.membershipWindowBytes, cipher: nil)
-        let batch: Batch?
+        let batch: LogBatch?
         do throws(WALError) {
             while let header = try scanner.peekHeader(), header.first < lsn { scanner.skip(header) }
             batch = try scanner.next()
@@ -181,17 +181,17 @@ struct LogRecovery {
             throw .corrupt(
                 segment: segment.name, offset: scanner.offset, lsn: lsn, reason: "a membership entry was expected")
         }
-        return MembershipRecord(position: LogPosition(lsn: lsn, term: batch.term), membership: membership)
+        return MembershipRecord(position: RaftLogPosition(lsn: lsn, term: batch.term), membership: membership)
     }
 }
 
 /// The state of the log that recovery found when opening it.
-public struct RecoveryReport: Sendable {
+public struct WALRecoveryReport: Sendable {
     /// The LSN before the oldest retained entry, and its term.
     public let base: LSN
     public let baseTerm: Term
     /// Where each term begins among the retained entries. The first run starts at the oldest entry.
-    public let termRuns: [TermRun]
+    public let termRuns: [RaftTermStart]
     public let last: LSN
     /// The newest memberships in the log, ascending, at most four; those before may have been purged.
     public let memberships: [MembershipRecord]

@@ -8,10 +8,10 @@ struct SegmentLoader {
     let store: SegmentStore
 
     struct LoadedSegment {
-        var segment: Segment
+        var segment: WALSegment
         /// The GTID history after the segment's last entry.
-        let history: GTIDHistory
-        let file: any DiskFile
+        let history: LogGTIDTracker
+        let file: any WALFileHandle
         /// Corrupt data after the segment's last valid batch, if any.
         let damage: Corruption?
     }
@@ -48,7 +48,7 @@ struct SegmentLoader {
 
     /// Loads a sealed segment from its trailer; nil if it has no valid trailer.
     private func loadSealed(
-        _ header: SegmentHeader, _ file: any DiskFile, size: UInt64
+        _ header: SegmentHeader, _ file: any WALFileHandle, size: UInt64
     ) throws(WALError) -> LoadedSegment? {
         let footBytes = UInt64(SegmentTrailer.footBytes)
         guard size >= UInt64(header.headerBytes) + footBytes else { return nil }
@@ -61,13 +61,15 @@ struct SegmentLoader {
     }
 
     /// Loads a segment by reading and verifying every batch.
-    private func scan(_ header: SegmentHeader, _ file: any DiskFile, size: UInt64) throws(WALError) -> LoadedSegment {
-        var segment = Segment(header: header, fileBytes: size)
+    private func scan(_ header: SegmentHeader, _ file: any WALFileHandle, size: UInt64) throws(WALError)
+        -> LoadedSegment
+    {
+        var segment = WALSegment(header: header, fileBytes: size)
         var history = header.history
         // Scan without decrypting: a missing key must never be mistaken for corruption, which is truncated.
-        var scanner = BatchScanner(file, from: segment.end, to: size, windowBytes: Self.windowBytes, cipher: nil)
-        var keys: Set<KeyID> = []
-        var fault: BatchDecodingError?
+        var scanner = SegmentBatchReader(file, from: segment.end, to: size, windowBytes: Self.windowBytes, cipher: nil)
+        var keys: Set<MasterKeyID> = []
+        var fault: LogBatchDecodingError?
         do throws(WALError) {
             while let batch = try scanner.nextStored() {
                 guard batch.first == segment.last.next, batch.term >= segment.lastTerm else {
@@ -95,7 +97,7 @@ struct SegmentLoader {
     }
 
     /// The length of the file region from `start` to its last non-zero byte; nil if it is all zeros.
-    private func bytesInUse(_ file: any DiskFile, from start: UInt64, to end: UInt64) throws(WALError) -> UInt64? {
+    private func bytesInUse(_ file: any WALFileHandle, from start: UInt64, to end: UInt64) throws(WALError) -> UInt64? {
         var offset = start
         var result: UInt64?
         while offset < end {

@@ -9,7 +9,7 @@ struct SegmentHeader: Hashable, Sendable {
     /// When the segment was created, in seconds since 1970.
     let created: UInt64
     /// The GTID history before the segment's first entry.
-    let history: GTIDHistory
+    let history: LogGTIDTracker
 
     static let magic: UInt64 = 0x3147_4553_4C41_5757  // "WWALSEG1", little-endian
     static let version: UInt32 = 1
@@ -32,7 +32,7 @@ struct SegmentHeader: Hashable, Sendable {
     }
 
     /// Reads the bytes of a segment file's header, or as many of them as exist.
-    static func bytes(in file: any DiskFile) throws(WALError) -> ByteBuffer {
+    static func bytes(in file: any WALFileHandle) throws(WALError) -> ByteBuffer {
         let block = try file.read(at: 0, length: blockBytes)
         let length = headerBytes(firstBlock: block)
         return length > block.readableBytes ? try file.read(at: 0, length: length) : block
@@ -79,17 +79,17 @@ extension ByteBuffer {
     }
 
     /// Writes an unfinished transaction as 32 bytes (GTID, term, first LSN), or zeros for nil.
-    mutating func write(_ run: UnfinishedTransaction?) {
+    mutating func write(_ run: PartlyLoggedTransaction?) {
         write(run?.gtid ?? GTID(domain: 0, server: 0, sequence: 0))
         writeInteger((run?.term ?? .zero).rawValue, endianness: .little)
         writeInteger((run?.first ?? .zero).rawValue, endianness: .little)
     }
 
-    mutating func readOpenRun() -> UnfinishedTransaction? {
+    mutating func readOpenRun() -> PartlyLoggedTransaction? {
         guard let gtid = readGTID(), let term = readInteger(endianness: .little, as: UInt64.self),
             let first = readInteger(endianness: .little, as: UInt64.self)
         else { return nil }
-        return UnfinishedTransaction(gtid: gtid, term: Term(term), first: LSN(first))
+        return PartlyLoggedTransaction(gtid: gtid, term: Term(term), first: LSN(first))
     }
 }
 
@@ -120,7 +120,7 @@ extension SegmentHeader {
         for _ in 0..<markCount { if let mark = fields.readGTID() { marks.append(mark) } }
         self.init(
             first: LSN(first), previousTerm: Term(previousTerm), created: created,
-            history: GTIDHistory(frontier: GTIDHighWaterMarks(marks: marks), open: isOpen == 0 ? nil : run))
+            history: LogGTIDTracker(frontier: GTIDHighWaterMarks(marks: marks), open: isOpen == 0 ? nil : run))
         guard self.first > .zero, self.first < .limit, Int(headerBytes) == self.headerBytes else {
             throw .damaged("the segment header has invalid fields")
         }

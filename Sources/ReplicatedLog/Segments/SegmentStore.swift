@@ -4,17 +4,17 @@ import NIOCore
 
 /// The segment files of one directory: naming, creating, sealing, removing. Holds no descriptor.
 struct SegmentStore: Sendable {
-    let disk: any Disk
+    let disk: any WALFileSystem
     let directory: String
     let options: WALOptions
 
     private static let unfinished = ".tmp"
 
-    func path(_ first: LSN) -> String { directory + "/" + Segment.name(first) }
+    func path(_ first: LSN) -> String { directory + "/" + WALSegment.name(first) }
 
     /// The first LSNs of all segment files, ascending. Read-only, so it is safe while the log is being written.
     func list() throws(WALError) -> [LSN] {
-        try disk.list(directory).compactMap { Segment.first(named: $0) }.sorted()
+        try disk.list(directory).compactMap { WALSegment.first(named: $0) }.sorted()
     }
 
     /// Removes temporary segment files left by a crash. Only the log's owner may call it, before creating segments.
@@ -29,10 +29,10 @@ struct SegmentStore: Sendable {
         try remove(try list().reversed())
     }
 
-    func open(_ first: LSN) throws(WALError) -> any DiskFile { try disk.open(path(first), creating: false) }
+    func open(_ first: LSN) throws(WALError) -> any WALFileHandle { try disk.open(path(first), creating: false) }
 
     /// Creates a segment under a temporary name and renames it once synced, so that a segment file always has a header.
-    func create(_ header: SegmentHeader) throws(WALError) -> (file: any DiskFile, segment: Segment) {
+    func create(_ header: SegmentHeader) throws(WALError) -> (file: any WALFileHandle, segment: WALSegment) {
         let path = path(header.first)
         let unfinished = try disk.open(path + Self.unfinished, creating: true)
         try unfinished.write([header.encoded()], at: 0)
@@ -42,15 +42,15 @@ struct SegmentStore: Sendable {
         if options.fsync { try disk.syncDirectory(directory) }
         // Reopen the file, so that errors show its final name.
         let file = try disk.open(path, creating: false)
-        return (file, Segment(header: header, fileBytes: try file.size()))
+        return (file, WALSegment(header: header, fileBytes: try file.size()))
     }
 
-    func reserve(_ file: any DiskFile) throws(WALError) {
+    func reserve(_ file: any WALFileHandle) throws(WALError) {
         if options.reservesSpace { try file.reserve(UInt64(options.segmentBytesMax)) }
     }
 
     /// Seals a segment: appends the trailer and releases unused preallocated space.
-    func seal(_ segment: inout Segment, file: any DiskFile, history: GTIDHistory) throws(WALError) {
+    func seal(_ segment: inout WALSegment, file: any WALFileHandle, history: LogGTIDTracker) throws(WALError) {
         let sealedAt = options.nowSeconds
         // A final index point records the GTID history with which the next segment begins.
         segment.index.add(lsn: segment.last.next, offset: segment.end, history: history)
@@ -63,7 +63,7 @@ struct SegmentStore: Sendable {
     }
 
     /// Durably truncates a segment file to `end` bytes. The rest reads as zeros, so that stale batches cannot reappear.
-    func truncate(_ file: any DiskFile, to end: UInt64) throws(WALError) {
+    func truncate(_ file: any WALFileHandle, to end: UInt64) throws(WALError) {
         try file.truncate(to: end)
         try reserve(file)
         if options.fsync { try file.syncAll() }
@@ -73,7 +73,7 @@ struct SegmentStore: Sendable {
     ///
     /// The data may exist only in the page cache, if the previous process died before its sync or the sync failed.
     /// After a failed sync the kernel marks the pages clean, so another sync alone would not write them.
-    func rewriteAndSync(_ file: any DiskFile, from start: UInt64, to end: UInt64) throws(WALError) {
+    func rewriteAndSync(_ file: any WALFileHandle, from start: UInt64, to end: UInt64) throws(WALError) {
         guard options.fsync else { return }
         var offset = start
         while offset < end {

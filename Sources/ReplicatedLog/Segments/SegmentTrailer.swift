@@ -10,7 +10,7 @@ enum SegmentTrailer {
     static let footBytes = 16
     static let trailerBytesMax = 64 << 20
 
-    static func encode(_ segment: Segment, sealedAt: UInt64) -> ByteBuffer {
+    static func encode(_ segment: WALSegment, sealedAt: UInt64) -> ByteBuffer {
         let index = segment.index
         let counts = [
             index.pairs.count, index.points.count, index.sequences.count, index.runs.count, segment.termRuns.count,
@@ -40,7 +40,7 @@ enum SegmentTrailer {
 
     /// Decodes the trailer at the end of a segment file. Returns nil if it is corrupt, belongs to another segment, or
     /// indexes anything outside the batches.
-    static func decode(_ buffer: ByteBuffer, header: SegmentHeader, fileBytes: UInt64) -> Segment? {
+    static func decode(_ buffer: ByteBuffer, header: SegmentHeader, fileBytes: UInt64) -> WALSegment? {
         var fields = buffer
         let covered = buffer.readableBytes - footBytes
         guard covered >= fixedBytes, buffer.hasChecksum(at: buffer.readerIndex, length: covered),
@@ -65,7 +65,7 @@ enum SegmentTrailer {
         guard let final = points.last, final.lsn == LSN(last).next, final.offset == end,
             points[0].lsn >= header.first, points[0].offset >= UInt64(header.headerBytes)
         else { return nil }
-        return Segment(
+        return WALSegment(
             header: header, index: index, end: end, last: LSN(last), termRuns: termRuns, memberships: memberships,
             sealedAt: sealedAt, fileBytes: fileBytes, appendedMs: sealedAt * 1_000)
     }
@@ -111,9 +111,9 @@ extension ByteBuffer {
         return SegmentIndex.Point(lsn: lsn, offset: offset, sequencesStart: start, sequencesCount: count, run: run)
     }
 
-    fileprivate mutating func readTermRun() -> TermRun? {
+    fileprivate mutating func readTermRun() -> RaftTermStart? {
         guard let first = readLSN(), let term = readInteger(endianness: .little, as: UInt64.self) else { return nil }
-        return TermRun(first: first, term: Term(term))
+        return RaftTermStart(first: first, term: Term(term))
     }
 
     fileprivate mutating func readLSN() -> LSN? {

@@ -19,7 +19,7 @@ package final class ClusterEventRecorder: NodeComponent {
     /// The era of Raft terms in which the last primary took writes.
     private var lastPrimaryEra: UInt64 = 0
     private var troubledSince: [NodeNumber: ClusterCore.Instant] = [:]
-    private var news: [NodeNumber: MemberChangeDetector] = [:]
+    private var news: [NodeNumber: PeerReportChangeDetector] = [:]
     private var changedAt: ClusterCore.Instant
 
     package init(_ environment: NodeEnvironment) {
@@ -31,16 +31,16 @@ package final class ClusterEventRecorder: NodeComponent {
     }
 
     /// Records the changes in a member's report. This member's own reports come here too.
-    package func observe(_ report: PeerReport, of member: NodeNumber, at now: ClusterCore.Instant) {
+    package func observe(_ report: PeerStatusReport, of member: NodeNumber, at now: ClusterCore.Instant) {
         observe(report.database, of: member, at: now)
         guard let id = cluster.membership[member]?.id else { return }
-        for (kind, text) in news[member, default: MemberChangeDetector()].take(report, of: id) {
+        for (kind, text) in news[member, default: PeerReportChangeDetector()].take(report, of: id) {
             // The member that makes the backups records its own failures.
             if kind != .backup || member != identity.number { history.record(kind.rawValue, text) }
         }
     }
 
-    private func observe(_ database: ServingState, of member: NodeNumber, at now: ClusterCore.Instant) {
+    private func observe(_ database: DatabaseServingState, of member: NodeNumber, at now: ClusterCore.Instant) {
         switch database {
         // A primary with a full disk reports that it is writable, but its commits are blocked.
         case .primary where lastPrimary?.number == member && isDiskFull(at: member): lastPrimary?.end = .fullDisk
@@ -77,7 +77,7 @@ package final class ClusterEventRecorder: NodeComponent {
             // A normal start is not reported as a problem.
             let isStarting =
                 [.starting, .recovering].contains(report.database)
-                || report.condition?.reason.hasPrefix(MemberCondition.starting) == true
+                || report.condition?.reason.hasPrefix(MemberHealthProblem.starting) == true
             if isStarting, now.duration(since: since) < .seconds(30) { continue }
             let trouble = report.condition.map { (String($0.reason.prefix(300)), now.duration(since: since)) }
             let isSevere = [.diverged, .rebuilding].contains(report.database)
@@ -87,7 +87,7 @@ package final class ClusterEventRecorder: NodeComponent {
 
     /// Adds the timeline to a report. It is large, so it is sent for one second after each change, and then for one
     /// second in ten.
-    package func fill(_ report: inout PeerReport) {
+    package func fill(_ report: inout PeerStatusReport) {
         guard clock.now.duration(since: changedAt).components.seconds % 10 == 0 else { return }
         report.story = timeline.lines.filter { !$0.kind.concernsHealth }
         report.troubles = timeline.lines.filter(\.kind.concernsHealth)
@@ -123,7 +123,7 @@ package final class ClusterEventRecorder: NodeComponent {
 }
 
 /// Finds the changes in one member's reports that belong in every member's history.
-struct MemberChangeDetector {
+struct PeerReportChangeDetector {
     enum Kind: String { case upgrade, backup, orphans }
 
     private var agent: String?
@@ -131,7 +131,7 @@ struct MemberChangeDetector {
     private var backupsFail = false
     private var orphans: String?
 
-    mutating func take(_ report: PeerReport, of id: String) -> [(kind: Kind, text: String)] {
+    mutating func take(_ report: PeerStatusReport, of id: String) -> [(kind: Kind, text: String)] {
         var news: [(Kind, String)] = []
         func compare(_ name: String, _ known: inout String?, _ now: String?) {
             guard let now, now != known else { return }

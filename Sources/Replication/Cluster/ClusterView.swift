@@ -20,25 +20,25 @@ package enum ClusterEvent {
 ///
 /// The properties that mirror `Raft` are documented there.
 @NodeLoop
-package final class ClusterView: @NodeLoop RaftState {
+package final class ClusterView: @NodeLoop ReadOnlyRaftState {
     /// The latest report of each other member, however old.
-    package internal(set) var reports: [NodeNumber: ReceivedReport] = [:]
+    package internal(set) var reports: [NodeNumber: ReceivedPeerReport] = [:]
     /// When each member last reported. Unlike the report, this is kept when the member's agent exits.
     package internal(set) var lastHeard: [NodeNumber: ClusterCore.Instant] = [:]
-    package internal(set) var pause = RepairPause()
+    package internal(set) var pause = AutoRepairPause()
     /// Whether an administrator has paused automatic repairs.
     package var isPaused: Bool { pause.isActive(at: clock.date) }
     /// Whether this agent is shutting down.
     package internal(set) var isStopping = false
     /// Whether this node refuses log entries because its disk is full.
     var isDiskFull = false
-    weak var localMember: (any LocalMember)?
+    weak var localMember: (any PeerMessengerDelegate)?
     /// When this node started to receive reports.
     var listeningSince = ClusterCore.Instant.zero
 
     let clock: any NodeClock
     let threads: NIOThreadPool
-    var appendTime = AppendTimeLookup()
+    var appendTime = LogAppendTimeCache()
     let replica: ReplicatedLog
     private var subscribers: [@NodeLoop (ClusterEvent) -> Void] = []
 
@@ -74,7 +74,7 @@ package final class ClusterView: @NodeLoop RaftState {
     var isQuorumReachable: Bool { raft.quorumReachable(clock.now) }
     package var isLeader: Bool { raft.role == .leader }
     package var leaderMember: Member? { leader.flatMap { knownMembership[$0] } }
-    package var leadership: LeadershipView { raft.leadershipView(isStopping: isStopping) }
+    package var leadership: LocalLeadershipState { raft.leadershipView(isStopping: isStopping) }
     /// Whether this node leads, and no other can have been elected yet.
     package var holdsLease: Bool { isLeader && leaderKnownUntil.map { clock.now < $0 } == true }
     /// Whether commits may be acknowledged to clients.
@@ -129,10 +129,10 @@ package final class ClusterView: @NodeLoop RaftState {
 
     // MARK: Reports
 
-    package func recentReport(of peer: NodeNumber) -> PeerReport? { reports[peer]?.recent(clock.now) }
+    package func recentReport(of peer: NodeNumber) -> PeerStatusReport? { reports[peer]?.recent(clock.now) }
 
     /// Like ``recentReport(of:)``, but also for this node.
-    package func report(of member: NodeNumber) -> PeerReport? {
+    package func report(of member: NodeNumber) -> PeerStatusReport? {
         member == node ? localMember?.ownReport : recentReport(of: member)
     }
 
@@ -146,7 +146,7 @@ package final class ClusterView: @NodeLoop RaftState {
 
     /// A node that has just started has no reports yet. Call this before treating a silent member as offline.
     package func awaitFirstReports() async {
-        _ = try? await clock.wait(upTo: listeningSince + ReceivedReport.lifetime - clock.now) {
+        _ = try? await clock.wait(upTo: listeningSince + ReceivedPeerReport.lifetime - clock.now) {
             others.allSatisfy { lastHeard[$0.number] != nil }
         }
     }
@@ -162,8 +162,8 @@ package final class ClusterView: @NodeLoop RaftState {
     }
 
     /// Ranks the other members as successors of this node.
-    package var succession: Succession {
-        Succession(
+    package var succession: LeaderSuccessionPolicy {
+        LeaderSuccessionPolicy(
             self,
             reports: reports.mapValues {
                 .init(
@@ -182,7 +182,7 @@ package final class ClusterView: @NodeLoop RaftState {
 }
 
 /// A cached lookup of when the leader appended the first transaction after an LSN.
-struct AppendTimeLookup {
+struct LogAppendTimeCache {
     var found: (after: LSN, appendedMs: UInt64?, at: ClusterCore.Instant)?
     var isInFlight = false
 }
@@ -207,7 +207,7 @@ extension ClusterView {
         Task {
             let headers = try? await threads.runIfActive { try log.headers(from: max(lsn.next, log.first), limit: 16) }
             let first = headers?.first { $0.kind != .noOp && $0.kind != .membership && $0.first <= committed }
-            appendTime = AppendTimeLookup(found: (lsn, first?.appendedMs, clock.now))
+            appendTime = LogAppendTimeCache(found: (lsn, first?.appendedMs, clock.now))
         }
     }
 }

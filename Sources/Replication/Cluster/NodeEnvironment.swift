@@ -19,12 +19,12 @@ package final class NodeEnvironment {
     package let threads: NIOThreadPool
     package let cluster: ClusterView
     package let peers: PeerMessenger
-    package let history: EventHistory
+    package let history: NodeHistoryRecorder
     package let jobs: JobRunner
     package let logDisk: DiskStallMonitor
 
     package init(
-        configuration: Configuration, identity: MemberIdentity, replica: ReplicatedLog, store: StateStore,
+        configuration: Configuration, identity: MemberIdentity, replica: ReplicatedLog, store: NodeStateStore,
         transport: any PeerTransport, clock: any NodeClock, threads: NIOThreadPool, logger: Logger
     ) {
         self.configuration = configuration
@@ -33,8 +33,8 @@ package final class NodeEnvironment {
         self.clock = clock
         self.threads = threads
         cluster = ClusterView(replica, clock: clock, threads: threads)
-        history = EventHistory(store, clock: clock, logger: logger) { [cluster] in
-            LogPosition(lsn: cluster.committed, term: cluster.term)
+        history = NodeHistoryRecorder(store, clock: clock, logger: logger) { [cluster] in
+            RaftLogPosition(lsn: cluster.committed, term: cluster.term)
         }
         peers = PeerMessenger(cluster, transport: transport, history: history, logger: logger)
         jobs = JobRunner(clock: clock, logger: logger)
@@ -57,6 +57,6 @@ extension NodeComponent {
     package var threads: NIOThreadPool { environment.threads }
     package var cluster: ClusterView { environment.cluster }
     package var peers: PeerMessenger { environment.peers }
-    package var history: EventHistory { environment.history }
+    package var history: NodeHistoryRecorder { environment.history }
     package var jobs: JobRunner { environment.jobs }
 }

@@ -9,9 +9,9 @@ import WANLink
 
 /// This node as the other members see it: the source of its reports, and the handler of their requests.
 @NodeLoop
-package protocol LocalMember: AnyObject, Sendable {
-    var ownReport: PeerReport { get }
-    /// The value of ``PeerReport/apiKey`` in the report that goes to `member`.
+package protocol PeerMessengerDelegate: AnyObject, Sendable {
+    var ownReport: PeerStatusReport { get }
+    /// The value of ``PeerStatusReport/apiKey`` in the report that goes to `member`.
     func apiKey(for member: NodeNumber) -> String
     func answer(_ request: PeerRequest) async -> PeerAnswer
 }
@@ -20,31 +20,32 @@ package protocol LocalMember: AnyObject, Sendable {
 @NodeLoop
 package final class PeerMessenger {
     package let transport: any PeerTransport
-    package let client: MemberClient
+    package let client: PeerRequestClient
     private let cluster: ClusterView
-    private let history: EventHistory
+    private let history: NodeHistoryRecorder
     private let logger: Logger
     private static let pauseKey = "pause"
 
-    init(_ cluster: ClusterView, transport: any PeerTransport, history: EventHistory, logger: Logger) {
+    init(_ cluster: ClusterView, transport: any PeerTransport, history: NodeHistoryRecorder, logger: Logger) {
         self.cluster = cluster
         self.transport = transport
         self.history = history
         self.logger = logger
-        client = MemberClient(network: transport, logger: logger)
-        do { cluster.pause = try history.store.load(RepairPause.self, Self.pauseKey) ?? RepairPause() } catch {
+        client = PeerRequestClient(network: transport, logger: logger)
+        do { cluster.pause = try history.store.load(AutoRepairPause.self, Self.pauseKey) ?? AutoRepairPause() } catch {
             logger.warning("cannot read whether repairs are paused", metadata: ["error": "\(error)"])
         }
     }
 
-    package func linkState(of peer: NodeNumber) -> LinkState? { transport.linkState(of: peer) }
+    package func linkState(of peer: NodeNumber) -> PeerLinkStatus? { transport.linkState(of: peer) }
     package func sendControl(_ message: ByteBuffer, to peer: NodeNumber) { transport.sendControl(message, to: peer) }
 
     // MARK: Reports
 
     /// A report with this node's replication state, to which the other components add their fields.
-    package func makeReport(applied: LSN, database: ServingState) -> PeerReport {
-        var report = PeerReport(applied: applied, last: cluster.last, database: database, mayLead: cluster.mayLead)
+    package func makeReport(applied: LSN, database: DatabaseServingState) -> PeerStatusReport {
+        var report = PeerStatusReport(
+            applied: applied, last: cluster.last, database: database, mayLead: cluster.mayLead)
         report.term = cluster.term
         report.lastTerm = cluster.lastTerm
         report.eraStart = cluster.eraStart
@@ -72,9 +73,9 @@ package final class PeerMessenger {
         } catch { logger.warning("cannot report to the other members", metadata: ["error": "\(error)"]) }
     }
 
-    func received(_ report: PeerReport, from peer: NodeNumber) {
+    func received(_ report: PeerStatusReport, from peer: NodeNumber) {
         let now = cluster.clock.now
-        cluster.reports[peer] = ReceivedReport(content: report, at: now)
+        cluster.reports[peer] = ReceivedPeerReport(content: report, at: now)
         cluster.lastHeard[peer] = now
         if let pause = report.pause { merge(pause) }
         cluster.publish(.report(from: peer))
@@ -121,14 +122,14 @@ package final class PeerMessenger {
     // MARK: Maintenance mode
 
     /// Pauses automatic repairs in the whole cluster. Zero seconds resumes them.
-    package func setPause(seconds: Int) -> PauseResult {
+    package func setPause(seconds: Int) -> AutoRepairPauseResult {
         let now = Int64(cluster.clock.date.timeIntervalSince1970 * 1_000)
-        merge(RepairPause(saidAtMs: max(now, cluster.pause.saidAtMs + 1), untilMs: now + Int64(seconds) * 1_000))
+        merge(AutoRepairPause(saidAtMs: max(now, cluster.pause.saidAtMs + 1), untilMs: now + Int64(seconds) * 1_000))
         sendReport()
-        return PauseResult(pausedUntil: cluster.isPaused ? cluster.pause.until : nil)
+        return AutoRepairPauseResult(pausedUntil: cluster.isPaused ? cluster.pause.until : nil)
     }
 
-    private func merge(_ pause: RepairPause) {
+    private func merge(_ pause: AutoRepairPause) {
         guard pause.saidAtMs > cluster.pause.saidAtMs else { return }
         cluster.pause = pause
         cluster.publish(.pauseChanged)
@@ -141,7 +142,7 @@ package final class PeerMessenger {
 
 /// Sends requests to other members, including the request to join.
 @NodeLoop
-package struct MemberClient {
+package struct PeerRequestClient {
     package let network: any PeerTransport
     package let logger: Logger
 

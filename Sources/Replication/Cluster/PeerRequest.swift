@@ -28,14 +28,14 @@ package enum PeerRequest: Codable, Sendable {
     /// Fetches the database accounts with a user name, for a proxy login.
     case accounts(id: String, user: String)
     /// Locates the proxy session that a `KILL` refers to.
-    case session(id: String, KillTargetQuery)
+    case session(id: String, KillTargetLookup)
     /// A step in the comparison of two Galera sites.
     case site(id: String, SiteComparisonRequest)
 
     /// Forwards a forced recovery to a member whose log is more up to date.
-    case recover(id: String, RecoveryRequest)
+    case recover(id: String, QuorumRecoveryRequest)
     /// Applies the sender's orphan transactions on the leader.
-    case orphans(id: String, OrphanTransfer)
+    case orphans(id: String, OrphanApplyRequest)
 
     package struct Enrolment: Codable, Sendable {
         /// The join token's secret.
@@ -59,13 +59,13 @@ package enum PeerRequest: Codable, Sendable {
         /// The configured `cluster.name`; empty accepts any.
         package var clusterName: String
         /// The Galera cluster that the node serves, if it joins a bridge.
-        package var galera: GaleraIdentity?
+        package var galera: GaleraClusterIdentity?
         /// The id of the node's empty log; nil from an earlier release.
-        package var log: LogID?
+        package var log: LogIncarnationID?
 
         package init(
             id: String, role: Role, site: String, address: String, api: String, clusterName: String,
-            galera: GaleraIdentity? = nil, log: LogID? = nil
+            galera: GaleraClusterIdentity? = nil, log: LogIncarnationID? = nil
         ) {
             self.id = id
             self.role = role
@@ -86,15 +86,15 @@ package enum PeerAnswer: Codable, Sendable {
     /// A temporary failure, such as a missing leader. The sender should retry.
     case tryLater(reason: String)
     case refused(reason: String)
-    case certificate(Issued)
-    case baseline(Baseline, asOf: Term)
+    case certificate(IssuedCertificate)
+    case baseline(RaftSnapshotMetadata, asOf: Term)
     case checks([ChecksumResult])
-    case accounts([AccountRow])
-    case session(SessionLocation?)
-    case recovery(RecoveryPlan)
-    case orphans(OrphanTransfer.Answer)
+    case accounts([GlobalPrivRow])
+    case session(SessionBackendThread?)
+    case recovery(QuorumRecoveryPlan)
+    case orphans(OrphanApplyRequest.Answer)
 
-    package struct Issued: Codable, Sendable {
+    package struct IssuedCertificate: Codable, Sendable {
         /// The issued certificate. It and the CA's certificate are in PEM.
         package var certificate: String
         package var ca: String
@@ -112,7 +112,7 @@ package enum PeerAnswer: Codable, Sendable {
         package var number: NodeNumber
         package var membership: Membership
         /// The log position of ``membership``; nil from an earlier release.
-        package var position: LogPosition?
+        package var position: RaftLogPosition?
         /// When each former member was removed. Its older certificates are revoked.
         package var removed: [String: Date]?
         /// Whether copying the database is faster than replaying the log.
@@ -133,13 +133,13 @@ package enum SiteComparisonRequest: Codable, Sendable {
     case hold
     /// Applies the log through this entry, whose transaction is `gtid`, takes a snapshot, and resumes applying.
     case look(through: LSN, gtid: String)
-    case sum(ComparedTable, ComparedTable.Range)
-    case rows(ComparedTable, ComparedTable.Range)
+    case sum(TableChecksumQueries, TableChecksumQueries.Range)
+    case rows(TableChecksumQueries, TableChecksumQueries.Range)
     case close
     /// Fetches a checksum for each hash bucket of schema or account definitions.
-    case definitionSums(DefinitionScope)
+    case definitionSums(SchemaChecksumScope)
     /// Fetches the schema or account definitions in the given hash buckets.
-    case definitions(DefinitionScope, buckets: [Int])
+    case definitions(SchemaChecksumScope, buckets: [Int])
     /// The user name of the site's agent.
     case agentUser
     /// The accounts that a reload of the site has kept.
@@ -147,20 +147,20 @@ package enum SiteComparisonRequest: Codable, Sendable {
 }
 
 /// A request to the leader from a member that has orphan transactions. JSON on the wire.
-package enum OrphanTransfer: Codable, Sendable {
+package enum OrphanApplyRequest: Codable, Sendable {
     /// Apply the transactions that this chunk completes.
-    case apply(OrphanChunk)
+    case apply(OrphanBinlogChunk)
     /// Which of these orphans were applied before?
     case findApplied(digests: [String])
 
     package enum Answer: Codable, Sendable {
-        case outcomes([OrphanOutcome])
+        case outcomes([OrphanApplyOutcome])
         case applied(digests: [String])
     }
 }
 
 /// A piece of the binlog events of an export. It may end inside an event.
-package struct OrphanChunk: Codable, Sendable {
+package struct OrphanBinlogChunk: Codable, Sendable {
     /// Identifies the transfer to which this chunk belongs.
     package var job: String
     package var isDryRun: Bool
@@ -175,13 +175,13 @@ package struct OrphanChunk: Codable, Sendable {
 }
 
 /// One row of `mysql.global_priv`. A member whose own database cannot be asked gets them from the leader.
-package struct AccountRow: Codable, Sendable {
+package struct GlobalPrivRow: Codable, Sendable {
     package var host: String
     package var user: String
     package var privileges: String
 
     /// Reads the accounts with this user name, and the anonymous accounts.
-    package static func read(named user: String, _ runner: SQLRunner) async throws(SQLError) -> [AccountRow] {
+    package static func read(named user: String, _ runner: SQLRunner) async throws(SQLError) -> [GlobalPrivRow] {
         // The table is utf8mb3, so a name with four-byte characters can match only an anonymous account.
         let name = user.unicodeScalars.allSatisfy { $0.value <= 0xFFFF } ? user : ""
         let rows = try await runner.run { session throws(SQLError) in
@@ -191,7 +191,7 @@ package struct AccountRow: Codable, Sendable {
         }
         return rows.compactMap { row in
             guard row.count == 3, let host = row[0], let name = row[1], let text = row[2] else { return nil }
-            return AccountRow(host: host, user: name, privileges: text)
+            return GlobalPrivRow(host: host, user: name, privileges: text)
         }
     }
 }

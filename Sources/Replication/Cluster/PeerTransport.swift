@@ -10,7 +10,7 @@ package protocol PeerTransport: Sendable {
     var localPort: Int { get }
     var isSecured: Bool { get }
     func setPeers(_ addresses: [NodeNumber: String])
-    func linkState(of peer: NodeNumber) -> LinkState?
+    func linkState(of peer: NodeNumber) -> PeerLinkStatus?
     func sendControl(_ payload: ByteBuffer, to peer: NodeNumber)
     func sendBulk(_ parts: [ByteBuffer], to peer: NodeNumber) -> Bool
     func bulkCapacity(to peer: NodeNumber) -> Int

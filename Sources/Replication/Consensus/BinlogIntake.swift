@@ -6,27 +6,27 @@ import Platform
 import Probes
 import ReplicatedLog
 
-/// Reads the binlog of one server into the log, as its ``CommitGate`` decides. Each capture has one.
+/// Reads the binlog of one server into the log, as its ``SemiSyncCommitGate`` decides. Each capture has one.
 @NodeLoop
 package final class BinlogIntake {
     private let consensus: Consensus
-    package var gate: CommitGate
-    package private(set) var source: BinlogSource?
+    package var gate: SemiSyncCommitGate
+    package private(set) var source: BinlogClient?
     /// The current dump connection. Events from earlier connections are ignored.
-    private var attachment: DumpConnectionDelegate?
+    private var attachment: BinlogDumpReceiver?
     /// Receives the transactions of one socket read. The capture selects and proposes them.
     package var onTransactions: (@NodeLoop ([CapturedTransaction]) throws -> Void)?
     /// Called when the dump connection is lost.
     package var onEnd: (@NodeLoop (_ reason: String) -> Void)?
     /// Called for each DDL statement that enters the log.
-    package var onDefinition: (@NodeLoop (LoggedDDLStatement) -> Void)?
+    package var onDefinition: (@NodeLoop (BinlogDDLStatement) -> Void)?
 
     /// The entries of the next batch.
-    private var gathered: [Entry] = []
+    private var gathered: [RaftLogEntry] = []
     /// The batches that are not committed yet.
     private var proposals: Deque<(last: LSN, commits: Int, since: ClusterCore.Instant)> = []
     /// The LSNs of recent transactions, which the HTTP API returns to their writers.
-    package private(set) var recent = RecentTransactions()
+    package private(set) var recent = GTIDToLSNCache()
     /// The number of transactions captured since the agent started.
     package private(set) var transactions: UInt64 = 0
     package private(set) var bytes: UInt64 = 0
@@ -35,23 +35,25 @@ package final class BinlogIntake {
 
     package init(_ consensus: Consensus, holdsCommits: Bool, batchEntriesMax: Int) {
         self.consensus = consensus
-        gate = CommitGate(holdsCommits: holdsCommits, batchEntriesMax: min(batchEntriesMax, Batch.entriesMax))
+        gate = SemiSyncCommitGate(
+            holdsCommits: holdsCommits, batchEntriesMax: min(batchEntriesMax, LogBatch.entriesMax))
     }
 
     // MARK: Connections
 
-    /// Opens the dump connection. ``CommitGate/attach(at:logged:end:in:acknowledging:)`` describes the parameters.
+    /// Opens the dump connection. ``SemiSyncCommitGate/attach(at:logged:end:in:acknowledging:)`` describes the parameters.
     package func attach(
-        _ configuration: BinlogSource.Configuration, logged: GTIDPosition, acknowledging committed: SourcePosition?
+        _ configuration: BinlogClient.Configuration, logged: GTIDPosition,
+        acknowledging committed: SourceBinlogPosition?
     ) async throws {
         disconnect()
         guard consensus.replica.failure == nil else { throw ServerControlError.wrongState("the log cannot be written") }
         gate.attach(
             at: configuration.start, logged: logged, end: consensus.raft.last, in: consensus.raft.term,
             acknowledging: committed)
-        let attachment = DumpConnectionDelegate(self)
+        let attachment = BinlogDumpReceiver(self)
         self.attachment = attachment
-        let source = try await BinlogSource.connect(configuration, on: NodeLoop.eventLoop, delegate: attachment).get()
+        let source = try await BinlogClient.connect(configuration, on: NodeLoop.eventLoop, delegate: attachment).get()
         // The connection may have closed or been replaced during the await.
         guard self.attachment === attachment, !source.isClosed else {
             source.close()
@@ -78,12 +80,12 @@ package final class BinlogIntake {
         gate.detach()
     }
 
-    fileprivate func take(_ transactions: [CapturedTransaction], from attachment: DumpConnectionDelegate) {
+    fileprivate func take(_ transactions: [CapturedTransaction], from attachment: BinlogDumpReceiver) {
         guard self.attachment === attachment else { return }
         do { try onTransactions?(transactions) } catch { end("a transaction can't be proposed: \(error)") }
     }
 
-    fileprivate func closed(_ error: BinlogSourceError?, from attachment: DumpConnectionDelegate) {
+    fileprivate func closed(_ error: BinlogClientError?, from attachment: BinlogDumpReceiver) {
         guard self.attachment === attachment else { return }
         end(error.map { "\($0)" } ?? "the server closed the dump connection")
     }
@@ -96,17 +98,17 @@ package final class BinlogIntake {
     // MARK: Transactions
 
     /// Adds a transaction to the next batch. The caller handles any result other than `gather` and `skip`.
-    package func take(_ transaction: CapturedTransaction) throws -> CommitGate.CaptureAction {
-        let summary = CommitGate.Transaction(
+    package func take(_ transaction: CapturedTransaction) throws -> SemiSyncCommitGate.CaptureAction {
+        let summary = SemiSyncCommitGate.Transaction(
             gtid: transaction.gtid, part: transaction.part,
-            position: SourcePosition(file: transaction.file, offset: transaction.endOffset),
+            position: SourceBinlogPosition(file: transaction.file, offset: transaction.endOffset),
             ackWanted: transaction.ackWanted, bytes: transaction.events.readableBytes)
         var intake = gate.captured(summary)
         if intake == .proposeFirst {
             try propose()
             intake = gate.captured(summary)
         }
-        if intake == .gather { gathered.append(Entry(transaction)) }
+        if intake == .gather { gathered.append(RaftLogEntry(transaction)) }
         return intake
     }
 
@@ -128,7 +130,7 @@ package final class BinlogIntake {
             if let gtid = entry.gtid, entry.part == nil || entry.part == .last {
                 transactions += 1
                 recent.insert(gtid, at: lsn)
-                if entry.part == nil, let onDefinition, let definition = LoggedDDLStatement(entry.body) {
+                if entry.part == nil, let onDefinition, let definition = BinlogDDLStatement(entry.body) {
                     onDefinition(definition)
                 }
             }
@@ -158,31 +160,31 @@ package final class BinlogIntake {
     package func applyBackpressure() { setReading(gate.applyBackpressure(queuedBytes: consensus.log.queuedBytes)) }
 
     /// Pauses or resumes reading from the server.
-    package func hold(_ hold: CommitGate.PauseReasons, _ isOn: Bool) { setReading(gate.hold(hold, isOn)) }
+    package func hold(_ hold: SemiSyncCommitGate.PauseReasons, _ isOn: Bool) { setReading(gate.hold(hold, isOn)) }
 
     private func setReading(_ on: Bool?) { if let on { source?.setReading(on) } }
 }
 
 /// The delegate of one dump connection. Its events may arrive before `connect` has returned.
-private final class DumpConnectionDelegate: BinlogSourceDelegate {
+private final class BinlogDumpReceiver: BinlogClientDelegate {
     @NodeLoop private weak var intake: BinlogIntake?
 
     @NodeLoop init(_ intake: BinlogIntake) { self.intake = intake }
 
-    func binlogSource(_ source: BinlogSource, captured transactions: [CapturedTransaction]) {
+    func binlogSource(_ source: BinlogClient, captured transactions: [CapturedTransaction]) {
         NodeLoop.assumeIsolated { intake?.take(transactions, from: self) }
     }
 
-    func binlogSourceAlive(_ source: BinlogSource) {}
+    func binlogSourceAlive(_ source: BinlogClient) {}
 
-    func binlogSourceClosed(_ source: BinlogSource, error: BinlogSourceError?) {
+    func binlogSourceClosed(_ source: BinlogClient, error: BinlogClientError?) {
         NodeLoop.assumeIsolated { intake?.closed(error, from: self) }
     }
 }
 
-extension Entry {
+extension RaftLogEntry {
     fileprivate init(_ transaction: CapturedTransaction) {
-        let part: FragmentPart? =
+        let part: FragmentPosition? =
             switch transaction.part {
             case .whole: nil
             case .first: .first
@@ -192,12 +194,13 @@ extension Entry {
             }
         self.init(
             kind: part == nil ? .transaction : .fragment, part: part, gtid: transaction.gtid,
-            source: SourcePosition(file: transaction.file, offset: transaction.endOffset), body: transaction.events)
+            source: SourceBinlogPosition(file: transaction.file, offset: transaction.endOffset),
+            body: transaction.events)
     }
 }
 
 /// The LSNs of the last transactions of this primary, by GTID; bounded.
-package struct RecentTransactions {
+package struct GTIDToLSNCache {
     private var transactions: Deque<(gtid: GTID, lsn: LSN)> = []
     private let countMax = 16_384
 

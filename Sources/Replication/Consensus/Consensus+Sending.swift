@@ -34,7 +34,7 @@ extension Consensus {
     private func isReading(for peer: NodeNumber) -> Bool { feeds[peer]?.isReading ?? false }
 
     /// Returns false if the link or Raft rejected the message; the caller then stops sending.
-    private func send(_ request: AppendRequest, _ batches: [Batch], to peer: NodeNumber) -> Bool {
+    private func send(_ request: AppendEntriesPlan, _ batches: [LogBatch], to peer: NodeNumber) -> Bool {
         let message = RaftMessageCodec.encodeAppend(request, batches: batches.map { sendable($0).bytes })
         guard network.sendBulk(message, to: peer), replica.sent(request, batches, to: peer) else { return false }
         feeds[peer, default: PeerSendState()].sent(batches)
@@ -42,7 +42,7 @@ extension Consensus {
     }
 
     /// With `link.compression = "lz4"`, compresses a batch that is stored uncompressed.
-    private func sendable(_ batch: Batch) -> Batch {
+    private func sendable(_ batch: LogBatch) -> LogBatch {
         guard compressesForLinks, batch.header.codec == .none else { return batch }
         do { return try batch.recoded(.lz4) } catch {
             logger.error("cannot read a batch of the log", metadata: ["lsn": "\(batch.first)", "error": "\(error)"])
@@ -50,7 +50,7 @@ extension Consensus {
         }
     }
 
-    private func read(_ request: AppendRequest, for peer: NodeNumber) {
+    private func read(_ request: AppendEntriesPlan, for peer: NodeNumber) {
         feeds[peer, default: PeerSendState()].isReading = true
         let log = log
         let from = request.prev.lsn.next
@@ -61,7 +61,7 @@ extension Consensus {
         }
     }
 
-    private func didRead(_ result: Result<[Batch], any Error>, for request: AppendRequest, peer: NodeNumber) {
+    private func didRead(_ result: Result<[LogBatch], any Error>, for request: AppendEntriesPlan, peer: NodeNumber) {
         feeds[peer]?.isReading = false
         switch result {
         case .success(let batches):
@@ -81,7 +81,7 @@ package struct PeerSendState {
     /// The bytes of batches that were sent more than once.
     package private(set) var resentBytes: UInt64 = 0
 
-    mutating func sent(_ batches: [Batch]) {
+    mutating func sent(_ batches: [LogBatch]) {
         for batch in batches {
             if batch.last <= highest { resentBytes += UInt64(batch.bytes.readableBytes) }
             highest = max(highest, batch.last)

@@ -9,7 +9,7 @@ import WANLink
 
 /// The capture that feeds the log while this node leads.
 @NodeLoop
-package protocol TransactionSource: AnyObject, Sendable {
+package protocol LeaderBinlogCapture: AnyObject, Sendable {
     var intake: BinlogIntake { get }
     /// More of the log is on this node's disk, so backpressure may end.
     func logSynced()
@@ -22,8 +22,8 @@ package protocol TransactionSource: AnyObject, Sendable {
 @NodeLoop
 package final class Consensus: NodeComponent {
     package let environment: NodeEnvironment
-    package let relay: Relay
-    package weak var source: (any TransactionSource)?
+    package let relay: BinlogRelay
+    package weak var source: (any LeaderBinlogCapture)?
     package private(set) lazy var members = MembershipAdministration(self)
     package internal(set) var feeds: [NodeNumber: PeerSendState] = [:]
 
@@ -31,7 +31,7 @@ package final class Consensus: NodeComponent {
     let network: any PeerTransport
     /// Whether `link.compression` is `"lz4"`.
     let compressesForLinks: Bool
-    /// The peers whose release can read a ``StandbyMessage``.
+    /// The peers whose release can read a ``LogForwardingMessage``.
     private var standbyCapablePeers: Set<NodeNumber> = []
     private var ticker: ScheduledTimer?
     private var commitPushArmed = false
@@ -48,7 +48,7 @@ package final class Consensus: NodeComponent {
         replica = environment.cluster.replica
         network = environment.peers.transport
         compressesForLinks = environment.configuration.link.compression == .lz4
-        relay = Relay(environment)
+        relay = BinlogRelay(environment)
         self.writesInline = writesInline
         replica.onFailure = { [logger] error in
             logger.critical(
@@ -61,11 +61,11 @@ package final class Consensus: NodeComponent {
 
     var raft: Raft { replica.raft }
     /// The capture whose commits wait for a quorum; nil on a witness and on a bridge.
-    package var capture: Capture? { source as? Capture }
+    package var capture: SemiSyncBinlogCapture? { source as? SemiSyncBinlogCapture }
     package var log: Log { replica.entries }
 
     /// - Parameter exportAbandoned: Saves the entries from an LSN on, before a forced recovery discards them.
-    package func start(as member: any LocalMember, exportAbandoned: @escaping @NodeLoop (LSN) -> WALError?) {
+    package func start(as member: any PeerMessengerDelegate, exportAbandoned: @escaping @NodeLoop (LSN) -> WALError?) {
         cluster.localMember = member
         cluster.listeningSince = clock.now
         replica.onAbandoned = { first throws(WALError) in
@@ -102,9 +102,9 @@ package final class Consensus: NodeComponent {
 
     // MARK: Input
 
-    func handle(_ event: RaftEvent) { apply(replica.handle(event, now: clock.now)) }
+    func handle(_ event: RaftInput) { apply(replica.handle(event, now: clock.now)) }
 
-    private func durable(_ notice: DurableNotice) {
+    private func durable(_ notice: WALSyncNotice) {
         reportQueuedBytes()
         apply(replica.durable(notice, now: clock.now))
         source?.logSynced()
@@ -140,9 +140,9 @@ package final class Consensus: NodeComponent {
     package func received(bulk: ByteBuffer, from peer: NodeNumber) {
         do {
             let decoded = try RaftMessageCodec.decode(bulk)
-            var batches: [Batch] = []
+            var batches: [LogBatch] = []
             for var bytes in decoded.batches {
-                batches.append(try Batch(parsing: &bytes, bytesMax: ReplicatedLog.batchBytesMax))
+                batches.append(try LogBatch(parsing: &bytes, bytesMax: ReplicatedLog.batchBytesMax))
             }
             apply(try replica.receive(decoded.message, batches: batches, from: peer, now: clock.now))
         } catch {
@@ -163,7 +163,7 @@ package final class Consensus: NodeComponent {
 
     private func received(report bytes: ByteBuffer, from peer: NodeNumber) {
         do {
-            let report = try bytes.decodeJSON(PeerReport.self)
+            let report = try bytes.decodeJSON(PeerStatusReport.self)
             if report.siteTakeover == nil { standbyCapablePeers.remove(peer) } else { standbyCapablePeers.insert(peer) }
             peers.received(report, from: peer)
         } catch { logger.debug("cannot read a report", metadata: ["peer": "\(peer)", "error": "\(error)"]) }
@@ -188,7 +188,7 @@ package final class Consensus: NodeComponent {
     /// Appends entries to the log as the leader. They must fit one batch: whole transactions, or a single entry of another kind.
     ///
     /// - Returns: the LSN of the first entry.
-    func propose(_ entries: [Entry]) throws -> LSN {
+    func propose(_ entries: [RaftLogEntry]) throws -> LSN {
         let first = try replica.propose(entries)
         // Replication takes longer than the local write, so it starts first.
         pumpAll()
@@ -203,7 +203,7 @@ package final class Consensus: NodeComponent {
     }
 
     /// This node's log begins at `baseline`: its database is being replaced by a copy that holds everything before.
-    package func install(_ baseline: Baseline, asOf term: Term) {
+    package func install(_ baseline: RaftSnapshotMetadata, asOf term: Term) {
         apply(replica.install(baseline, asOf: term, now: clock.now))
     }
 
@@ -275,7 +275,7 @@ extension Consensus {
 
     /// Makes this node the only voter, without a quorum. Entries that only the other members have are lost.
     package func forceMembership(_ membership: Membership) throws {
-        handle(.forceMembership(membership, bytes: try Entry(membership: membership).body.readableBytes))
+        handle(.forceMembership(membership, bytes: try RaftLogEntry(membership: membership).body.readableBytes))
     }
 
     /// Exports the log from `first` on as orphans.
@@ -301,8 +301,8 @@ extension Consensus {
             let record = replica.committedMembership
         else { return .tryLater(reason: "the cluster has no settled leader at the moment") }
         guard record.position.lsn <= lsn else { return .tryLater(reason: "a large transaction is in flight") }
-        let baseline = Baseline(
-            position: LogPosition(lsn: lsn, term: term), membership: record, state: try log.state(through: lsn))
+        let baseline = RaftSnapshotMetadata(
+            position: RaftLogPosition(lsn: lsn, term: term), membership: record, state: try log.state(through: lsn))
         return .baseline(baseline, asOf: raft.term)
     }
 

@@ -8,7 +8,7 @@ import NIOPosix
 import Platform
 import ReplicatedLog
 
-/// Purges the log segments that ``RetentionPolicy`` no longer keeps.
+/// Purges the log segments that ``WALRetentionPolicy`` no longer keeps.
 @NodeLoop
 package final class LogPurger: NodeComponent {
     package let environment: NodeEnvironment
@@ -25,7 +25,7 @@ package final class LogPurger: NodeComponent {
         consensus.replica.markCommitted()
         guard !consensus.replica.hasUnwrittenMetadata else { return }
         let (log, wal) = (cluster.log, configuration.wal)
-        let policy = RetentionPolicy(
+        let policy = WALRetentionPolicy(
             keepSeconds: UInt64(wal.retentionHours) * 3_600, sizeMaxBytes: UInt64(wal.maxSizeMB) << 20)
         let reported = cluster.others.compactMap { cluster.reports[$0.number]?.content.applied }
         let through = policy.purgeable(
@@ -49,7 +49,7 @@ package final class LogPurger: NodeComponent {
 /// A segment is purged when it is older than `wal.retention_hours` and every member has applied it. Above
 /// `wal.max_size_mb`, it suffices that the local database has applied it; a member that still needs it must then be
 /// rebuilt.
-struct RetentionPolicy: Sendable {
+struct WALRetentionPolicy: Sendable {
     struct Segment: Sendable, Equatable {
         var last: LSN
         var fileBytes: UInt64

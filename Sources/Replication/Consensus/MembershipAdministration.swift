@@ -11,13 +11,13 @@ import ReplicatedLog
 package final class MembershipAdministration: NodeComponent {
     package let environment: NodeEnvironment
     private unowned let consensus: Consensus
-    package let removed: RemovedMembers
+    package let removed: MemberCertificateRevoker
     private var pending: [(lsn: LSN, done: CheckedContinuation<Void, any Error>)] = []
 
     init(_ consensus: Consensus) {
         self.consensus = consensus
         environment = consensus.environment
-        removed = RemovedMembers(history: environment.history, logger: environment.logger)
+        removed = MemberCertificateRevoker(history: environment.history, logger: environment.logger)
     }
 
     package func answer(_ request: PeerRequest) async -> PeerAnswer {
@@ -56,7 +56,7 @@ package final class MembershipAdministration: NodeComponent {
             // A new site's earlier writes, such as its accounts, stay local. A former primary may hold confirmed writes
             // that were never shipped, which must be detected as orphans.
             let accepted = logged[$0.domain] == nil ? $0.baseline : nil
-            return GaleraIdentity(stateID: $0.stateID, domain: $0.domain, baseline: "", accepted: accepted)
+            return GaleraClusterIdentity(stateID: $0.stateID, domain: $0.domain, baseline: "", accepted: accepted)
         }
         let joining = Member(
             id: applicant.id, number: NodeNumber(1), role: applicant.role, site: applicant.site,
@@ -89,7 +89,7 @@ package final class MembershipAdministration: NodeComponent {
     }
 
     /// Limits the length of a member's fields, because the whole membership must fit in one message.
-    private static func obstacle(to texts: [String], _ galera: GaleraIdentity?) -> String? {
+    private static func obstacle(to texts: [String], _ galera: GaleraClusterIdentity?) -> String? {
         let isTooLong =
             texts.contains { $0.utf8.count > 255 }
             || galera.map { [$0.stateID, $0.baseline, $0.accepted ?? ""].contains { $0.utf8.count > 65_536 } } == true
@@ -148,7 +148,7 @@ package final class MembershipAdministration: NodeComponent {
         guard cluster.isLeader, cluster.noOpCommitted else { return }
         let membership = cluster.membership
         for member in membership.members {
-            // In a cluster with a primary site, ``VoterMigration`` decides which databases vote.
+            // In a cluster with a primary site, ``VoterMigrationPlanner`` decides which databases vote.
             guard let role = member.promoteTo, membership.primarySite == nil || role == .witness, hasCaughtUp(member)
             else { continue }
             var promoted = member

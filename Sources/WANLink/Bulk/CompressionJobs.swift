@@ -4,7 +4,7 @@ import NIOPosix
 
 /// Converts bulk payloads between their stored form, which is already compressed, and a form that the link can compress
 /// well. Called on worker threads.
-public protocol BulkPayloadConverter: Sendable {
+public protocol LinkPayloadTranscoder: Sendable {
     /// Decompresses a payload before the link compresses it.
     ///
     /// - Parameter bytesMax: The size limit of the result. Data beyond it stays in its stored form.
@@ -17,7 +17,7 @@ public protocol BulkPayloadConverter: Sendable {
     func pack(_ payload: ByteBuffer) throws -> ByteBuffer
 }
 
-public struct PassthroughPayloadConverter: BulkPayloadConverter {
+public struct PassthroughTranscoder: LinkPayloadTranscoder {
     public init() {}
     public func expand(_ parts: [ByteBuffer], bytesMax: Int, groups: Bool) -> [ByteBuffer] { parts }
     public func pack(_ payload: ByteBuffer) -> ByteBuffer { payload }
@@ -28,7 +28,7 @@ struct CompressionJob: Sendable {
     let payloads: [[ByteBuffer]]
     let level: Int
     let compressor: StreamCompressor
-    let content: any BulkPayloadConverter
+    let content: any LinkPayloadTranscoder
     /// Whether the peer understands groups of batches.
     let groups: Bool
 
@@ -37,14 +37,14 @@ struct CompressionJob: Sendable {
         var rawBytes: Int
     }
 
-    func run() throws(BulkError) -> CompressedChunk {
+    func run() throws(BulkLinkError) -> CompressedChunk {
         var parts: [ByteBuffer] = []
         var rawBytes = 0
         for payload in payloads {
             let expanded: [ByteBuffer]
             do {
                 expanded = try content.expand(
-                    payload, bytesMax: max(0, BulkSender.expandedBytesMax - rawBytes), groups: groups)
+                    payload, bytesMax: max(0, BulkLinkSender.expandedBytesMax - rawBytes), groups: groups)
             } catch { throw .content("\(error)") }
             let length = expanded.reduce(0) { $0 + $1.readableBytes }
             parts.append(ByteBuffer(integer: UInt32(length)))
@@ -58,11 +58,11 @@ struct CompressionJob: Sendable {
 
 /// Decompresses one bulk frame into payloads on a worker thread.
 struct DecompressionJob: Sendable {
-    let frame: BulkFrame
+    let frame: BulkLinkFrameHeader
     let decompressor: StreamDecompressor
-    let content: any BulkPayloadConverter
+    let content: any LinkPayloadTranscoder
 
-    func run() throws(BulkError) -> [ByteBuffer] {
+    func run() throws(BulkLinkError) -> [ByteBuffer] {
         var raw = try decompressor.decompress(frame.content, rawBytes: frame.rawBytes)
         var payloads: [ByteBuffer] = []
         while raw.readableBytes > 0 {
@@ -91,18 +91,18 @@ enum CompressionThreads {
 
     /// Runs `work` on a worker and `then` on the loop with its result and the wall time that it took.
     static func run<Result: Sendable>(
-        on eventLoop: any EventLoop, bytes: Int, _ work: @escaping @Sendable () throws(BulkError) -> Result,
-        then: @escaping @Sendable (Swift.Result<Result, BulkError>, TimeAmount) -> Void
+        on eventLoop: any EventLoop, bytes: Int, _ work: @escaping @Sendable () throws(BulkLinkError) -> Result,
+        then: @escaping @Sendable (Swift.Result<Result, BulkLinkError>, TimeAmount) -> Void
     ) {
         let isLive = bytes <= liveBytesMax
         (isLive ? livePool : catchUpPool).submit { state in
-            let result: Swift.Result<Result, BulkError>
+            let result: Swift.Result<Result, BulkLinkError>
             let begin = NIODeadline.now()
             if case .cancelled = state {
                 result = .failure(.compression("the worker threads have stopped"))
             } else {
                 if !isLive { lowerPriority() }
-                do throws(BulkError) { result = .success(try work()) } catch { result = .failure(error) }
+                do throws(BulkLinkError) { result = .success(try work()) } catch { result = .failure(error) }
             }
             let time = NIODeadline.now() - begin
             eventLoop.execute { then(result, time) }

@@ -4,7 +4,7 @@ import NIOCore
 /// harmless, and credit is never revoked.
 ///
 /// Layout, in network order: limit u64, then the reason why credit is withheld as length u16 and UTF-8 (empty if none).
-struct CreditMessage: Equatable, Sendable {
+struct FlowCreditMessage: Equatable, Sendable {
     var limit: UInt64
     var obstacle = ""
 
@@ -16,7 +16,7 @@ struct CreditMessage: Equatable, Sendable {
 }
 
 /// The sender's flow control state: credit granted and spent.
-struct SenderCredit: Equatable, Sendable {
+struct SenderFlowCredit: Equatable, Sendable {
     private(set) var spent: UInt64 = 0
     private(set) var limit: UInt64 = 0
     private(set) var obstacle = ""
@@ -27,7 +27,7 @@ struct SenderCredit: Equatable, Sendable {
 
     mutating func spend(_ cost: Int) { spent += UInt64(cost) }
 
-    mutating func receive(_ message: CreditMessage) {
+    mutating func receive(_ message: FlowCreditMessage) {
         limit = max(limit, message.limit)
         obstacle = message.obstacle
     }
@@ -37,7 +37,7 @@ struct SenderCredit: Equatable, Sendable {
 ///
 /// Bytes count against the window until they are delivered in order (`taken`), and then for as long as the application
 /// holds them, for example until they are on disk.
-struct ReceiverCredit: Equatable, Sendable {
+struct ReceiverFlowCredit: Equatable, Sendable {
     let windowBytes: Int
     private(set) var limit: UInt64 = 0
     private(set) var received: UInt64 = 0
@@ -46,8 +46,8 @@ struct ReceiverCredit: Equatable, Sendable {
 
     init(windowBytes: Int) { self.windowBytes = windowBytes }
 
-    /// - Throws: ``BulkError/overdrawn(cost:limit:)`` for a frame that was sent when no credit was left.
-    mutating func receive(cost: Int) throws(BulkError) {
+    /// - Throws: ``BulkLinkError/overdrawn(cost:limit:)`` for a frame that was sent when no credit was left.
+    mutating func receive(cost: Int) throws(BulkLinkError) {
         guard received < limit else { throw .overdrawn(cost: received + UInt64(cost), limit: limit) }
         received += UInt64(cost)
     }
@@ -62,7 +62,7 @@ struct ReceiverCredit: Equatable, Sendable {
     /// - Parameter heldBytes: Delivered bytes that the application still holds.
     /// - Parameter obstacle: Why the receiver accepts nothing at present.
     /// - Parameter isFirst: Forces a message, because the sender waits for one at the start of a session.
-    mutating func next(heldBytes: Int, obstacle: String?, isFirst: Bool = false) -> CreditMessage? {
+    mutating func next(heldBytes: Int, obstacle: String?, isFirst: Bool = false) -> FlowCreditMessage? {
         let free = max(0, windowBytes - heldBytes)
         let possible = obstacle == nil ? max(limit, taken + UInt64(free)) : limit
         let obstacle = obstacle ?? ""
@@ -71,12 +71,12 @@ struct ReceiverCredit: Equatable, Sendable {
         }
         limit = possible
         reportedObstacle = obstacle
-        return CreditMessage(limit: limit, obstacle: obstacle)
+        return FlowCreditMessage(limit: limit, obstacle: obstacle)
     }
 }
 
-extension CreditMessage {
-    init(from buffer: inout ByteBuffer) throws(BulkError) {
+extension FlowCreditMessage {
+    init(from buffer: inout ByteBuffer) throws(BulkLinkError) {
         guard let limit = buffer.readInteger(as: UInt64.self), let obstacle = buffer.readShortString() else {
             throw .malformed("credit")
         }

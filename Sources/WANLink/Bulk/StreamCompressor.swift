@@ -20,7 +20,7 @@ final class StreamCompressor: @unchecked Sendable {
     private var level = 0
     private var isInsideZstdFrame = false
 
-    init() throws(BulkError) {
+    init() throws(BulkLinkError) {
         guard let context = ZSTD_createCCtx() else { throw .compression("out of memory") }
         self.context = context
     }
@@ -30,7 +30,8 @@ final class StreamCompressor: @unchecked Sendable {
     /// Compresses `parts` into one chunk. A change of level resets the history, because zstd needs a new frame for it.
     ///
     /// - Parameter areSorted: Whether each large part holds one kind of data.
-    func compress(_ parts: [ByteBuffer], level wanted: Int, areSorted: Bool = false) throws(BulkError) -> ByteBuffer {
+    func compress(_ parts: [ByteBuffer], level wanted: Int, areSorted: Bool = false) throws(BulkLinkError) -> ByteBuffer
+    {
         var output = ByteBuffer()
         output.reserveCapacity(4_096 + parts.reduce(0) { $0 + $1.readableBytes } / 2)
         if wanted != level {
@@ -50,13 +51,13 @@ final class StreamCompressor: @unchecked Sendable {
         return output
     }
 
-    private func set(_ parameter: ZSTD_cParameter, _ value: Int32) throws(BulkError) {
+    private func set(_ parameter: ZSTD_cParameter, _ value: Int32) throws(BulkLinkError) {
         _ = try check(ZSTD_CCtx_setParameter(context, parameter, value))
     }
 
     /// Passes all of `input` to zstd. For a flush or end directive, also drains all pending output.
     private func push(_ input: ByteBuffer, _ directive: ZSTD_EndDirective, to output: inout ByteBuffer)
-        throws(BulkError)
+        throws(BulkLinkError)
     {
         var consumed = 0
         var left = 0
@@ -75,7 +76,7 @@ final class StreamCompressor: @unchecked Sendable {
         } while directive == ZSTD_e_continue ? consumed < input.readableBytes : left > 0
     }
 
-    private func check(_ result: Int) throws(BulkError) -> Int {
+    private func check(_ result: Int) throws(BulkLinkError) -> Int {
         guard ZSTD_isError(result) == 0 else { throw .compression(String(cString: ZSTD_getErrorName(result))) }
         return result
     }
@@ -89,7 +90,7 @@ final class StreamDecompressor: @unchecked Sendable {
     /// The most output memory allocated in advance. Beyond it the buffer grows with the decompressed data.
     private static let reserveBytesMax = 1 << 20
 
-    init() throws(BulkError) {
+    init() throws(BulkLinkError) {
         guard let context = ZSTD_createDCtx() else { throw .decompression("out of memory") }
         self.context = context
         _ = ZSTD_DCtx_setParameter(context, ZSTD_d_windowLogMax, StreamCompressor.windowLog)
@@ -98,7 +99,7 @@ final class StreamDecompressor: @unchecked Sendable {
     deinit { ZSTD_freeDCtx(context) }
 
     /// Decompresses one chunk to exactly `rawBytes`, or fails. The caller bounds that size; output never exceeds it.
-    func decompress(_ piece: ByteBuffer, rawBytes: Int) throws(BulkError) -> ByteBuffer {
+    func decompress(_ piece: ByteBuffer, rawBytes: Int) throws(BulkLinkError) -> ByteBuffer {
         var output = ByteBuffer()
         output.reserveCapacity(min(rawBytes, StreamDecompressor.reserveBytesMax))
         var consumed = 0

@@ -12,14 +12,14 @@ extension PeerConnection {
         /// The TCP congestion control algorithm; nil keeps the system default.
         var congestion: String?
 
-        func frameBytesMax(_ purpose: ConnectionPurpose) -> Int {
+        func frameBytesMax(_ purpose: PeerConnectionPurpose) -> Int {
             switch purpose {
             case .control, .request: controlFrameBytesMax
             case .bulk: bulkFrameBytesMax
             case .tunnel, .copy, .api: TunnelLimits.frameBytesMax
             }
         }
-        func queueBytesMax(_ purpose: ConnectionPurpose) -> Int {
+        func queueBytesMax(_ purpose: PeerConnectionPurpose) -> Int {
             switch purpose {
             case .control, .request: controlQueueBytesMax
             case .bulk: bulkConnectionBytesMax

@@ -2,15 +2,15 @@ import NIOCore
 import TLS
 
 /// Callbacks from a ``PeerConnection``, all on its event loop.
-protocol PeerConnectionOwner: AnyObject {
+protocol PeerConnectionDelegate: AnyObject {
     /// Decides whether to accept an incoming connection, given its hello.
-    func connection(_ connection: PeerConnection, validate hello: PeerHello) -> HelloValidator.Verdict
+    func connection(_ connection: PeerConnection, validate hello: PeerHello) -> PeerHelloValidator.Verdict
     /// Validates the peer's handshake reply. Returns the reason to reject it, or nil.
-    func connection(_ connection: PeerConnection, validate welcome: HelloReply) -> String?
+    func connection(_ connection: PeerConnection, validate welcome: PeerHelloReply) -> String?
     /// The handshake has completed. On an accepted connection, ``PeerConnection/hello`` identifies the peer.
     func connectionEstablished(_ connection: PeerConnection)
     /// Delivers a received frame, other than a handshake or keepalive frame.
-    func connection(_ connection: PeerConnection, received frame: Frame)
+    func connection(_ connection: PeerConnection, received frame: PeerFrame)
     /// The connection's send queue has drained to half of its limit.
     func connectionWritable(_ connection: PeerConnection)
     /// Called once when the connection closes for any reason, if its channel was ever active.
@@ -18,12 +18,14 @@ protocol PeerConnectionOwner: AnyObject {
 }
 
 /// An owner implements the handshake callback for its own side only. The defaults refuse the other side's message.
-extension PeerConnectionOwner {
-    func connection(_ connection: PeerConnection, validate hello: PeerHello) -> HelloValidator.Verdict {
+extension PeerConnectionDelegate {
+    func connection(_ connection: PeerConnection, validate hello: PeerHello) -> PeerHelloValidator.Verdict {
         .refusal("this side dialled")
     }
 
-    func connection(_ connection: PeerConnection, validate welcome: HelloReply) -> String? { "this side was dialled" }
+    func connection(_ connection: PeerConnection, validate welcome: PeerHelloReply) -> String? {
+        "this side was dialled"
+    }
     func connectionWritable(_ connection: PeerConnection) {}
 }
 
@@ -50,22 +52,22 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
     let limits: Limits
     /// The handshake's hello message. On an accepted connection it is nil until received.
     private(set) var hello: PeerHello?
-    private(set) var welcome: HelloReply?
+    private(set) var welcome: PeerHelloReply?
     /// The reason that the peer gave for refusing this outgoing connection.
     private(set) var refusal: String?
     private(set) var establishedAt: NIODeadline?
     private(set) var roundTrip: RoundTripEstimate?
     /// The TCP congestion control in effect; nil if the channel has none.
-    private(set) var congestion: CongestionControl?
+    private(set) var congestion: TCPCongestionStatus?
     private(set) var bytesIn: UInt64 = 0
     private(set) var bytesOut: UInt64 = 0
     private(set) var remoteAddress = "unknown"
     /// The connection's TLS state; nil without TLS.
-    private(set) var secured: ConnectionTLS?
+    private(set) var secured: PeerTLSInspector?
 
-    private weak var owner: (any PeerConnectionOwner)?
+    private weak var owner: (any PeerConnectionDelegate)?
     private var state = State.handshaking
-    private var decoder = FrameDecoder(frameBytesMax: PeerHello.byteCountMax)
+    private var decoder = PeerFrameDecoder(frameBytesMax: PeerHello.byteCountMax)
     private var keepalive = Keepalive()
     private var ticker: Scheduled<Void>?
     /// Timer ticks spent in the handshake or while closing, which the timeout also limits.
@@ -76,14 +78,14 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
     /// Payloads up to this size are copied into their header's buffer. Larger ones are sent with `writev`.
     private static let coalescedBytesMax = 4_096
 
-    init(dialling hello: PeerHello, limits: Limits, owner: any PeerConnectionOwner) {
+    init(dialling hello: PeerHello, limits: Limits, owner: any PeerConnectionDelegate) {
         self.side = .dialled
         self.hello = hello
         self.limits = limits
         self.owner = owner
     }
 
-    init(acceptedBy owner: any PeerConnectionOwner, limits: Limits) {
+    init(acceptedBy owner: any PeerConnectionDelegate, limits: Limits) {
         self.side = .accepted
         self.limits = limits
         self.owner = owner
@@ -122,7 +124,7 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
     // MARK: Sending
 
     /// Sends one frame at once. Header and parts go out in one `writev`, large parts uncopied.
-    func send(_ type: FrameType, _ parts: [ByteBuffer]) {
+    func send(_ type: PeerFrameType, _ parts: [ByteBuffer]) {
         guard isEstablished, let context else { return }
         write(type, parts, context: context)
         context.flush()
@@ -137,7 +139,7 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
 
     /// Sends a final frame and half-closes, reading until the peer closes or the timeout expires. A fully closed socket
     /// would answer a ping with a reset and drop its unsent data.
-    func sendLast(_ type: FrameType, _ payload: ByteBuffer, reason: String) {
+    func sendLast(_ type: PeerFrameType, _ payload: ByteBuffer, reason: String) {
         guard isEstablished, let context else { return }
         write(type, [payload], context: context)
         setReading(true)
@@ -163,11 +165,11 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
         }
     }
 
-    private func write(_ type: FrameType, _ parts: [ByteBuffer], context: ChannelHandlerContext) {
+    private func write(_ type: PeerFrameType, _ parts: [ByteBuffer], context: ChannelHandlerContext) {
         let payloadBytes = parts.reduce(0) { $0 + $1.readableBytes }
-        bytesOut += UInt64(FrameHeader.byteCount + payloadBytes)
+        bytesOut += UInt64(PeerFrameHeader.byteCount + payloadBytes)
         scratch.clear()
-        FrameHeader.write(type: type, parts: parts, to: &scratch)
+        PeerFrameHeader.write(type: type, parts: parts, to: &scratch)
         if payloadBytes <= PeerConnection.coalescedBytesMax {
             for part in parts { scratch.writeImmutableBuffer(part) }
             context.write(wrapOutboundOut(scratch), promise: nil)
@@ -218,7 +220,7 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
     /// Adds TLS to the channel. This connection must be the next handler in the pipeline.
     func protect(_ channel: any Channel, by handler: TLSHandler) throws {
         try channel.pipeline.syncOperations.addHandler(handler)
-        secured = ConnectionTLS(handler)
+        secured = PeerTLSInspector(handler)
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
@@ -227,7 +229,7 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
         bytesIn += UInt64(bytes.readableBytes)
         guard isReading else { return }
         decoder.append(bytes)
-        do throws(FrameError) {
+        do throws(PeerFrameError) {
             while isReading, let frame = try decoder.next() { receive(frame, context: context) }
         } catch {
             close(reason: error.description)
@@ -254,7 +256,7 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        close(reason: (error as? TLSError).map(ConnectionTLS.explain) ?? "\(error)")
+        close(reason: (error as? TLSError).map(PeerTLSInspector.explain) ?? "\(error)")
     }
 
     // MARK: Handshake and keepalive
@@ -290,14 +292,14 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
         send(.ping, [ByteBuffer(integer: NIODeadline.now().uptimeNanoseconds)])
     }
 
-    private func receive(_ frame: Frame, context: ChannelHandlerContext) {
+    private func receive(_ frame: PeerFrame, context: ChannelHandlerContext) {
         switch (frame.type, side, isEstablished) {
         case (.hello, .accepted, false): receiveHello(frame.payload, context: context)
         case (.welcome, .dialled, false): receiveWelcome(frame.payload)
         case (.refusal, .dialled, _):
             let reason = String(buffer: frame.payload).printable
             refusal = reason
-            close(reason: HandshakeError.refused(reason).description)
+            close(reason: PeerHandshakeError.refused(reason).description)
         case (.ping, _, true) where frame.payload.readableBytes == 8:
             send(.pong, [frame.payload])
         case (.pong, _, true) where frame.payload.readableBytes == 8: receivePong(frame.payload)
@@ -311,13 +313,13 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
             owner?.connection(self, received: frame)
         case (.hello, _, _), (.welcome, _, _), (.refusal, _, _), (.ping, _, _), (.pong, _, _), (.control, _, _),
             (.bulk, _, _), (.request, _, _), (.response, _, _), (.credit, _, _), (.opened, _, _), (.data, _, _):
-            close(reason: HandshakeError.unexpected(frame.type).description)
+            close(reason: PeerHandshakeError.unexpected(frame.type).description)
         }
     }
 
     private func receiveHello(_ payload: ByteBuffer, context: ChannelHandlerContext) {
         var payload = payload
-        do throws(HandshakeError) {
+        do throws(PeerHandshakeError) {
             var hello = try PeerHello(from: &payload)
             hello.remoteAddress = remoteAddress
             hello.certificate = secured?.peer
@@ -338,8 +340,8 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
 
     private func receiveWelcome(_ payload: ByteBuffer) {
         var payload = payload
-        do throws(HandshakeError) {
-            let welcome = try HelloReply(from: &payload)
+        do throws(PeerHandshakeError) {
+            let welcome = try PeerHelloReply(from: &payload)
             if let objection = owner?.connection(self, validate: welcome) {
                 return close(reason: "not the right node: \(objection)")
             }
@@ -349,7 +351,7 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
         }
     }
 
-    private func establish(_ welcome: HelloReply, purpose: ConnectionPurpose) {
+    private func establish(_ welcome: PeerHelloReply, purpose: PeerConnectionPurpose) {
         guard isReading, let context else { return }
         self.welcome = welcome
         let isAnonymous = secured != nil && secured?.peer == nil

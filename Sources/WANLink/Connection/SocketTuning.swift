@@ -2,7 +2,7 @@ import Glibc
 import NIOCore
 
 /// The TCP congestion control algorithm in effect on a connection.
-public struct CongestionControl: Sendable, Equatable {
+public struct TCPCongestionStatus: Sendable, Equatable {
     /// The kernel's name for the algorithm, such as `bbr`.
     public var name: String
     /// Why the configured algorithm could not be set; nil if it was set, or none is configured.
@@ -18,7 +18,7 @@ enum SocketTuning {
     private static let unsentBytesMax = 256 << 10
 
     /// Sets the TCP options of a connected channel and returns its congestion control. Call it on the event loop.
-    static func tune(_ channel: any Channel, _ limits: PeerConnection.Limits, sendsBulk: Bool) -> CongestionControl? {
+    static func tune(_ channel: any Channel, _ limits: PeerConnection.Limits, sendsBulk: Bool) -> TCPCongestionStatus? {
         guard let provider = channel as? any SocketOptionProvider else { return nil }
         if sendsBulk { set(provider, SocketOption.unsentLow, CInt(unsentBytesMax)) }
         var refusal: String?
@@ -28,7 +28,7 @@ enum SocketTuning {
             refusal = "\(wanted): \(explain(code))"
         }
         guard let name: CongestionAlgorithmName = get(provider, SocketOption.congestion) else { return nil }
-        return CongestionControl(name: name.text, refusal: refusal)
+        return TCPCongestionStatus(name: name.text, refusal: refusal)
     }
 
     /// `TCP_CONGESTION` and `TCP_NOTSENT_LOWAT` as numbers, because glibc's headers lag behind the kernel's.

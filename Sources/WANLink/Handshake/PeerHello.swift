@@ -2,7 +2,7 @@ import ClusterCore
 import NIOCore
 
 /// What a peer connection is used for. The raw values are part of the wire format.
-public enum ConnectionPurpose: UInt8, Sendable, CaseIterable {
+public enum PeerConnectionPurpose: UInt8, Sendable, CaseIterable {
     /// Votes, heartbeats, acknowledgements: small frames that never wait behind bulk ones.
     case control = 1
     /// Carries log batches, with flow control.
@@ -21,22 +21,22 @@ public enum ConnectionPurpose: UInt8, Sendable, CaseIterable {
 }
 
 /// Optional parts of the protocol; a connection uses those that both sides offer.
-public struct LinkFeatures: OptionSet, Sendable, Hashable {
+public struct PeerProtocolFeatures: OptionSet, Sendable, Hashable {
     public let rawValue: UInt64
     public init(rawValue: UInt64) { self.rawValue = rawValue }
 
     /// Bulk data uses numbered frames, parallel streams and credit-based flow control. Required of every peer.
-    static let bulkSessions = LinkFeatures(rawValue: 1 << 0)
+    static let bulkSessions = PeerProtocolFeatures(rawValue: 1 << 0)
     /// Bulk frames may hold pieces of a zstd stream.
-    static let zstd = LinkFeatures(rawValue: 1 << 1)
+    static let zstd = PeerProtocolFeatures(rawValue: 1 << 1)
 
     /// Connections may be tunnels to the database.
-    static let tunnels = LinkFeatures(rawValue: 1 << 2)
+    static let tunnels = PeerProtocolFeatures(rawValue: 1 << 2)
 
     /// Appends may hold groups of batches in place of single ones (decision 17).
-    static let batchGroups = LinkFeatures(rawValue: 1 << 3)
+    static let batchGroups = PeerProtocolFeatures(rawValue: 1 << 3)
 
-    static let supported: LinkFeatures = [.bulkSessions, .zstd, .tunnels, .batchGroups]
+    static let supported: PeerProtocolFeatures = [.bulkSessions, .zstd, .tunnels, .batchGroups]
 }
 
 /// Identifies a bulk connection as one of the parallel streams of a session.
@@ -59,8 +59,8 @@ struct BulkStreamID: Sendable, Equatable {
 public struct PeerHello: Sendable, Equatable {
     /// The protocol versions that the sender speaks.
     public var protocols: ClosedRange<UInt16> = PeerHello.supportedProtocols
-    public var features: LinkFeatures = .supported
-    public var purpose: ConnectionPurpose
+    public var features: PeerProtocolFeatures = .supported
+    public var purpose: PeerConnectionPurpose
     /// The sender's cluster id; empty if it has not joined a cluster yet.
     public var clusterID: String
     public var number: NodeNumber?
@@ -91,7 +91,7 @@ public struct PeerHello: Sendable, Equatable {
 
 extension BulkStreamID {
     /// Reads the stream fields of a hello; nil if the sender's release predates bulk sessions.
-    fileprivate init?(from buffer: inout ByteBuffer) throws(HandshakeError) {
+    fileprivate init?(from buffer: inout ByteBuffer) throws(PeerHandshakeError) {
         guard let (session, index, count) = buffer.readMultipleIntegers(as: (UInt64, UInt8, UInt8).self) else {
             return nil
         }
@@ -103,7 +103,7 @@ extension BulkStreamID {
 }
 
 extension NodeNumber {
-    fileprivate static func onWire(_ value: UInt16) throws(HandshakeError) -> NodeNumber? {
+    fileprivate static func onWire(_ value: UInt16) throws(PeerHandshakeError) -> NodeNumber? {
         guard value != 0 else { return nil }
         guard let number = NodeNumber(rawValue: value) else { throw .malformed("hello: node number \(value)") }
         return number
@@ -111,15 +111,15 @@ extension NodeNumber {
 }
 
 extension PeerHello {
-    init(from buffer: inout ByteBuffer) throws(HandshakeError) {
+    init(from buffer: inout ByteBuffer) throws(PeerHandshakeError) {
         guard
             let (low, high, features, purpose, from, to) = buffer.readMultipleIntegers(
                 as: (UInt16, UInt16, UInt64, UInt8, UInt16, UInt16).self), low <= high,
             let clusterID = buffer.readShortString(), let id = buffer.readShortString()
         else { throw .malformed("hello") }
-        guard let purpose = ConnectionPurpose(rawValue: purpose) else { throw .unknownPurpose(purpose) }
+        guard let purpose = PeerConnectionPurpose(rawValue: purpose) else { throw .unknownPurpose(purpose) }
         self.protocols = low...high
-        self.features = LinkFeatures(rawValue: features)
+        self.features = PeerProtocolFeatures(rawValue: features)
         self.purpose = purpose
         self.number = try NodeNumber.onWire(from)
         self.to = try NodeNumber.onWire(to)
@@ -133,11 +133,11 @@ extension PeerHello {
 ///
 /// Layout, in network order: protocol u16, features u64, number u16 (0 = none yet), node id as length u16 and UTF-8.
 /// Trailing bytes from later releases are ignored.
-struct HelloReply: Sendable, Equatable {
+struct PeerHelloReply: Sendable, Equatable {
     /// The highest protocol version that both sides support.
     var protocolVersion: UInt16
     /// The optional features that both sides support.
-    var features: LinkFeatures
+    var features: PeerProtocolFeatures
     var number: NodeNumber?
     var id: String
 
@@ -148,24 +148,24 @@ struct HelloReply: Sendable, Equatable {
 
 }
 
-extension HelloReply {
-    init(from buffer: inout ByteBuffer) throws(HandshakeError) {
+extension PeerHelloReply {
+    init(from buffer: inout ByteBuffer) throws(PeerHandshakeError) {
         guard let (version, features, number) = buffer.readMultipleIntegers(as: (UInt16, UInt64, UInt16).self),
             let id = buffer.readShortString(), PeerHello.supportedProtocols.contains(version)
         else { throw .malformed("welcome") }
         self.protocolVersion = version
-        self.features = LinkFeatures(rawValue: features)
+        self.features = PeerProtocolFeatures(rawValue: features)
         self.number = NodeNumber(rawValue: number)
         self.id = id
     }
 }
 
 /// Why a handshake could not be finished.
-enum HandshakeError: Error, Equatable, CustomStringConvertible {
+enum PeerHandshakeError: Error, Equatable, CustomStringConvertible {
     case malformed(String)
     case unknownPurpose(UInt8)
     /// A frame type that is invalid in the connection's current state.
-    case unexpected(FrameType)
+    case unexpected(PeerFrameType)
     case refused(String)
 
     var description: String {

@@ -7,7 +7,7 @@ import NIOCore
 /// If one stream breaks, all are redialled as a new session, and the network's delegate resends what the peer lacks.
 ///
 /// All state is confined to the event loop.
-final class PeerLink: BulkSenderOwner {
+final class PeerLink: BulkLinkSenderDelegate {
     let peer: NodeNumber
     let address: String
     private(set) var droppedControlFrames: UInt64 = 0
@@ -19,10 +19,10 @@ final class PeerLink: BulkSenderOwner {
     var pastIncoming: (bytesIn: UInt64, bytesOut: UInt64) = (0, 0)
 
     private weak var network: PeerNetwork?
-    private var control: Dialler?
-    private var streams: [Dialler] = []
+    private var control: PeerDialler?
+    private var streams: [PeerDialler] = []
     private var session = UInt64.random(in: .min ... .max)
-    private(set) var bulk: BulkSender?
+    private(set) var bulk: BulkLinkSender?
 
     init(to peer: NodeNumber, at address: String, network: PeerNetwork) {
         self.peer = peer
@@ -34,17 +34,17 @@ final class PeerLink: BulkSenderOwner {
             return
         }
         let configuration = network.configuration
-        func dialler(_ purpose: ConnectionPurpose) -> Dialler {
-            Dialler(
+        func dialler(_ purpose: PeerConnectionPurpose) -> PeerDialler {
+            PeerDialler(
                 purpose, to: peer, at: address, limits: configuration.limits, on: network.eventLoop,
                 logger: configuration.logger, owner: self)
         }
         control = dialler(.control)
         streams = (0..<min(max(configuration.streams, 1), BulkStreamID.countMax)).map { _ in dialler(.bulk) }
-        bulk = BulkSender(configuration.bulkSettings, on: network.eventLoop, owner: self)
+        bulk = BulkLinkSender(configuration.bulkSettings, on: network.eventLoop, owner: self)
     }
 
-    private var diallers: [Dialler] { (control.map { [$0] } ?? []) + streams }
+    private var diallers: [PeerDialler] { (control.map { [$0] } ?? []) + streams }
     var controlConnection: PeerConnection? { control?.connection }
     /// The established bulk connections.
     var bulkConnections: [PeerConnection] { streams.compactMap(\.connection) }
@@ -75,15 +75,15 @@ final class PeerLink: BulkSenderOwner {
 
     // MARK: Dialler callbacks
 
-    var security: LinkSecurity? { network?.security }
+    var security: PeerTLSContexts? { network?.security }
 
-    func objection(to welcome: HelloReply, on connection: PeerConnection) -> String? {
+    func objection(to welcome: PeerHelloReply, on connection: PeerConnection) -> String? {
         guard let secured = connection.secured, let network else { return nil }
         return PeerCertificateValidator.objection(
             to: welcome, certificate: secured.peer, wanted: network.delegate?.peerNetwork(network, idOf: peer))
     }
 
-    func makeHello(_ dialler: Dialler) -> PeerHello? {
+    func makeHello(_ dialler: PeerDialler) -> PeerHello? {
         guard let me = network?.identity else { return nil }
         let stream = streams.firstIndex { $0 === dialler }.map {
             BulkStreamID(session: session, index: UInt8($0), count: UInt8(streams.count))
@@ -92,7 +92,7 @@ final class PeerLink: BulkSenderOwner {
             purpose: dialler.purpose, clusterID: me.clusterID, number: me.number, id: me.id, to: peer, stream: stream)
     }
 
-    func diallerUp(_ dialler: Dialler) {
+    func diallerUp(_ dialler: PeerDialler) {
         guard dialler.purpose == .bulk else { return connectIfUp() }
         guard dialler.connection?.welcome?.features.contains(.bulkSessions) == true else {
             dialler.connection?.close(
@@ -103,20 +103,20 @@ final class PeerLink: BulkSenderOwner {
         if connections.count == streams.count { bulk?.open(connections) }
     }
 
-    func dialler(_ dialler: Dialler, received frame: Frame) {
+    func dialler(_ dialler: PeerDialler, received frame: PeerFrame) {
         if frame.type == .credit { bulk?.received(credit: frame.payload) }
     }
 
-    func diallerWritable(_ dialler: Dialler) { if dialler.purpose == .bulk { bulk?.advance() } }
+    func diallerWritable(_ dialler: PeerDialler) { if dialler.purpose == .bulk { bulk?.advance() } }
 
     /// A dial failed because nothing listens at the peer's address. The dialler retries automatically.
-    func diallerRefused(_ dialler: Dialler) {
+    func diallerRefused(_ dialler: PeerDialler) {
         guard connections.isEmpty, let network, !network.hasConnections(from: peer) else { return }
         network.delegate?.peerNetwork(network, processEnded: peer)
     }
 
     /// An established connection closed. The dialler reconnects automatically.
-    func diallerDown(_ dialler: Dialler, reason: String) {
+    func diallerDown(_ dialler: PeerDialler, reason: String) {
         if dialler.purpose == .bulk { beginNewSession(after: dialler) }
         guard connectedSince != nil, let network else { return }
         connectedSince = nil
@@ -124,7 +124,7 @@ final class PeerLink: BulkSenderOwner {
     }
 
     /// Starts a new bulk session and redials its streams. `broken` redials automatically after its backoff.
-    private func beginNewSession(after broken: Dialler?) {
+    private func beginNewSession(after broken: PeerDialler?) {
         session = UInt64.random(in: .min ... .max)
         bulk?.close()
         for stream in streams where stream !== broken {
@@ -160,7 +160,7 @@ final class PeerLink: BulkSenderOwner {
 }
 
 /// The status and counters of the connections to and from one peer.
-public struct LinkState: Sendable, Equatable {
+public struct PeerLinkStatus: Sendable, Equatable {
     /// Where the peer is dialled, `host:port`.
     public var address: String
     /// Whether the outgoing connections, on which this node sends, are up.
@@ -183,11 +183,11 @@ public struct LinkState: Sendable, Equatable {
     /// Why the peer currently accepts no bulk data; empty if it does.
     public var peerObstacle: String
     /// Bulk bytes sent, before and after link compression.
-    public var bulk: BulkCounters
+    public var bulk: BulkLinkByteCounters
     /// The zstd level in use; nil if the link does not compress.
     public var compressionLevel: Int?
     /// The TCP congestion control of the first bulk stream.
-    public var congestion: CongestionControl?
+    public var congestion: TCPCongestionStatus?
     /// How many bulk connections there are.
     public var streams: Int
     /// How many times the link has been established.
@@ -196,7 +196,7 @@ public struct LinkState: Sendable, Equatable {
     /// The last error of a connection that is down; nil if all are up.
     public var lastFailure: String?
 
-    init(_ link: PeerLink, incomingControl: PeerConnection?, incomingBulk: BulkReceiver?) {
+    init(_ link: PeerLink, incomingControl: PeerConnection?, incomingBulk: BulkLinkReceiver?) {
         let incoming = (incomingControl.map { [$0] } ?? []) + (incomingBulk?.connections ?? [])
         address = link.address
         controlConnected = link.controlConnection != nil
@@ -210,7 +210,7 @@ public struct LinkState: Sendable, Equatable {
         bulkQueuedBytes = link.bulk?.pendingBytes ?? 0
         bulkCreditBytes = link.bulk?.credit.bytesLeft ?? 0
         peerObstacle = link.bulk?.credit.obstacle ?? ""
-        bulk = link.bulk?.counters ?? BulkCounters()
+        bulk = link.bulk?.counters ?? BulkLinkByteCounters()
         compressionLevel = link.bulk?.compressionLevel
         congestion = link.bulkConnections.first?.congestion
         streams = link.bulkConnections.count

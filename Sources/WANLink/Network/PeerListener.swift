@@ -6,24 +6,24 @@ import NIOCore
 /// Manages incoming connections from members and joining nodes.
 ///
 /// All state is confined to the event loop.
-final class PeerListener: PeerConnectionOwner {
+final class PeerListener: PeerConnectionDelegate {
     private weak var network: PeerNetwork?
     private let logger: Logger
     private let acceptedMax: Int
     private var accepted: [ObjectIdentifier: PeerConnection] = [:]
     private var controlConnections: [NodeNumber: PeerConnection] = [:]
-    private var receivers: [NodeNumber: BulkReceiver] = [:]
-    private var garbageLimiter: LogLimiter
-    private var refusalLimiter: LogLimiter
-    private var fullLimiter: LogLimiter
-    private var gate = ConnectionLimiter()
+    private var receivers: [NodeNumber: BulkLinkReceiver] = [:]
+    private var garbageLimiter: LogLineRateLimiter
+    private var refusalLimiter: LogLineRateLimiter
+    private var fullLimiter: LogLineRateLimiter
+    private var gate = PreAuthConnectionLimiter()
     private let tunnels: TunnelServer
 
     init(network: PeerNetwork) {
         self.network = network
         self.logger = network.configuration.logger
         self.acceptedMax = network.configuration.acceptedConnectionsMax
-        let limiter = LogLimiter(interval: network.configuration.warningInterval)
+        let limiter = LogLineRateLimiter(interval: network.configuration.warningInterval)
         (garbageLimiter, refusalLimiter, fullLimiter) = (limiter, limiter, limiter)
         tunnels = TunnelServer(on: network.eventLoop, logger: logger, limiter: limiter)
     }
@@ -62,7 +62,7 @@ final class PeerListener: PeerConnectionOwner {
     }
 
     func controlConnection(from peer: NodeNumber) -> PeerConnection? { controlConnections[peer] }
-    func receiver(from peer: NodeNumber) -> BulkReceiver? { receivers[peer] }
+    func receiver(from peer: NodeNumber) -> BulkLinkReceiver? { receivers[peer] }
 
     /// Sends updated flow control credit to every peer.
     func sendCredit() { for receiver in receivers.values { receiver.sendCredit() } }
@@ -93,9 +93,9 @@ final class PeerListener: PeerConnectionOwner {
 
     // MARK: PeerConnectionOwner
 
-    func connection(_ connection: PeerConnection, validate hello: PeerHello) -> HelloValidator.Verdict {
+    func connection(_ connection: PeerConnection, validate hello: PeerHello) -> PeerHelloValidator.Verdict {
         guard let network else { return .refusal("this node is shutting down") }
-        var verdict = HelloValidator.validate(hello, me: network.identity)
+        var verdict = PeerHelloValidator.validate(hello, me: network.identity)
         if connection.secured != nil, let reason = PeerCertificateValidator.objection(to: hello) {
             verdict = .refusal(reason)
         }
@@ -131,7 +131,7 @@ final class PeerListener: PeerConnectionOwner {
         case .bulk:
             let receiver =
                 receivers[peer]
-                ?? BulkReceiver(
+                ?? BulkLinkReceiver(
                     from: peer, network: network, frameBytesMax: network.configuration.bulkFrameBytesMax,
                     windowBytes: network.configuration.windowBytes, payloads: network.configuration.payloads,
                     logger: logger)
@@ -147,7 +147,7 @@ final class PeerListener: PeerConnectionOwner {
         network.redialNow(peer)
     }
 
-    func connection(_ connection: PeerConnection, received frame: Frame) {
+    func connection(_ connection: PeerConnection, received frame: PeerFrame) {
         guard let network, let hello = connection.hello else { return }
         guard let delegate = network.delegate else {
             if hello.purpose == .request { connection.refuse(network.unavailableReason) }
@@ -199,7 +199,7 @@ final class PeerListener: PeerConnectionOwner {
 ///
 /// At the limit it evicts the oldest connection of the host that has the most, so that a flood displaces itself and
 /// members can still reconnect.
-struct ConnectionLimiter {
+struct PreAuthConnectionLimiter {
     enum Verdict: Equatable {
         case admit(evicting: ObjectIdentifier?)
         /// The host exceeds its connection rate. Handshakes use CPU on the event loop that also handles commits.

@@ -27,7 +27,7 @@ extension PeerNetwork {
         public var compressFromRoundTrip: Duration = .milliseconds(1)
         /// The TCP congestion control algorithm for all connections; nil keeps the system default.
         public var congestion: String?
-        public var payloads: any BulkPayloadConverter = PassthroughPayloadConverter()
+        public var payloads: any LinkPayloadTranscoder = PassthroughTranscoder()
         /// The limit on incoming connections, including those still in the handshake.
         public var acceptedConnectionsMax = 512
         /// The limit on tunnels to this node's database. They do not count towards `acceptedConnectionsMax`.
@@ -35,7 +35,7 @@ extension PeerNetwork {
         /// Each kind of warning about unknown callers is logged once per interval, with a count of those suppressed.
         public var warningInterval: TimeAmount = .seconds(10)
         /// The TLS settings for peer connections; nil disables TLS.
-        public var security: LinkSecurity?
+        public var security: PeerTLSContexts?
         public var logger: Logger
 
         public init(bindHost: String, bindPort: Int, timeout: Duration = .seconds(5), logger: Logger) {
@@ -45,8 +45,8 @@ extension PeerNetwork {
             self.logger = logger
         }
 
-        var bulkSettings: BulkSender.Settings {
-            BulkSender.Settings(
+        var bulkSettings: BulkLinkSender.Settings {
+            BulkLinkSender.Settings(
                 compresses: compresses, compressFromRoundTrip: TimeAmount(compressFromRoundTrip), payloads: payloads,
                 queueBytesMax: bulkQueueBytesMax,
                 connectionBytesMax: bulkConnectionBytesMax)

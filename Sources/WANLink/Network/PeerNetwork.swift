@@ -8,30 +8,30 @@ import NIOPosix
 ///
 /// Bound to one event loop: all methods except ``start(_:identity:on:delegate:)`` and ``close()`` must be called on it,
 /// and the delegate is called on it. `@unchecked Sendable` because all mutable state is confined to that loop.
-public final class PeerNetwork: BulkReceiverOwner, @unchecked Sendable {
+public final class PeerNetwork: BulkLinkReceiverDelegate, @unchecked Sendable {
     public let eventLoop: any EventLoop
     public let configuration: Configuration
     /// The port really bound; differs from the configured one when that is 0.
     public private(set) var localPort = 0
 
-    public private(set) var identity: PeerIdentity?
+    public private(set) var identity: LocalHandshakeIdentity?
     private(set) var delegate: (any PeerNetworkDelegate)?
     private var server: (any Channel)?
     private var links: [NodeNumber: PeerLink] = [:]
-    private var requests: [ObjectIdentifier: OutgoingRequest] = [:]
+    private var requests: [ObjectIdentifier: OutgoingPeerRequest] = [:]
     private var isClosed = false
     /// The local backlog that reduces the peers' credit; see ``setBulk(heldBytes:obstacle:)``.
     private(set) var bulkHeldBytes = 0
     private(set) var bulkObstacle: String?
     /// The current TLS settings; nil if TLS is disabled.
-    var security: LinkSecurity?
+    var security: PeerTLSContexts?
     public var isSecured: Bool { configuration.security != nil }
     var allowsEnrolment = false
-    var tunnelRateLimit = TunnelRateLimit()
+    var tunnelRateLimit = TunnelOpenRateLimit()
     private lazy var listener = PeerListener(network: self)
 
     private init(
-        _ configuration: Configuration, identity: PeerIdentity?, on eventLoop: any EventLoop,
+        _ configuration: Configuration, identity: LocalHandshakeIdentity?, on eventLoop: any EventLoop,
         delegate: (any PeerNetworkDelegate)?
     ) {
         self.configuration = configuration
@@ -48,7 +48,7 @@ public final class PeerNetwork: BulkReceiverOwner, @unchecked Sendable {
     ///   - delegate: nil for a node that is still starting: see ``setDelegate(_:)``.
     /// - Returns: the network, or a ``PeerNetworkError`` of code `cannotBind`.
     public static func start(
-        _ configuration: Configuration, identity: PeerIdentity?, on eventLoop: any EventLoop,
+        _ configuration: Configuration, identity: LocalHandshakeIdentity?, on eventLoop: any EventLoop,
         delegate: (any PeerNetworkDelegate)? = nil
     ) -> EventLoopFuture<PeerNetwork> {
         let network = PeerNetwork(configuration, identity: identity, on: eventLoop, delegate: delegate)
@@ -92,7 +92,7 @@ public final class PeerNetwork: BulkReceiverOwner, @unchecked Sendable {
     // MARK: Membership
 
     /// Sets the identity used in handshakes, once the node has joined. Changing it closes and redials all connections.
-    public func setIdentity(_ identity: PeerIdentity) {
+    public func setIdentity(_ identity: LocalHandshakeIdentity) {
         eventLoop.assertInEventLoop()
         guard identity != self.identity else { return }
         let isFirst = self.identity == nil
@@ -175,10 +175,10 @@ public final class PeerNetwork: BulkReceiverOwner, @unchecked Sendable {
     }
 
     /// The status of the link to `peer`; nil if it is not a peer.
-    public func linkState(of peer: NodeNumber) -> LinkState? {
+    public func linkState(of peer: NodeNumber) -> PeerLinkStatus? {
         eventLoop.assertInEventLoop()
         guard let link = links[peer] else { return nil }
-        return LinkState(
+        return PeerLinkStatus(
             link, incomingControl: listener.controlConnection(from: peer), incomingBulk: listener.receiver(from: peer))
     }
 
@@ -207,7 +207,7 @@ public final class PeerNetwork: BulkReceiverOwner, @unchecked Sendable {
         ByteBuffer
     > {
         let promise = eventLoop.makePromise(of: ByteBuffer.self)
-        let request = OutgoingRequest(payload, to: peer, promise: promise)
+        let request = OutgoingPeerRequest(payload, to: peer, promise: promise)
         let id = ObjectIdentifier(request)
         requests[id] = request
         let hello = PeerHello(
@@ -284,19 +284,21 @@ extension PeerNetwork {
     ///   - opened: called on `eventLoop`, before the database's first bytes, with the address that the database sees.
     /// - Returns: the channel, or a ``PeerNetworkError``.
     public func openTunnel(
-        to peer: NodeNumber, on eventLoop: any EventLoop, for purpose: ConnectionPurpose = .tunnel,
+        to peer: NodeNumber, on eventLoop: any EventLoop, for purpose: PeerConnectionPurpose = .tunnel,
         initializer: @escaping @Sendable (any Channel) -> EventLoopFuture<Void>,
         opened: @escaping @Sendable (_ channel: any Channel, _ address: String) -> Void
     ) -> EventLoopFuture<any Channel> {
         self.eventLoop.flatSubmit { self.tunnelRoute(to: peer, purpose) }.hop(to: eventLoop).flatMap { route in
             let promise = eventLoop.makePromise(of: (any Channel).self)
-            DialledTunnel(route, promise: promise, opened: opened).start(on: eventLoop, initializer: initializer)
+            OutboundPeerTunnel(route, promise: promise, opened: opened).start(on: eventLoop, initializer: initializer)
             return promise.futureResult
         }
     }
 
-    private func tunnelRoute(to peer: NodeNumber, _ purpose: ConnectionPurpose) -> EventLoopFuture<TunnelRoute> {
-        func fail(_ reason: String) -> EventLoopFuture<TunnelRoute> {
+    private func tunnelRoute(to peer: NodeNumber, _ purpose: PeerConnectionPurpose) -> EventLoopFuture<
+        TunnelDialParameters
+    > {
+        func fail(_ reason: String) -> EventLoopFuture<TunnelDialParameters> {
             eventLoop.makeFailedFuture(PeerNetworkError(.cannotConnect, reason))
         }
         guard let me = identity, let address = peerAddress(of: peer) else {
@@ -305,7 +307,7 @@ extension PeerNetwork {
         guard let wait = tunnelRateLimit.take(peer.rawValue, now: .now()) else {
             return fail("too many tunnels to member \(peer) are being opened")
         }
-        let route = TunnelRoute(
+        let route = TunnelDialParameters(
             address: address,
             hello: PeerHello(purpose: purpose, clusterID: me.clusterID, number: me.number, id: me.id, to: peer),
             limits: configuration.limits, security: security,
@@ -320,7 +322,7 @@ extension PeerNetwork {
     /// on the event loop.
     ///
     /// - Parameter allowsEnrolment: Whether callers without a certificate may request one.
-    public func setSecurity(_ security: LinkSecurity, allowsEnrolment: Bool, now: Date = Date()) {
+    public func setSecurity(_ security: PeerTLSContexts, allowsEnrolment: Bool, now: Date = Date()) {
         eventLoop.assertInEventLoop()
         let hasLostAuthority = self.security.map(security.trustsAll) != true
         self.security = security

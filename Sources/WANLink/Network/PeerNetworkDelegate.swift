@@ -38,7 +38,7 @@ public protocol PeerNetworkDelegate: AnyObject, Sendable {
     func peerNetwork(_ network: PeerNetwork, tunnelFor hello: PeerHello) -> TunnelTarget
 
     /// Opens a stream with a copy of this node's database for an authorized member.
-    func peerNetwork(_ network: PeerNetwork, copyFor hello: PeerHello) -> CopyStream
+    func peerNetwork(_ network: PeerNetwork, copyFor hello: PeerHello) -> DatabaseCopyResponse
 
     /// Answers a request from a node that need not be a member. A failure's description is sent as the refusal.
     ///

@@ -105,7 +105,7 @@ public enum RaftMessageCodec {
     }
 
     /// Encodes an append and its batches as separate buffers, so that the batches are sent without copying.
-    public static func encodeAppend(_ request: AppendRequest, batches: [ByteBuffer]) -> [ByteBuffer] {
+    public static func encodeAppend(_ request: AppendEntriesPlan, batches: [ByteBuffer]) -> [ByteBuffer] {
         encodeAppend(request.head, batches: batches.map { [$0] })
     }
 
@@ -165,16 +165,16 @@ public enum RaftMessageCodec {
         case .appendReply: message = .appendReply(AppendReply(term: try buffer.term(), verdict: try buffer.verdict()))
         case .heartbeat:
             message = .heartbeat(
-                Heartbeat(
+                RaftHeartbeat(
                     term: try buffer.term(), commit: try buffer.lsn("commit"), sentAt: try buffer.instant("sentAt"),
                     trustedUntil: try buffer.lastInstant("trustedUntil")))
         case .heartbeatReply:
             message = .heartbeatReply(
-                HeartbeatReply(
+                RaftHeartbeatReply(
                     term: try buffer.term(), sentAt: try buffer.instant("sentAt"), durable: try buffer.lsn("durable"),
                     received: try buffer.lsn("received"), mayLead: try buffer.flag("mayLead"),
                     clock: try buffer.lastInstant("clock")))
-        case .standby: message = .standby(StandbyMessage(term: try buffer.term(), try buffer.standby()))
+        case .standby: message = .standby(LogForwardingMessage(term: try buffer.term(), try buffer.standby()))
         case .timeoutNow: message = .timeoutNow(TimeoutNow(term: try buffer.term()))
         }
         guard buffer.readableBytes == 0 else { throw .trailingBytes(buffer.readableBytes) }
@@ -184,7 +184,7 @@ public enum RaftMessageCodec {
 
 extension ByteBuffer {
     fileprivate mutating func writeKind(_ kind: RaftMessageCodec.Kind) { writeInteger(kind.rawValue) }
-    fileprivate mutating func write(_ position: LogPosition) {
+    fileprivate mutating func write(_ position: RaftLogPosition) {
         writeMultipleIntegers(position.lsn.rawValue, position.term.rawValue)
     }
 
@@ -224,8 +224,8 @@ extension ByteBuffer {
     fileprivate mutating func lastInstant(_ field: String) throws(RaftMessageError) -> Instant? {
         readableBytes > 0 ? try instant(field) : nil
     }
-    fileprivate mutating func position() throws(RaftMessageError) -> LogPosition {
-        LogPosition(lsn: try lsn("lsn"), term: try term())
+    fileprivate mutating func position() throws(RaftMessageError) -> RaftLogPosition {
+        RaftLogPosition(lsn: try lsn("lsn"), term: try term())
     }
     fileprivate mutating func refusal() throws(RaftMessageError) -> VoteRefusal? {
         let value = try byte("refusal")
@@ -240,8 +240,8 @@ extension ByteBuffer {
         case 1:
             let (prev, last) = (try lsn("prev"), try lsn("last"))
             guard let count = readInteger(as: UInt16.self) else { throw .truncated(reading: "runs") }
-            var runs: [TermRun] = []
-            for _ in 0..<count { runs.append(TermRun(first: try lsn("run"), term: try term())) }
+            var runs: [RaftTermStart] = []
+            for _ in 0..<count { runs.append(RaftTermStart(first: try lsn("run"), term: try term())) }
             return .rejected(prev: prev, runs: runs, last: last)
         default: throw .unknownValue(field: "verdict", value)
         }
@@ -259,7 +259,7 @@ extension ByteBuffer {
         return batches
     }
 
-    fileprivate mutating func standby() throws(RaftMessageError) -> StandbyMessage.Content {
+    fileprivate mutating func standby() throws(RaftMessageError) -> LogForwardingMessage.Content {
         let value = try byte("standby")
         switch value {
         case 0:

@@ -22,10 +22,10 @@ public struct CertificateAuthority: Sendable {
     /// - Parameter cluster: The cluster name shown in the certificate's subject; may be empty.
     public static func make(
         cluster: String, days: Int = authorityDays, now: Date = Date()
-    ) throws(SecurityError) -> CertificateAuthority {
+    ) throws(TLSCredentialError) -> CertificateAuthority {
         let key = PrivateKey()
         // Two clusters may have the same name, so a key digest makes the CA's subject unique.
-        let tag = Digest.sha256(key.publicKey.der).prefix(4).map { $0 }.hex
+        let tag = CryptoHash.sha256(key.publicKey.der).prefix(4).map { $0 }.hex
         let draft = CertificateTemplate(
             organization: cluster.isEmpty ? "wolfscale" : String(cluster.prefix(64)), commonName: "WolfScale CA \(tag)",
             purpose: .authority, notBefore: now.addingTimeInterval(-backdatedBySeconds),
@@ -37,7 +37,7 @@ public struct CertificateAuthority: Sendable {
     /// account's password accept no other kind.
     public static func selfSigned(
         name: String, days: Int = authorityDays, now: Date = Date()
-    ) throws(SecurityError) -> (certificatePEM: String, keyPEM: String) {
+    ) throws(TLSCredentialError) -> (certificatePEM: String, keyPEM: String) {
         let key = PrivateKey()
         let draft = CertificateTemplate(
             commonName: name, purpose: .none, notBefore: now.addingTimeInterval(-backdatedBySeconds),
@@ -47,23 +47,23 @@ public struct CertificateAuthority: Sendable {
 
     private static func sign(
         _ draft: CertificateTemplate, _ key: PrivateKey, for publicKey: PublicKey, by issuer: Certificate? = nil
-    ) throws(SecurityError) -> Certificate {
+    ) throws(TLSCredentialError) -> Certificate {
         do { return try draft.signed(with: key, for: publicKey, by: issuer) } catch {
-            throw SecurityError(.malformed, "\(error)")
+            throw TLSCredentialError(.malformed, "\(error)")
         }
     }
 
     /// Loads a CA from its PEM certificate and key.
     ///
     /// - Parameter certificatePEM: May hold several certificates; the one that matches the key is used.
-    public init(certificatePEM: String, keyPEM: String) throws(SecurityError) {
+    public init(certificatePEM: String, keyPEM: String) throws(TLSCredentialError) {
         let certificates = try PEM.certificates(certificatePEM)
         let key = try PEM.privateKey(keyPEM)
         guard let own = certificates.first(where: { $0.publicKey == key.publicKey }) else {
-            throw SecurityError(.keyMismatch, "the authority's key belongs to none of its certificates")
+            throw TLSCredentialError(.keyMismatch, "the authority's key belongs to none of its certificates")
         }
         guard own.isAuthority else {
-            throw SecurityError(.notAnAuthority, "the certificate \"\(own.subject)\" is not an authority's")
+            throw TLSCredentialError(.notAnAuthority, "the certificate \"\(own.subject)\" is not an authority's")
         }
         self.init(certificate: own, key: key)
     }
@@ -75,26 +75,26 @@ public struct CertificateAuthority: Sendable {
     /// Makes a key and a certificate for a node.
     public func issue(
         node: String, hosts: [String], days: Int = nodeDays, now: Date = Date()
-    ) throws(SecurityError) -> (certificatePEM: String, keyPEM: String) {
+    ) throws(TLSCredentialError) -> (certificatePEM: String, keyPEM: String) {
         let key = PrivateKey()
         return (try sign(key.publicKey, node: node, hosts: hosts, days: days, now: now).pem, key.pem)
     }
 
     /// Issues a certificate for a node's signing request. Only the name, hosts and public key are copied from it.
     public func issue(
-        _ request: CertificateRequest, days: Int = nodeDays, now: Date = Date()
-    ) throws(SecurityError) -> String {
+        _ request: NodeCSR, days: Int = nodeDays, now: Date = Date()
+    ) throws(TLSCredentialError) -> String {
         try sign(request.publicKey, node: request.node, hosts: request.hosts, days: days, now: now).pem
     }
 
     func sign(
         _ publicKey: PublicKey, node: String, hosts: [String], days: Int, now: Date
-    ) throws(SecurityError) -> Certificate {
-        guard CertificateName.isNodeID(node) else {
-            throw SecurityError(.wrongName, "\"\(node.printable)\" is not a valid node id")
+    ) throws(TLSCredentialError) -> Certificate {
+        guard CertificateNodeID.isNodeID(node) else {
+            throw TLSCredentialError(.wrongName, "\"\(node.printable)\" is not a valid node id")
         }
         let draft = CertificateTemplate(
-            commonName: node, purpose: .node(CertificateName.alternatives(node: node, hosts: hosts)),
+            commonName: node, purpose: .node(CertificateNodeID.alternatives(node: node, hosts: hosts)),
             notBefore: now.addingTimeInterval(-Self.backdatedBySeconds),
             notAfter: min(now.addingTimeInterval(Double(days) * 86_400), certificate.notAfter))
         return try Self.sign(draft, key, for: publicKey, by: certificate)
@@ -102,7 +102,7 @@ public struct CertificateAuthority: Sendable {
 }
 
 /// A signing request (PKCS #10) of a node: the name, the hosts and the public key that its certificate shall have.
-public struct CertificateRequest: Sendable {
+public struct NodeCSR: Sendable {
     /// Signing requests larger than this are rejected before parsing.
     public static let bytesMax = 8 << 10
     public static let hostsMax = 64
@@ -112,11 +112,11 @@ public struct CertificateRequest: Sendable {
     let publicKey: PublicKey
 
     /// Creates a PEM signing request, signed with the node's key.
-    public static func make(node: String, hosts: [String], keyPEM: String) throws(SecurityError) -> String {
+    public static func make(node: String, hosts: [String], keyPEM: String) throws(TLSCredentialError) -> String {
         let key = try PEM.privateKey(keyPEM)
-        let names = CertificateName.alternatives(node: node, hosts: hosts)
-        do { return try SigningRequest.make(commonName: node, names: names, key: key) } catch {
-            throw SecurityError(.badRequest, "\(error)")
+        let names = CertificateNodeID.alternatives(node: node, hosts: hosts)
+        do { return try CertificateSigningRequest.make(commonName: node, names: names, key: key) } catch {
+            throw TLSCredentialError(.badRequest, "\(error)")
         }
     }
 
@@ -124,35 +124,35 @@ public struct CertificateRequest: Sendable {
     public static func makeKey() -> String { PrivateKey().pem }
 
     /// Parses an untrusted signing request and validates its size, key type, signature and names.
-    public init(pem: String) throws(SecurityError) {
+    public init(pem: String) throws(TLSCredentialError) {
         guard pem.utf8.count <= Self.bytesMax else {
-            throw SecurityError(.badRequest, "the signing request is longer than \(Self.bytesMax) bytes")
+            throw TLSCredentialError(.badRequest, "the signing request is longer than \(Self.bytesMax) bytes")
         }
-        let request: SigningRequest
-        do { request = try SigningRequest(pem: pem) } catch {
-            throw SecurityError(.badRequest, "the signing request cannot be read")
+        let request: CertificateSigningRequest
+        do { request = try CertificateSigningRequest(pem: pem) } catch {
+            throw TLSCredentialError(.badRequest, "the signing request cannot be read")
         }
         guard request.publicKey.isP256 else {
-            throw SecurityError(.badRequest, "the signing request's key is not an ECDSA key on P-256")
+            throw TLSCredentialError(.badRequest, "the signing request's key is not an ECDSA key on P-256")
         }
         guard request.isSignedWithItsKey else {
-            throw SecurityError(.badRequest, "the signing request is not signed with its own key")
+            throw TLSCredentialError(.badRequest, "the signing request is not signed with its own key")
         }
-        guard let node = request.commonName, CertificateName.isNodeID(node) else {
-            throw SecurityError(.badRequest, "the signing request names no node")
+        guard let node = request.commonName, CertificateNodeID.isNodeID(node) else {
+            throw TLSCredentialError(.badRequest, "the signing request names no node")
         }
         hosts = request.names.compactMap { name in
             switch name {
-            case .dns, .address: CertificateName.text(name)
+            case .dns, .address: CertificateNodeID.text(name)
             case .uri: nil
             }
         }
         guard hosts.count <= Self.hostsMax else {
-            throw SecurityError(.badRequest, "the signing request has more than \(Self.hostsMax) addresses")
+            throw TLSCredentialError(.badRequest, "the signing request has more than \(Self.hostsMax) addresses")
         }
         self.node = node
         publicKey = request.publicKey
     }
 
-    public var keyDigest: [UInt8] { Digest.sha256(publicKey.der) }
+    public var keyDigest: [UInt8] { CryptoHash.sha256(publicKey.der) }
 }

@@ -27,26 +27,26 @@ public struct CertificateDetails: Sendable, Hashable {
         subject = certificate.subject
         issuer = certificate.issuer
         serial = certificate.serial.hex
-        alternativeNames = certificate.alternativeNames.map(CertificateName.text)
+        alternativeNames = certificate.alternativeNames.map(CertificateNodeID.text)
         notBefore = certificate.notBefore
         notAfter = certificate.notAfter
         isAuthority = certificate.isAuthority
-        name = isAuthority ? nil : CertificateName.of(certificate)
+        name = isAuthority ? nil : CertificateNodeID.of(certificate)
         fingerprint = certificate.fingerprint
     }
 
     /// Parses all certificates in PEM text, in order.
-    public static func all(inPEM text: String) throws(SecurityError) -> [CertificateDetails] {
+    public static func all(inPEM text: String) throws(TLSCredentialError) -> [CertificateDetails] {
         try PEM.certificates(text).map(CertificateDetails.init)
     }
 
     /// An error if the certificate is expired or not yet valid at `now`; otherwise nil.
-    public func validityProblem(at now: Date) -> SecurityError? {
+    public func validityProblem(at now: Date) -> TLSCredentialError? {
         if now > notAfter {
-            return SecurityError(.expired, "the certificate \(label) expired on \(notAfter.utc)")
+            return TLSCredentialError(.expired, "the certificate \(label) expired on \(notAfter.utc)")
         }
         if now < notBefore {
-            return SecurityError(
+            return TLSCredentialError(
                 .notYetValid, "the certificate \(label) is not valid before \(notBefore.utc)",
                 remedy: "is this machine's clock (\(now.utc)) right?")
         }
@@ -62,14 +62,14 @@ public struct CertificateDetails: Sendable, Hashable {
     public var hosts: [String] { alternativeNames.filter(Self.isHost) }
 
     /// Whether a certificate can name this host.
-    public static func isHost(_ text: String) -> Bool { CertificateName.general(text) != nil }
+    public static func isHost(_ text: String) -> Bool { CertificateNodeID.general(text) != nil }
 
     /// Identifies the certificate in messages, by node name or subject.
     public var label: String { name.map { "of \($0)" } ?? "\"\(subject)\"" }
 }
 
 extension Certificate {
-    var fingerprint: [UInt8] { Digest.sha256(der) }
+    var fingerprint: [UInt8] { CryptoHash.sha256(der) }
 }
 
 extension Date {
@@ -82,7 +82,7 @@ extension Date {
 
 /// Finds the node id in a certificate: the alternative name `wolfscale:node:ID`, or for certificates from other tools,
 /// the only common name or else the first DNS name.
-enum CertificateName {
+enum CertificateNodeID {
     static let uriPrefix = "wolfscale:node:"
 
     /// The node id in `certificate`; nil if it names no node or several.
@@ -113,29 +113,29 @@ enum CertificateName {
     /// The alternative names of a node's certificate: the node, and the hosts it is dialled at.
     ///
     /// - Parameter hosts: host names and addresses; what is neither is left out.
-    static func alternatives(node: String, hosts: [String]) -> [AlternativeName] {
+    static func alternatives(node: String, hosts: [String]) -> [SubjectAltName] {
         [.uri(uriPrefix + node)] + hosts.compactMap(general)
     }
 
-    static func general(_ host: String) -> AlternativeName? {
-        if let bytes = SocketAddressBytes.parse(host) { return .address(bytes) }
+    static func general(_ host: String) -> SubjectAltName? {
+        if let bytes = IPAddressBytes.parse(host) { return .address(bytes) }
         let labels = host.trimmingPrefix("*.").split(separator: ".")
         let isName = !labels.isEmpty && labels.allSatisfy { isNodeID(String($0)) } && host.utf8.count <= 253
         return isName ? .dns(host) : nil
     }
 
     /// Formats a subject alternative name for display.
-    static func text(_ name: AlternativeName) -> String {
+    static func text(_ name: SubjectAltName) -> String {
         switch name {
         case .dns(let host): host
-        case .address(let bytes): SocketAddressBytes.text(bytes) ?? bytes.hex
+        case .address(let bytes): IPAddressBytes.text(bytes) ?? bytes.hex
         case .uri(let uri): uri
         }
     }
 }
 
 /// Converts IP addresses to and from the 4 or 16 bytes used in certificates.
-enum SocketAddressBytes {
+enum IPAddressBytes {
     /// The bytes of an IPv4 or IPv6 address; nil if `text` is neither.
     static func parse(_ text: String) -> [UInt8]? {
         var four: UInt32 = 0

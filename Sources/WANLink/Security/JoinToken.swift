@@ -27,13 +27,13 @@ public struct JoinToken: Sendable, Hashable {
     }
 
     /// Parses a token's text form and verifies its checksum.
-    public init(_ text: String) throws(SecurityError) {
+    public init(_ text: String) throws(TLSCredentialError) {
         let whole = Self.authorityBytes + Self.secretBytes + Self.checkBytes
         guard text.hasPrefix(Self.prefix), text.utf8.count == Self.prefix.utf8.count + (whole * 4 + 2) / 3,
             let bytes = Self.decode(text.dropFirst(Self.prefix.count)), bytes.count == whole,
             Self.check(bytes.dropLast(Self.checkBytes)) == Array(bytes.suffix(Self.checkBytes))
         else {
-            throw SecurityError(
+            throw TLSCredentialError(
                 .badToken, "this is not a token, or a part of it is missing",
                 remedy: "give the whole line that `wolfscale cert token` printed")
         }
@@ -51,11 +51,11 @@ public struct JoinToken: Sendable, Hashable {
     public var digest: String { Self.digest(of: secret) }
 
     public static func digest(of secret: [UInt8]) -> String {
-        Digest.sha256(secret).hex
+        CryptoHash.sha256(secret).hex
     }
 
     private static func check(_ bytes: some Sequence<UInt8>) -> [UInt8] {
-        Array(Digest.sha256(Array(bytes)).prefix(checkBytes))
+        Array(CryptoHash.sha256(Array(bytes)).prefix(checkBytes))
     }
 
     private static func decode(_ text: Substring) -> [UInt8]? {

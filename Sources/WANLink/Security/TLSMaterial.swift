@@ -29,11 +29,11 @@ public struct TLSMaterial: Sendable {
 
     /// Parses the CA, certificate and key, and checks that they match. `blame` is called with the file about to be
     /// checked. ``problem(node:now:)`` checks expiry and name.
-    public init(_ texts: PEMContents, blame: (FileKind) -> Void = { _ in }) throws(SecurityError) {
+    public init(_ texts: PEMContents, blame: (FileKind) -> Void = { _ in }) throws(TLSCredentialError) {
         blame(.ca)
         let authorities = try CertificateDetails.all(inPEM: texts.ca)
         if let stranger = authorities.first(where: { !$0.isAuthority }) {
-            throw SecurityError(
+            throw TLSCredentialError(
                 .notAnAuthority, "the certificate \(stranger.label) is not an authority's",
                 remedy: "the cluster's CA belongs here; `wolfscale cert init` makes one")
         }
@@ -44,14 +44,14 @@ public struct TLSMaterial: Sendable {
         let chain = given.ordered(for: key)
         let certificate = CertificateDetails(chain[0])
         guard key == chain[0].publicKey else {
-            throw SecurityError(
+            throw TLSCredentialError(
                 .keyMismatch, "the key does not belong to the certificate \(certificate.label)",
                 remedy: "`wolfscale cert issue` writes both together")
         }
         blame(.certificate)
         let path = [chain[0]] + chain[0].issuers(among: chain + authorities.map(\.certificate))
         guard path.contains(where: { link in authorities.contains { link.isSigned(by: $0.certificate) } }) else {
-            throw SecurityError(
+            throw TLSCredentialError(
                 .foreignAuthority,
                 "the certificate \(certificate.label) is signed by \"\(certificate.issuer)\", which is not among the "
                     + "trusted authorities",
@@ -67,9 +67,9 @@ public struct TLSMaterial: Sendable {
     }
 
     /// Why the node `node` cannot use these certificates at `now`; nil if it can.
-    public func problem(node: String, now: Date) -> SecurityError? {
+    public func problem(node: String, now: Date) -> TLSCredentialError? {
         guard certificate.name == node else {
-            return SecurityError(
+            return TLSCredentialError(
                 .wrongName, "the certificate names the node \(certificate.name ?? "none"), but node.id is \(node)",
                 remedy: "wolfscale cert issue \(node), where the cluster's CA key is")
         }
@@ -80,7 +80,7 @@ public struct TLSMaterial: Sendable {
             return problem
         }
         guard chain[0].isForClientAndServer else {
-            return SecurityError(
+            return TLSCredentialError(
                 .malformed, "the certificate \(certificate.label) is not valid for both sides of a connection",
                 remedy: "ask your CA for the extended key usages serverAuth and clientAuth")
         }
@@ -104,36 +104,36 @@ enum PEM {
     /// The size limit for PEM input, far above any real certificate file.
     static let bytesMax = 1 << 20
 
-    static func certificates(_ text: String) throws(SecurityError) -> [Certificate] {
+    static func certificates(_ text: String) throws(TLSCredentialError) -> [Certificate] {
         guard text.utf8.count <= bytesMax else {
-            throw SecurityError(.malformed, "it is longer than \(bytesMax) bytes")
+            throw TLSCredentialError(.malformed, "it is longer than \(bytesMax) bytes")
         }
         let certificates: [Certificate]
         do { certificates = try Certificate.all(inPEM: text) } catch {
-            throw SecurityError(.malformed, "it has no certificate that can be read (\(error))")
+            throw TLSCredentialError(.malformed, "it has no certificate that can be read (\(error))")
         }
         guard !certificates.isEmpty else {
-            throw SecurityError(
+            throw TLSCredentialError(
                 .malformed, "it holds no certificate (BEGIN CERTIFICATE)", remedy: Certificate.conversionAdvice)
         }
         return certificates
     }
 
-    static func privateKey(_ text: String) throws(SecurityError) -> PrivateKey {
+    static func privateKey(_ text: String) throws(TLSCredentialError) -> PrivateKey {
         guard text.utf8.count <= bytesMax else {
-            throw SecurityError(.malformed, "it is longer than \(bytesMax) bytes")
+            throw TLSCredentialError(.malformed, "it is longer than \(bytesMax) bytes")
         }
         guard text.contains("PRIVATE KEY-----") else {
-            throw SecurityError(.malformed, "it holds no private key (BEGIN PRIVATE KEY)")
+            throw TLSCredentialError(.malformed, "it holds no private key (BEGIN PRIVATE KEY)")
         }
         do { return try PrivateKey(pem: text) } catch {
-            throw SecurityError(.malformed, "it holds no private key that can be read (\(error))")
+            throw TLSCredentialError(.malformed, "it holds no private key that can be read (\(error))")
         }
     }
 }
 
 /// Why a certificate, a key or a token cannot be used: what is wrong, and what to do about it.
-public struct SecurityError: Error, Sendable, Equatable, CustomStringConvertible {
+public struct TLSCredentialError: Error, Sendable, Equatable, CustomStringConvertible {
     public enum Code: Sendable, Hashable {
         /// The certificate or key cannot be parsed or used.
         case malformed

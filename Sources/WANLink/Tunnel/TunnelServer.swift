@@ -9,13 +9,13 @@ import NIOCore
 final class TunnelServer {
     private let eventLoop: any EventLoop
     private let logger: Logger
-    private var tunnels: [ObjectIdentifier: AcceptedTunnel] = [:]
-    private var limiter: LogLimiter
-    private var pacing = TunnelReadScheduler<TunnelEnd>(
+    private var tunnels: [ObjectIdentifier: InboundPeerTunnel] = [:]
+    private var limiter: LogLineRateLimiter
+    private var pacing = TunnelReadScheduler<TunnelSideID>(
         sliceBytesMax: TunnelLimits.sliceBytesMax, readBytesMax: TunnelLimits.readBytesMax)
     private var isSliceRunning = false
 
-    init(on eventLoop: any EventLoop, logger: Logger, limiter: LogLimiter) {
+    init(on eventLoop: any EventLoop, logger: Logger, limiter: LogLineRateLimiter) {
         self.eventLoop = eventLoop
         self.logger = logger
         self.limiter = limiter
@@ -25,15 +25,15 @@ final class TunnelServer {
 
     func open(_ connection: PeerConnection, to target: TunnelTarget) { add(connection).start(target, on: eventLoop) }
 
-    func open(_ connection: PeerConnection, copy: CopyStream) {
+    func open(_ connection: PeerConnection, copy: DatabaseCopyResponse) {
         switch copy {
         case .socket(let descriptor): add(connection).start(socket: descriptor, on: eventLoop)
         case .refused(let reason): connection.refuse(reason)
         }
     }
 
-    private func add(_ connection: PeerConnection) -> AcceptedTunnel {
-        let tunnel = AcceptedTunnel(connection, server: self)
+    private func add(_ connection: PeerConnection) -> InboundPeerTunnel {
+        let tunnel = InboundPeerTunnel(connection, server: self)
         tunnels[ObjectIdentifier(connection)] = tunnel
         connection.limitReadsForTunnel()
         return tunnel
@@ -45,8 +45,8 @@ final class TunnelServer {
     func peerWritable(_ connection: PeerConnection) { tunnels[ObjectIdentifier(connection)]?.peerWritable() }
     func peerClosed(_ connection: PeerConnection) {
         guard let tunnel = tunnels.removeValue(forKey: ObjectIdentifier(connection)) else { return }
-        for side in TunnelEnd.Side.allCases {
-            pacing.forget(TunnelEnd(connection: ObjectIdentifier(connection), side: side))
+        for side in TunnelSideID.Side.allCases {
+            pacing.forget(TunnelSideID(connection: ObjectIdentifier(connection), side: side))
         }
         tunnel.peerClosed()
     }
@@ -64,8 +64,8 @@ final class TunnelServer {
 
     // MARK: Pacing
 
-    /// Charges a read to the tunnels' budget. On false, that side must pause until ``AcceptedTunnel/resume(_:)``.
-    func mayContinue(_ end: TunnelEnd, after bytes: Int) -> Bool {
+    /// Charges a read to the tunnels' budget. On false, that side must pause until ``InboundPeerTunnel/resume(_:)``.
+    func mayContinue(_ end: TunnelSideID, after bytes: Int) -> Bool {
         let mayContinue = pacing.mayContinue(end, after: bytes)
         runSlices()
         return mayContinue
@@ -83,7 +83,7 @@ final class TunnelServer {
     }
 }
 
-struct TunnelEnd: Hashable {
+struct TunnelSideID: Hashable {
     enum Side: CaseIterable { case peer, database }
     var connection: ObjectIdentifier
     var side: Side
@@ -98,7 +98,7 @@ public enum TunnelTarget: Sendable, Equatable {
 }
 
 /// The answer to a member's request for a copy of this node's database.
-public enum CopyStream: Sendable, Equatable {
+public enum DatabaseCopyResponse: Sendable, Equatable {
     /// A connected socket to the copy's sender. The network takes ownership and relays bytes in both directions.
     case socket(CInt)
     /// The copy is refused. Both sides log the reason.
@@ -150,7 +150,7 @@ struct TunnelReadScheduler<ID: Hashable> {
 }
 
 /// Limits the rate at which tunnels to each member are opened.
-struct TunnelRateLimit {
+struct TunnelOpenRateLimit {
     private var fullAt: [UInt16: NIODeadline] = [:]
     private static let interval = TimeAmount.nanoseconds(1_000_000_000 / TunnelLimits.opensPerSecond)
 

@@ -11,17 +11,19 @@ import Testing
 
     @Test("Who may do what", arguments: [false, true], [false, true])
     func policy(hasToken: Bool, loopbackExempt: Bool) throws {
-        let policy = AccessPolicy(
-            token: hasToken ? APIToken(Self.secret) : nil, loopbackRole: loopbackExempt ? .admin : nil,
-            clusterSecret: APIToken("the cluster's own"))
-        func may(_ permission: AccessPolicy.Permission, _ peer: RequestOrigin, _ headers: HTTPFields = [:]) -> Bool {
+        let policy = APIAccessPolicy(
+            token: hasToken ? StaticAPIToken(Self.secret) : nil, loopbackRole: loopbackExempt ? .admin : nil,
+            clusterSecret: StaticAPIToken("the cluster's own"))
+        func may(_ permission: APIAccessPolicy.Permission, _ peer: APIRequestOrigin, _ headers: HTTPFields = [:])
+            -> Bool
+        {
             policy.refusal(permission, peer: peer, headers: headers) == nil
         }
         #expect(may(.read, .loopback) == loopbackExempt)
         #expect(may(.write, .loopback) == loopbackExempt)
         #expect(!may(.write, .loopback, [.origin: "http://evil.example"]))
         #expect(may(.read, .loopback, [.origin: "http://localhost:3000"]) == loopbackExempt)
-        for permission in AccessPolicy.Permission.allCases {
+        for permission in APIAccessPolicy.Permission.allCases {
             #expect(!may(permission, .remote))
             #expect(!may(permission, .remote, [HTTPField.Name("X-Forwarded-For")!: "127.0.0.1"]))
             #expect(may(permission, .remote, [.authorization: "Bearer \(Self.secret)"]) == hasToken)
@@ -39,8 +41,8 @@ import Testing
 
     @Test("This machine's users may do what api.loopback_role says", arguments: APIRole.allCases)
     func loopbackRole(_ role: APIRole) {
-        let policy = AccessPolicy(loopbackRole: role)
-        for permission in AccessPolicy.Permission.allCases {
+        let policy = APIAccessPolicy(loopbackRole: role)
+        for permission in APIAccessPolicy.Permission.allCases {
             #expect((policy.refusal(permission, peer: .loopback, headers: [:]) == nil) == (role >= permission.role))
             for name in ["X-Forwarded-For", "Forwarded", "Via", "X-Real-IP"] {
                 let headers: HTTPFields = [HTTPField.Name(name)!: "203.0.113.9"]
@@ -59,8 +61,8 @@ import Testing
             ("X123456789abcdef0123", false),
         ])
     func tokens(_ candidate: String, _ matches: Bool) {
-        #expect(APIToken(Self.secret).matches(candidate) == matches)
-        #expect(!"\(APIToken(Self.secret))".contains(Self.secret))
+        #expect(StaticAPIToken(Self.secret).matches(candidate) == matches)
+        #expect(!"\(StaticAPIToken(Self.secret))".contains(Self.secret))
     }
 
     @Test("The token file is checked")
@@ -68,10 +70,10 @@ import Testing
         let path = "/tmp/gateway-token-\(UInt64.random(in: 0...UInt64.max))"
         try Data("  \(Self.secret)\n".utf8).write(to: URL(fileURLWithPath: path))
         defer { unlink(path) }
-        #expect(try APIToken(file: path).matches(Self.secret))
+        #expect(try StaticAPIToken(file: path).matches(Self.secret))
         try Data("short\n".utf8).write(to: URL(fileURLWithPath: path))
-        #expect(throws: APIToken.FileError.self) { try APIToken(file: path) }
-        #expect(throws: APIToken.FileError.self) { try APIToken(file: path + "-missing") }
+        #expect(throws: StaticAPIToken.FileError.self) { try StaticAPIToken(file: path) }
+        #expect(throws: StaticAPIToken.FileError.self) { try StaticAPIToken(file: path + "-missing") }
     }
 
     @Test(
@@ -81,7 +83,7 @@ import Testing
             ("128.0.0.1", false), ("::ffff:10.0.0.1", false), ("fe80::1", false), ("127.0.0.1.evil", false),
             ("", false),
         ])
-    func loopback(_ address: String, _ isLoopback: Bool) { #expect(RequestOrigin.isLoopback(address) == isLoopback) }
+    func loopback(_ address: String, _ isLoopback: Bool) { #expect(APIRequestOrigin.isLoopback(address) == isLoopback) }
 
     @Test(
         "A web page whose name leads here gets no answer",
@@ -91,23 +93,23 @@ import Testing
             ("127.0.0.1.evil.example:8080", false), ("db1.evil.example", false),
         ] as [(String?, Bool)])
     func names(_ authority: String?, _ isOwn: Bool) {
-        #expect(AccessPolicy.isLocalHostName(authority, machine: "db1.example.com") == isOwn)
-        let policy = AccessPolicy(loopbackRole: .admin)
+        #expect(APIAccessPolicy.isLocalHostName(authority, machine: "db1.example.com") == isOwn)
+        let policy = APIAccessPolicy(loopbackRole: .admin)
         guard !isOwn else { return }
         #expect(policy.refusal(.read, peer: .loopback, authority: authority, headers: [:])?.status == 401)
     }
 
     @Test("A peer without an address is not trusted")
     func unknownPeer() throws {
-        #expect(RequestOrigin(nil) == .remote)
-        #expect(RequestOrigin(try SocketAddress(ipAddress: "127.0.0.1", port: 1)) == .loopback)
-        #expect(RequestOrigin(try SocketAddress(ipAddress: "192.0.2.1", port: 1)) == .remote)
-        #expect(RequestOrigin(try SocketAddress(unixDomainSocketPath: "/tmp/s")) == .remote)
+        #expect(APIRequestOrigin(nil) == .remote)
+        #expect(APIRequestOrigin(try SocketAddress(ipAddress: "127.0.0.1", port: 1)) == .loopback)
+        #expect(APIRequestOrigin(try SocketAddress(ipAddress: "192.0.2.1", port: 1)) == .remote)
+        #expect(APIRequestOrigin(try SocketAddress(unixDomainSocketPath: "/tmp/s")) == .remote)
     }
 
     @Test("Over the wire: without the exemption a change needs the token, and says so")
     func wire() async throws {
-        let configuration = HTTPAPIConfiguration(token: APIToken(Self.secret), loopbackRole: nil)
+        let configuration = HTTPAPIConfiguration(token: StaticAPIToken(Self.secret), loopbackRole: nil)
         try await withAPI(configuration) { client in
             #expect(try await client.execute(uri: "/health", method: .get).status == .ok)
             for path in ["/status", "/cluster", "/events", "/metrics"] {
@@ -130,7 +132,7 @@ import Testing
     @Test("The history says who changed the cluster, and who was refused")
     func history() async throws {
         let lines = Mutex<[String]>([])
-        var configuration = HTTPAPIConfiguration(token: APIToken(Self.secret))
+        var configuration = HTTPAPIConfiguration(token: StaticAPIToken(Self.secret))
         configuration.journal = { line in lines.withLock { $0.append(line) } }
         try await withAPI(configuration) { client in
             _ = try await client.execute(uri: "/status", method: .get)
@@ -150,16 +152,17 @@ import Testing
     @Test(
         "Each role may do what it includes; an expired, revoked or unknown token nothing", arguments: APIRole.allCases)
     func roles(_ role: APIRole) async throws {
-        var book = TokenRegistry()
+        var book = APITokenRegistry()
         let now = Date()
         let good = try book.create(name: "good", role: role, expires: nil, now: now).token
         let old = try book.create(name: "old", role: role, expires: now.addingTimeInterval(-1), now: now).token
         let gone = try book.create(name: "gone", role: role, expires: nil, now: now).token
         _ = try book.revoke("gone", now: now)
-        let policy = AccessPolicy(
-            token: APIToken(Self.secret), tokens: SharedTokenRegistry(book), loopbackRole: .admin, clusterSecret: nil)
-        for permission in AccessPolicy.Permission.allCases {
-            for peer in [RequestOrigin.loopback, .remote] {
+        let policy = APIAccessPolicy(
+            token: StaticAPIToken(Self.secret), tokens: LockedAPITokenRegistry(book), loopbackRole: .admin,
+            clusterSecret: nil)
+        for permission in APIAccessPolicy.Permission.allCases {
+            for peer in [APIRequestOrigin.loopback, .remote] {
                 func status(_ token: String) -> Int? {
                     policy.refusal(permission, peer: peer, headers: [.authorization: "Bearer \(token)"])?.status
                 }
@@ -167,7 +170,7 @@ import Testing
                     status(good.text) == (role >= permission.role ? nil : 403),
                     "loopback gives a token no more than its role")
                 #expect(status(Self.secret) == nil, "api.token_file goes on")
-                for bad in [old.text, gone.text, IssuedToken().text, String(good.text.dropLast()) + "!"] {
+                for bad in [old.text, gone.text, IssuedAPIToken().text, String(good.text.dropLast()) + "!"] {
                     #expect(status(bad) == 401)
                 }
             }
@@ -177,10 +180,10 @@ import Testing
     @Test("Over the wire: 401 and 403 say what is wrong, and a token made while the API runs counts")
     func rolesOverTheWire() async throws {
         var configuration = HTTPAPIConfiguration(loopbackRole: nil)
-        let directory = SharedTokenRegistry()
+        let directory = LockedAPITokenRegistry()
         configuration.tokens = directory
         try await withAPI(configuration) { client in
-            var book = TokenRegistry()
+            var book = APITokenRegistry()
             let reader = try book.create(name: "reader", role: .read, expires: nil, now: Date()).token.text
             func change(_ token: String) async throws -> APIAnswer {
                 try await client.post("/cluster/switchover", "{}", headers: [.authorization: "Bearer \(token)"])

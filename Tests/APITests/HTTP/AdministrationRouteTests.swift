@@ -14,7 +14,7 @@ import Testing
             let added = try await client.post(
                 "/cluster/members", #"{"id": "node-2", "address": "10.0.0.2:7654", "role": "witness", "number": 9}"#)
             #expect(added.status == .ok)
-            #expect(try added.decoded(MembershipChange.self).lsn == LSN(77))
+            #expect(try added.decoded(MembershipChangeResult.self).lsn == LSN(77))
             let removed = try await client.execute(uri: "/cluster/members/node-2", method: .delete)
             #expect(removed.status == .ok)
             let named = try await client.post("/cluster/switchover", #"{"to": "node-3"}"#)
@@ -71,13 +71,13 @@ import Testing
     @Test(
         "Refusals keep their kind",
         arguments: [
-            (AdministrationError.notLeader(nil), 503, Problem.Kind.unavailable),
+            (AdministrationError.notLeader(nil), 503, HTTPProblem.Kind.unavailable),
             (.invalid(reason: "r"), 400, .badRequest), (.notFound(reason: "r"), 404, .notFound),
             (.refused(reason: "r"), 409, .refused),
             (.unavailable(reason: "r", retryAfterSeconds: 5), 503, .unavailable),
             (.timedOut(reason: "r"), 504, .unknownOutcome),
         ])
-    func refusals(_ error: AdministrationError, _ status: Int, _ kind: Problem.Kind) async throws {
+    func refusals(_ error: AdministrationError, _ status: Int, _ kind: HTTPProblem.Kind) async throws {
         try await withAPI(administration: FakeAdministration(failure: error)) { client in
             let answer = try await client.post("/cluster/switchover", "{}")
             #expect(answer.status.code == status)

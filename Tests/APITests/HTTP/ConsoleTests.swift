@@ -16,7 +16,7 @@ import Testing
             #expect(page.status == .ok && page.headers[.contentType] == "text/html; charset=utf-8")
             #expect(!page.text.contains("<script>") && !page.text.contains("<style"), "the policy forbids them")
             var bytes = 0
-            for (name, file) in ConsoleRoutes.files {
+            for (name, file) in WebConsoleRoutes.files {
                 let answer = try await client.execute(uri: "/console/\(name)", method: .get)
                 #expect(answer.status == .ok && answer.headers[.contentType] == file.type)
                 let policy = try #require(answer.headers[.contentSecurityPolicy])
@@ -33,7 +33,7 @@ import Testing
 
     @Test("What the page loads is there")
     func references() throws {
-        let files = ConsoleRoutes.files
+        let files = WebConsoleRoutes.files
         for (name, file) in files {
             let text = String(buffer: file.content)
             for match in text.matches(of: /(?:"console\/|from '\.\/)([a-z.]+)["']/) {
@@ -91,7 +91,7 @@ import Testing
 
     @Test("The data need a token where the status needs one")
     func access() async throws {
-        let configuration = HTTPAPIConfiguration(token: APIToken(AccessTests.secret))
+        let configuration = HTTPAPIConfiguration(token: StaticAPIToken(AccessTests.secret))
         try await withAPI(configuration) { client in
             let wrong = try await client.execute(
                 uri: "/console/events", method: .get, headers: [.authorization: "Bearer wrong"])
@@ -102,11 +102,11 @@ import Testing
     @Test("Rates come from counters, and an agent that starts anew does not count backwards")
     func rates() {
         let start = ContinuousClock.now
-        func counters(_ second: Int, commits: UInt64, bytes: UInt64) -> ConsoleCounters {
-            let link = MemberTraffic.Link(to: "db2", isUp: true, roundTripMS: 0.4321, bytesSent: bytes)
-            let traffic = MemberTraffic(
+        func counters(_ second: Int, commits: UInt64, bytes: UInt64) -> ClusterTrafficSample {
+            let link = MemberTrafficCounters.Link(to: "db2", isUp: true, roundTripMS: 0.4321, bytesSent: bytes)
+            let traffic = MemberTrafficCounters(
                 commits: commits, commitSeconds: Double(commits) / 500, lagSeconds: 0, links: [link])
-            return ConsoleCounters(at: start.advanced(by: .seconds(second)), members: ["db1": traffic])
+            return ClusterTrafficSample(at: start.advanced(by: .seconds(second)), members: ["db1": traffic])
         }
         let earlier = counters(0, commits: 100, bytes: 10_000)
         let rates = counters(10, commits: 1_100, bytes: 50_000).rates(since: earlier)

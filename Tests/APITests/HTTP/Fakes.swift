@@ -13,22 +13,22 @@ import Synchronization
 @testable import API
 
 /// An agent that answers what the test wants.
-final class FakeCluster: ClusterInformation {
+final class FakeCluster: ClusterStateProvider {
     struct State {
-        var health = Health.ok
-        var route = WriteRoute.unavailable(reason: "An election is going on.", retryAfterSeconds: 3)
+        var health = HealthCheckResult.ok
+        var route = APIWriteDestination.unavailable(reason: "An election is going on.", retryAfterSeconds: 3)
         var nextID: UInt64 = 7_000_000_000_000_000_001
         var lsn: LSN? = LSN(42)
         var waitedFor: [GTID?] = []
-        var endpoints: [EndpointHealth] = []
-        var places = ReadTargets(reason: "An election is going on.")
+        var endpoints: [GaleraNodeHealthSummary] = []
+        var places = APIReadTargets(reason: "An election is going on.")
         var holdsLease = true
         /// For the table of idempotency keys.
         var administration: SQLRunner?
     }
     let state = Mutex(State())
 
-    init(route: WriteRoute? = nil) {
+    init(route: APIWriteDestination? = nil) {
         if let route { state.withLock { $0.route = route } }
     }
 
@@ -41,7 +41,9 @@ final class FakeCluster: ClusterInformation {
             database: NodeStatus.Database(
                 mode: "managed", state: "primary", endpoint: "/run/m.sock", gtid: "0-1-10", writable: true),
             lag: NodeStatus.Lag(entries: 1, seconds: nil), version: "1.0.0", warnings: ["disk 91 % full"],
-            events: [EventRecord(time: "2026-01-02T03:04:05Z", kind: "leader_elected", message: "m", term: Term(3))])
+            events: [
+                ClusterEventRecord(time: "2026-01-02T03:04:05Z", kind: "leader_elected", message: "m", term: Term(3))
+            ])
     }
 
     func cluster() async -> ClusterStatus {
@@ -53,16 +55,16 @@ final class FakeCluster: ClusterInformation {
             members: [MemberStatus(member, state: .needsProvision, matchLSN: LSN(9), lastContactMS: 5)])
     }
 
-    func health() async -> Health { state.withLock { $0.health } }
-    func events(limit: Int) async -> [EventRecord] {
-        (0..<min(limit, 3)).map { EventRecord(time: "2026-01-02T03:04:05Z", kind: "k\($0)", message: "m") }
+    func health() async -> HealthCheckResult { state.withLock { $0.health } }
+    func events(limit: Int) async -> [ClusterEventRecord] {
+        (0..<min(limit, 3)).map { ClusterEventRecord(time: "2026-01-02T03:04:05Z", kind: "k\($0)", message: "m") }
     }
-    func galeraEndpoints() async -> [EndpointHealth] { state.withLock { $0.endpoints } }
-    func route() async -> NodeRoute? { nil }
+    func galeraEndpoints() async -> [GaleraNodeHealthSummary] { state.withLock { $0.endpoints } }
+    func route() async -> NodeRoutingInfo? { nil }
     func proxyPolled(_ proxy: UInt32, drained: UInt32) async {}
     func metrics() async -> [MetricFamily] { [] }
-    func traffic() async -> [String: MemberTraffic] { [:] }
-    func writeRoute() async -> WriteRoute { state.withLock { $0.route } }
+    func traffic() async -> [String: MemberTrafficCounters] { [:] }
+    func writeRoute() async -> APIWriteDestination { state.withLock { $0.route } }
     func waitForWrite(gtid: GTID?) async -> LSN? {
         state.withLock { state in
             state.waitedFor.append(gtid)
@@ -75,7 +77,7 @@ final class FakeCluster: ClusterInformation {
             return state.nextID
         }
     }
-    func readTargets() async -> ReadTargets { state.withLock { $0.places } }
+    func readTargets() async -> APIReadTargets { state.withLock { $0.places } }
     func holdsLease() async -> Bool { state.withLock { $0.holdsLease } }
     func prepareIdempotency(account: String) async throws {
         let statements = try IdempotencyStore.creation(account: account)
@@ -91,7 +93,7 @@ final class FakeCluster: ClusterInformation {
 final class FakeAdministration: ClusterAdministration {
     struct State {
         var failure: AdministrationError?
-        var additions: [MemberAddition] = []
+        var additions: [AddMemberRequest] = []
         var removals: [String] = []
         var switchovers: [SwitchoverRequest] = []
         var restarts = 0
@@ -100,23 +102,23 @@ final class FakeAdministration: ClusterAdministration {
 
     init(failure: AdministrationError? = nil) { state.withLock { $0.failure = failure } }
 
-    func perform(_ command: AdministrationCommand) async throws(AdministrationError) -> any Encodable & Sendable {
+    func perform(_ command: AdminAPIOperation) async throws(AdministrationError) -> any Encodable & Sendable {
         if let failure = state.withLock({ $0.failure }) { throw failure }
         switch command {
         case .addMember(let request):
             state.withLock { $0.additions.append(request) }
-            return MembershipChange(
+            return MembershipChangeResult(
                 member: Member(id: request.id, number: NodeNumber(2), role: .learner, address: request.address),
                 lsn: LSN(77))
         case .removeMember(let id):
             state.withLock { $0.removals.append(id) }
-            return MembershipChange(
+            return MembershipChangeResult(
                 member: Member(id: id, number: NodeNumber(2), role: .voter, address: "a:1"), lsn: LSN(78))
         case .restartDatabase:
             state.withLock { $0.restarts += 1 }
             var status = MemberStatus(
                 Member(id: "node-1", number: NodeNumber(1), role: .voter, address: "a:1"), state: .syncing)
-            status.software = MemberSoftware(agent: "1.0.0", mariadb: "10.11.19", installed: "11.8.2")
+            status.software = MemberSoftwareVersions(agent: "1.0.0", mariadb: "10.11.19", installed: "11.8.2")
             return status
         case .switchover(let request):
             state.withLock { $0.switchovers.append(request) }
@@ -124,7 +126,7 @@ final class FakeAdministration: ClusterAdministration {
         case .listOrphanExports: return [OrphanExportSummary]()
         case .showOrphans: throw .notFound(reason: "this member has no such export")
         case .applyOrphans(let export, let request), .discardOrphans(let export, let request):
-            return OrphanReport(name: export, dryRun: request.dryRun == true)
+            return OrphanResolutionReport(name: export, dryRun: request.dryRun == true)
         default: throw .refused(reason: "this node has no database")
         }
     }
@@ -174,5 +176,5 @@ extension APIAnswer {
     func decoded<Value: Decodable>(_ type: Value.Type) throws -> Value {
         try JSONDecoder().decode(type, from: Data(body.readableBytesView))
     }
-    var problem: Problem { get throws { try decoded(Problem.self) } }
+    var problem: HTTPProblem { get throws { try decoded(HTTPProblem.self) } }
 }

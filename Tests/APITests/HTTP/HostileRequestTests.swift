@@ -60,7 +60,7 @@ import Testing
                 let found = try await client.query("SELECT COUNT(*) FROM t WHERE v = ?", "\"params\": [\(json)]")
                 #expect(found.text.contains("[[1]]"), "\(text): \(found.text)")
                 let deleted = try await client.post("/write/delete", #"{"table": "t", "where_key": {"v": \#(json)}}"#)
-                #expect(try deleted.decoded(WriteResponse.self).affectedRows == 1)
+                #expect(try deleted.decoded(APIWriteResponse.self).affectedRows == 1)
             }
             #expect(try await runner.query("SELECT COUNT(*) FROM t").scalar == "0")
         }
@@ -96,7 +96,7 @@ import Testing
         let pool = SQLPool(login.trackingLastGTID(), size: 2)
         defer { pool.close() }
         let cluster = FakeCluster(route: .local(pool))
-        cluster.state.withLock { $0.places = ReadTargets(here: pool, leads: true) }
+        cluster.state.withLock { $0.places = APIReadTargets(here: pool, leads: true) }
         try await withAPI(cluster: cluster) { client in
             for (path, body) in [
                 ("/write/insert", #"{"table": "t", "values": {}}"#),

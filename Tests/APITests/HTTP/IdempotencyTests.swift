@@ -40,12 +40,12 @@ import Testing
                 #expect(second.headers[.idempotentReplayed] == "true" && second.text.contains(#""replayed":true"#))
                 #expect(try await runner.query("SELECT * FROM t").rows == rows)
                 if form == "transaction" {
-                    let one = try first.decoded(TransactionResponse.self)
-                    let two = try second.decoded(TransactionResponse.self)
+                    let one = try first.decoded(APITransactionResponse.self)
+                    let two = try second.decoded(APITransactionResponse.self)
                     #expect(one.results == two.results && two.gtid != nil)
                 } else {
-                    let one = try first.decoded(WriteResponse.self)
-                    let two = try second.decoded(WriteResponse.self)
+                    let one = try first.decoded(APIWriteResponse.self)
+                    let two = try second.decoded(APIWriteResponse.self)
                     #expect(one.id == two.id && one.affectedRows == two.affectedRows && two.gtid != nil)
                 }
             }
@@ -149,7 +149,7 @@ import Testing
         "Keys that are none",
         arguments: ["", "\"\"", "a b", "ä", "a\tb", String(repeating: "k", count: 256), "\"unbalanced quote and blank"])
     func badKeys(_ key: String) {
-        #expect(throws: Problem.self) { try IdempotentRequest.key(key) }
+        #expect(throws: HTTPProblem.self) { try IdempotentRequest.key(key) }
     }
 
     @Test("Quotes around a key do not count")
@@ -164,7 +164,7 @@ import Testing
         let body = try JSONParser.parse(Array(#"{"table": "t", "rows": [{"a": 1}]}"#.utf8))
         let request = try IdempotentRequest(Self.key("a"), path: "/write/insert", body: body)
         #expect(request?.fingerprint.hex == "96c25ea45e76b72f4411337b966ef6eb18f2d8c01da85c4d22b7ba424365c2c1")
-        try Recorded.check([OperationResult].self, json: #"[{"affected_rows": 1, "id": 5}]"#)
+        try Recorded.check([APITransactionStepResult].self, json: #"[{"affected_rows": 1, "id": 5}]"#)
     }
 
     @Test("Old keys go, in small steps; young ones stay")

@@ -52,7 +52,7 @@ private func withLeaderNow(
     let cluster = FakeCluster(route: .local(pool))
     cluster.state.withLock { state in
         state.administration = runner
-        state.places = ReadTargets(here: queries, leads: true)
+        state.places = APIReadTargets(here: queries, leads: true)
     }
     try await withAPI(configuration, cluster: cluster) { client in try await test(client, cluster, runner) }
 }

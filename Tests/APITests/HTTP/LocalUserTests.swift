@@ -16,9 +16,9 @@ import Testing
         let client = try await ClientBootstrap(group: group).connect(to: #require(server.localAddress)).get()
         let channel = try await accepted.futureResult.get()
         defer { channel.close(promise: nil) }
-        #expect(await LocalUser(of: channel) == LocalUser(uid: geteuid()))
+        #expect(await SocketPeerUser(of: channel) == SocketPeerUser(uid: geteuid()))
         try await client.close()
-        #expect(LocalUser(uid: 0).name == "root")
+        #expect(SocketPeerUser(uid: 0).name == "root")
     }
 
     @Test func webServersAreKnownByTheProgramsOfTheirUser() {
@@ -26,7 +26,7 @@ import Testing
             0: ["nginx"], 33: ["nginx", "php-fpm8.2"], 99: ["haproxy"], 1_000: ["curl"],
         ])
         func passesOn(_ user: uid_t?, closes: Bool) -> Bool {
-            host.isProxy(as: user.map { LocalUser(uid: $0) }, closes: closes)
+            host.isProxy(as: user.map { SocketPeerUser(uid: $0) }, closes: closes)
         }
         #expect(passesOn(99, closes: false) && passesOn(33, closes: true) && passesOn(nil, closes: false))
         #expect(!passesOn(33, closes: false), "PHP beside nginx")

@@ -7,8 +7,8 @@ import Testing
 @Suite("Members know each other's requests") struct MemberAuthenticatorTests {
     private final class Clock: Sendable {
         let seconds = Atomic<UInt64>(1_000)
-        func passes(_ own: UInt16) -> MemberAuthenticator {
-            let passes = MemberAuthenticator(own: own) { self.seconds.load(ordering: .relaxed) }
+        func passes(_ own: UInt16) -> ForwardedRequestAuth {
+            let passes = ForwardedRequestAuth(own: own) { self.seconds.load(ordering: .relaxed) }
             passes.update(members: [1, 2, 3])
             return passes
         }
@@ -41,7 +41,7 @@ import Testing
     @Test("The common secret counts while there is a member of an earlier release")
     func earlierReleases() {
         let leader = clock.passes(1)
-        let policy = AccessPolicy(clusterSecret: APIToken("the cluster's own"), passes: leader)
+        let policy = APIAccessPolicy(clusterSecret: StaticAPIToken("the cluster's own"), passes: leader)
         func isTaken() -> Bool {
             policy.refusal(.administer, peer: .remote, headers: [.forwardSecret: "the cluster's own"]) == nil
         }

@@ -14,7 +14,7 @@ import Testing
             HTTPAPIConfiguration(), cluster: FakeCluster(), administration: FakeAdministration(),
             group: MultiThreadedEventLoopGroup.singleton, logger: quiet)
         let routes = api.router().routes.filter { $0.method != .head }.map { "\($0.method) \($0.path)" }
-        let described = APIOperation.all.map { "\($0.method) \($0.path)" }
+        let described = OpenAPIOperation.all.map { "\($0.method) \($0.path)" }
         #expect(Set(described).count == described.count)
         #expect(Set(routes).subtracting(described) == [], "routes without a description: add them to APIOperation.all")
         #expect(Set(described).subtracting(routes) == [], "described, and no routes")
@@ -25,14 +25,14 @@ import Testing
         let folder = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
         let page = try String(
             contentsOf: folder.appendingPathComponent("../../../docs/secure.md"), encoding: .utf8)
-        let needs: [(String, APIOperation.RequiredAccess)] = [
+        let needs: [(String, OpenAPIOperation.RequiredAccess)] = [
             ("nothing", .nothing), ("`monitor`", .status), ("`read`", .query), ("`write`", .write),
             ("`admin`", .administer),
         ]
         for (role, access) in needs {
             let lines = page.split(separator: "\n").filter { $0.hasPrefix("| \(role) | `") }
             let told = lines.flatMap { $0.split(separator: "`").map(String.init).filter { $0.contains(" /") } }
-            let real = APIOperation.all.filter { $0.access == access }.map { "\($0.method) \($0.path)" }
+            let real = OpenAPIOperation.all.filter { $0.access == access }.map { "\($0.method) \($0.path)" }
             #expect(Set(told) == Set(real), "docs/secure.md, \(role): \(Set(told).symmetricDifference(real))")
         }
     }
@@ -43,7 +43,7 @@ import Testing
             let answer = try await client.execute(uri: "/openapi.json", method: .get)
             #expect(answer.status == .ok && answer.headers[.contentType] == "application/json")
             let json = try JSONValue(body: Array(buffer: answer.body))
-            let fields = try RequestFields(json)
+            let fields = try JSONRequestFields(json)
             #expect(try fields.string("openapi") == "3.1.0")
             let schemas = try fields.nested("components").nested("schemas")
             for reference in Self.references(json) {
@@ -55,11 +55,11 @@ import Testing
                 return examples.first ?? .null
             }
             for (name, form) in [
-                ("Insert", WriteRequest.WriteKind.insert), ("Update", .update), ("Delete", .delete), ("DDL", .ddl),
+                ("Insert", APIWriteRequest.WriteKind.insert), ("Update", .update), ("Delete", .delete), ("DDL", .ddl),
                 ("Transaction", .transaction),
-            ] { _ = try WriteRequest(form, body: try example(name)) }
-            _ = try QueryRequest(try example("Query"))
-            let identifiers = APIOperation.all.map(\.identifier)
+            ] { _ = try APIWriteRequest(form, body: try example(name)) }
+            _ = try APIQueryRequest(try example("Query"))
+            let identifiers = OpenAPIOperation.all.map(\.identifier)
             #expect(Set(identifiers).count == identifiers.count)
         }
     }

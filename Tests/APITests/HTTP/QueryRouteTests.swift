@@ -24,7 +24,7 @@ extension APIClient {
             client, _, _ in
             let written = try await client.post(
                 "/write/insert", #"{"table": "t", "values": {"id": 1, "name": "Zoë \"x\"\n"}}"#)
-            let gtid = try #require(try written.decoded(WriteResponse.self).gtid)
+            let gtid = try #require(try written.decoded(APIWriteResponse.self).gtid)
             // Other tests write to the server too.
             func withoutPosition(_ text: String) -> String {
                 text.replacing(/"gtid":"[0-9,-]+"/, with: #""gtid":"…""#)
@@ -124,7 +124,7 @@ extension APIClient {
                 #expect(try answer.problem.errno == errno, "\(answer.text)")
             }
             #expect(try await client.query("SELECT 1", path: "/query?big_integers=x").status == .badRequest)
-            cluster.state.withLock { $0.places = ReadTargets(reason: "Nobody leads.") }
+            cluster.state.withLock { $0.places = APIReadTargets(reason: "Nobody leads.") }
             let nowhere = try await client.query("SELECT 1")
             #expect(nowhere.status == .serviceUnavailable)
             #expect(try nowhere.problem.detail == "Nobody leads. Nothing was read.")

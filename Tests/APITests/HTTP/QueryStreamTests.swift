@@ -139,7 +139,7 @@ import Testing
                 }
             }
             let cluster = FakeCluster()
-            cluster.state.withLock { $0.places = ReadTargets(here: queries, leads: true) }
+            cluster.state.withLock { $0.places = APIReadTargets(here: queries, leads: true) }
             try await withAPI(cluster: cluster) { client in
                 let answer = try await client.query("SELECT COUNT(*) FROM t")
                 #expect(answer.text.contains("\"rows\":[[0]]"), "\(answer.text)")
@@ -171,14 +171,14 @@ extension ByteBuffer {
         let after = try #require(GTIDPosition("0-1-7"))
         func place(
             _ route: StatementRoute, _ consistency: ReadConsistency, _ after: GTIDPosition = .init(), here: Bool = true
-        ) -> QueryDestination {
-            QueryDestination(
+        ) -> APIQueryDestination {
+            APIQueryDestination(
                 route, consistency, after: after,
                 .init(
                     isReadableHere: here, leadsHere: false, hasLeaderElsewhere: hasLeader, allowsStaleReads: allowsStale
                 ))
         }
-        let away: QueryDestination = hasLeader ? .leader : .nowhere
+        let away: APIQueryDestination = hasLeader ? .leader : .nowhere
         let mayStay = hasLeader || allowsStale
         #expect(place(.replica, .causal, after) == (mayStay ? .here(waitingFor: after) : .nowhere))
         #expect(place(.replica, .eventual) == (mayStay ? .here(waitingFor: nil) : .nowhere))
@@ -190,8 +190,8 @@ extension ByteBuffer {
 
     @Test("A named state is waited for, whatever the node's default is")
     func namedState() throws {
-        func request(_ more: String = "") throws -> QueryRequest {
-            try QueryRequest(try JSONValue(body: Array(#"{"sql": "SELECT 1"\#(more)}"#.utf8)))
+        func request(_ more: String = "") throws -> APIQueryRequest {
+            try APIQueryRequest(try JSONValue(body: Array(#"{"sql": "SELECT 1"\#(more)}"#.utf8)))
         }
         let named = try request(#", "after": "0-1-42""#)
         #expect(named.consistency(nodeDefault: .eventual) == .causal)
@@ -205,9 +205,9 @@ extension ByteBuffer {
         let after = try #require(GTIDPosition("0-1-7"))
         for consistency in ReadConsistency.allCases {
             for route in [StatementRoute.replica, .anywhere, .asBefore, .leader] {
-                let availability = QueryDestination.ReadAvailability(
+                let availability = APIQueryDestination.ReadAvailability(
                     isReadableHere: true, leadsHere: true, hasLeaderElsewhere: false, allowsStaleReads: false)
-                #expect(QueryDestination(route, consistency, after: after, availability) == .here(waitingFor: nil))
+                #expect(APIQueryDestination(route, consistency, after: after, availability) == .here(waitingFor: nil))
             }
         }
     }
@@ -220,8 +220,8 @@ extension ByteBuffer {
             let replica = FakeCluster()
             let port = client.port
             let here = cluster.state.withLock { $0.places.here }
-            let target = ForwardTarget(baseURL: "http://127.0.0.1:\(port)", secret: "unused")
-            replica.state.withLock { $0.places = ReadTargets(here: here, leader: target) }
+            let target = LeaderAPITarget(baseURL: "http://127.0.0.1:\(port)", secret: "unused")
+            replica.state.withLock { $0.places = APIReadTargets(here: here, leader: target) }
             try await withAPI(configuration, cluster: replica) { follower in
                 let here = try await follower.query("SELECT 1")
                 #expect(here.status == .ok)

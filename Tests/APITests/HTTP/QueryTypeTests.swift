@@ -160,8 +160,8 @@ import Testing
             "1." + String(repeating: "1", count: 65), "1e999", #"{"base64": "?"}"#, #"{"base64": 7}"#,
         ])
     func inexact(_ value: String) throws {
-        #expect(throws: Problem.self) {
-            try WriteRequest(.insert, body: Array(#"{"table": "t", "values": {"a": \#(value)}}"#.utf8))
+        #expect(throws: HTTPProblem.self) {
+            try APIWriteRequest(.insert, body: Array(#"{"table": "t", "values": {"a": \#(value)}}"#.utf8))
         }
     }
 }

@@ -8,7 +8,7 @@ import Testing
 @Suite("Rate limits and request names") struct RateAndNameTests {
     @Test("A caller has one second's worth at once, then so many a second")
     func bucket() {
-        let limiter = RateLimiter(perSecond: 10)
+        let limiter = APIRateLimiter(perSecond: 10)
         let start = NIODeadline.now()
         for _ in 0..<10 { #expect(limiter.secondsToWait("a", now: start) == nil) }
         #expect(limiter.secondsToWait("a", now: start) == 1)
@@ -22,11 +22,11 @@ import Testing
 
     @Test("Any number of callers takes a bounded room, and nobody known is forgotten while he is limited")
     func bounds() {
-        let limiter = RateLimiter(perSecond: 1)
+        let limiter = APIRateLimiter(perSecond: 1)
         let start = NIODeadline.now()
         #expect(limiter.secondsToWait("known", now: start) == nil)
-        for number in 0..<(RateLimiter.callersMax * 2) { _ = limiter.secondsToWait("\(number)", now: start) }
-        #expect(limiter.callerCount <= RateLimiter.callersMax + 1)
+        for number in 0..<(APIRateLimiter.callersMax * 2) { _ = limiter.secondsToWait("\(number)", now: start) }
+        #expect(limiter.callerCount <= APIRateLimiter.callersMax + 1)
         #expect(limiter.secondsToWait("known", now: start) == 1)
         _ = limiter.secondsToWait("later", now: start + .seconds(5))
         #expect(limiter.callerCount <= 2)

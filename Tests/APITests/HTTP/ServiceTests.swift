@@ -52,22 +52,22 @@ private func post(_ port: Int, _ path: String, _ body: String) async throws -> (
     return (answer.status.code, answer.text, answer.headers[.retryAfter])
 }
 
-private func kind(_ text: String) throws -> Problem.Kind {
-    try JSONDecoder().decode(Problem.self, from: Data(text.utf8)).kind
+private func kind(_ text: String) throws -> HTTPProblem.Kind {
+    try JSONDecoder().decode(HTTPProblem.self, from: Data(text.utf8)).kind
 }
 
 @Suite("The API as a service, and forwarding between two") struct ServiceTests {
     static let insert = #"{"table": "t", "values": {"id": 1}}"#
     static let secret = "what the members share"
 
-    private func target(_ port: Int, secret: String = ServiceTests.secret) -> WriteRoute {
-        .forward(ForwardTarget(baseURL: "http://127.0.0.1:\(port)", secret: secret))
+    private func target(_ port: Int, secret: String = ServiceTests.secret) -> APIWriteDestination {
+        .forward(LeaderAPITarget(baseURL: "http://127.0.0.1:\(port)", secret: secret))
     }
 
     @Test("Whoever logs the service shows no secret")
     func description() {
         let api = HTTPAPI(
-            HTTPAPIConfiguration(host: "127.0.0.1", port: 8080, token: APIToken(Self.secret)),
+            HTTPAPIConfiguration(host: "127.0.0.1", port: 8080, token: StaticAPIToken(Self.secret)),
             cluster: FakeCluster(), administration: FakeAdministration(),
             group: MultiThreadedEventLoopGroup.singleton, logger: Logger(label: "test"))
         #expect("\([api])" == "[the HTTP API at 127.0.0.1:8080]")
@@ -81,8 +81,8 @@ private func kind(_ text: String) throws -> Problem.Kind {
         try await pool.run { session throws(SQLError) in try session.query("CREATE TABLE t (id INT PRIMARY KEY)") }
         // The leader lets nobody in without a token, so only the secret can have opened it.
         let leading = HTTPAPIConfiguration(
-            port: 0, token: APIToken("a token that nobody sends"), loopbackRole: nil,
-            clusterSecret: APIToken(Self.secret), nodeID: "leader")
+            port: 0, token: StaticAPIToken("a token that nobody sends"), loopbackRole: nil,
+            clusterSecret: StaticAPIToken(Self.secret), nodeID: "leader")
         try await withService(leading, FakeCluster(route: .local(pool))) { leader in
             let follower = FakeCluster(route: target(leader))
             try await withService(HTTPAPIConfiguration(port: 0, nodeID: "follower"), follower) { port in
@@ -102,9 +102,9 @@ private func kind(_ text: String) throws -> Problem.Kind {
     @Test("Administration goes to the leader too")
     func forwardAdministration() async throws {
         let administration = FakeAdministration()
-        let leading = HTTPAPIConfiguration(port: 0, clusterSecret: APIToken(Self.secret))
+        let leading = HTTPAPIConfiguration(port: 0, clusterSecret: StaticAPIToken(Self.secret))
         try await withService(leading, FakeCluster(), administration: administration) { leader in
-            let elsewhere = ForwardTarget(baseURL: "http://127.0.0.1:\(leader)", secret: Self.secret)
+            let elsewhere = LeaderAPITarget(baseURL: "http://127.0.0.1:\(leader)", secret: Self.secret)
             let refusing = FakeAdministration(failure: .notLeader(elsewhere))
             try await withService(HTTPAPIConfiguration(port: 0), FakeCluster(), administration: refusing) { port in
                 let answer = try await post(port, "/cluster/switchover", #"{"to": "node-9"}"#)
@@ -143,7 +143,7 @@ private func kind(_ text: String) throws -> Problem.Kind {
     func oneHop() async throws {
         let first = FakeCluster()
         let second = FakeCluster()
-        let configuration = HTTPAPIConfiguration(port: 0, clusterSecret: APIToken(Self.secret))
+        let configuration = HTTPAPIConfiguration(port: 0, clusterSecret: StaticAPIToken(Self.secret))
         try await withService(configuration, first) { firstPort in
             try await withService(configuration, second) { secondPort in
                 first.state.withLock { $0.route = target(secondPort) }
@@ -198,7 +198,7 @@ private func kind(_ text: String) throws -> Problem.Kind {
         let taken = try await ServerBootstrap(group: MultiThreadedEventLoopGroup.singleton)
             .bind(host: "127.0.0.1", port: 0).get()
         let port = try #require(taken.localAddress?.port)
-        let error = await #expect(throws: HTTPAPIError.self) {
+        let error = await #expect(throws: APIListenError.self) {
             try await withService(HTTPAPIConfiguration(port: port), FakeCluster()) { _ in }
         }
         #expect(
@@ -238,7 +238,7 @@ private func kind(_ text: String) throws -> Problem.Kind {
         _ path: String, _ body: String, _ pool: SQLPool
     ) async throws -> (status: Int, text: String) {
         let cluster = FakeCluster(route: .local(pool))
-        cluster.state.withLock { $0.places = ReadTargets(here: pool, leads: true) }
+        cluster.state.withLock { $0.places = APIReadTargets(here: pool, leads: true) }
         // Its thread may still be at work for the call before.
         try await MariaDBServer.eventually("the session is free") { pool.occupancy.busy == 0 }
         let progress = Progress()
@@ -274,7 +274,7 @@ private func kind(_ text: String) throws -> Problem.Kind {
         .enabled(if: try otherAddress() != nil, "needs a network interface besides loopback"))
     func elsewhere() async throws {
         let address = try #require(try Self.otherAddress())
-        let configuration = HTTPAPIConfiguration(host: "0.0.0.0", port: 0, token: APIToken(AccessTests.secret))
+        let configuration = HTTPAPIConfiguration(host: "0.0.0.0", port: 0, token: StaticAPIToken(AccessTests.secret))
         let cluster = FakeCluster()
         cluster.state.withLock { $0.health = .failing(reason: "secret reason") }
         try await withService(configuration, cluster) { port in
@@ -300,7 +300,7 @@ private func kind(_ text: String) throws -> Problem.Kind {
     /// An IPv4 address of this machine beside loopback.
     private static func otherAddress() throws -> String? {
         try System.enumerateDevices().compactMap(\.address).first { address in
-            if case .v4 = address { RequestOrigin(address) == .remote } else { false }
+            if case .v4 = address { APIRequestOrigin(address) == .remote } else { false }
         }?.ipAddress
     }
 }

@@ -45,7 +45,7 @@ import Testing
     func events() async throws {
         try await withAPI { client in
             let two = try await client.execute(uri: "/events?limit=2", method: .get)
-            #expect(try two.decoded([EventRecord].self).map(\.kind) == ["k0", "k1"])
+            #expect(try two.decoded([ClusterEventRecord].self).map(\.kind) == ["k0", "k1"])
             let wrong = try await client.execute(uri: "/events?limit=-1", method: .get)
             #expect(wrong.status == .badRequest)
             #expect(try wrong.problem.detail.contains("limit"))
@@ -73,8 +73,8 @@ import Testing
             #expect(try await client.execute(uri: "/health/galera", method: .get).status == .notFound)
             cluster.state.withLock {
                 $0.endpoints = [
-                    EndpointHealth(endpoint: "a:3306", healthy: false, inUse: false, reason: "Donor"),
-                    EndpointHealth(endpoint: "b:3306", healthy: true, inUse: true),
+                    GaleraNodeHealthSummary(endpoint: "a:3306", healthy: false, inUse: false, reason: "Donor"),
+                    GaleraNodeHealthSummary(endpoint: "b:3306", healthy: true, inUse: true),
                 ]
             }
             #expect(try await client.execute(uri: "/health/galera", method: .get).status == .ok)

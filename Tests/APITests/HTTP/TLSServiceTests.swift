@@ -17,7 +17,7 @@ import Testing
         let files = try TestCertificates()
         defer { files.remove() }
         let security = try ServerCertificate(certificate: files.certificate, privateKey: files.key)
-        let (ca, system) = (try APITrust(.file(files.ca)), try APITrust(.system))
+        let (ca, system) = (try APITrustStore(.file(files.ca)), try APITrustStore(.system))
         var configuration = HTTPAPIConfiguration(port: 0)
         configuration.security = security
         try await withService(configuration, FakeCluster()) { port in
@@ -28,15 +28,15 @@ import Testing
             }
             // The certificate names localhost and no address.
             await #expect(throws: (any Error).self) { try await get("https://127.0.0.1:\(port)/health", ca) }
-            #expect(try await get("https://127.0.0.1:\(port)/health", try APITrust(.cluster(files.ca))) == 200)
-            #expect(try await get("https://127.0.0.1:\(port)/health", try APITrust(.here(files.ca))) == 200)
+            #expect(try await get("https://127.0.0.1:\(port)/health", try APITrustStore(.cluster(files.ca))) == 200)
+            #expect(try await get("https://127.0.0.1:\(port)/health", try APITrustStore(.here(files.ca))) == 200)
 
             try files.issue("IP:127.0.0.1")
             try security.reload()
             #expect(try await get("https://127.0.0.1:\(port)/health", ca) == 200)
             // A key that belongs to another certificate is refused, and what was there goes on.
             try Lab.run("openssl", ["genpkey", "-algorithm", "ED25519", "-out", files.key])
-            #expect(throws: CertificateFailure.self) {
+            #expect(throws: CertificateError.self) {
                 try security.reload()
             }
             #expect(try await get("https://127.0.0.1:\(port)/health", ca) == 200)
@@ -70,14 +70,14 @@ import Testing
         let files = try TestCertificates(host: "URI:wolfscale:node:a")
         defer { files.remove() }
         let secret = "what the members share"
-        var leading = HTTPAPIConfiguration(port: 0, clusterSecret: APIToken(secret))
+        var leading = HTTPAPIConfiguration(port: 0, clusterSecret: StaticAPIToken(secret))
         leading.security = try ServerCertificate(certificate: files.certificate, privateKey: files.key)
         let ca = files.ca
         try await withService(leading, FakeCluster()) { leader in
-            let target = ForwardTarget(baseURL: "https://127.0.0.1:\(leader)", secret: secret)
-            for (roots, status) in [(APITrust.Roots.cluster(ca), 200), (.file(ca), 503), (.system, 503)] {
+            let target = LeaderAPITarget(baseURL: "https://127.0.0.1:\(leader)", secret: secret)
+            for (roots, status) in [(APITrustStore.Roots.cluster(ca), 200), (.file(ca), 503), (.system, 503)] {
                 var following = HTTPAPIConfiguration(port: 0)
-                following.trust = try APITrust(roots)
+                following.trust = try APITrustStore(roots)
                 let refusing = FakeAdministration(failure: .notLeader(target))
                 try await withAPI(following, administration: refusing) { client in
                     let answer = try await client.post("/cluster/switchover", "{}")
@@ -90,16 +90,16 @@ import Testing
 
     @Test("Files that are not there or no certificates are named")
     func badFiles() throws {
-        let missing = #expect(throws: CertificateFailure.self) {
+        let missing = #expect(throws: CertificateError.self) {
             try ServerCertificate(certificate: "/nowhere/api.pem", privateKey: "/nowhere/api.key")
         }
         #expect(missing?.description.contains("/nowhere/api.pem") == true)
-        #expect(throws: CertificateFailure.self) { try APITrust(.file("/etc/hostname")) }
+        #expect(throws: CertificateError.self) { try APITrustStore(.file("/etc/hostname")) }
     }
 
-    private func get(_ url: String, _ trust: APITrust?) async throws -> Int {
-        let caller = APICaller(trust: trust, connectTimeout: .seconds(60))
-        let request = APICaller.Request("GET", "/health", headers: [:])
+    private func get(_ url: String, _ trust: APITrustStore?) async throws -> Int {
+        let caller = AgentHTTPClient(trust: trust, connectTimeout: .seconds(60))
+        let request = AgentHTTPClient.Request("GET", "/health", headers: [:])
         return Int(
             try await caller.call(request, at: .url(url), timeout: .seconds(60), bytesMax: 1 << 20).head.status.code)
     }

@@ -10,62 +10,62 @@ import Testing
     @Test("A token's text is read back, and nothing else is")
     func format() throws {
         for _ in 0..<200 {
-            let token = IssuedToken()
-            let read = try #require(IssuedToken(token.text))
+            let token = IssuedAPIToken()
+            let read = try #require(IssuedAPIToken(token.text))
             #expect(read.id == token.id && read.text == token.text && read.digest == token.digest)
             #expect(!"\(token)".contains(token.text.suffix(43)))
         }
-        let text = IssuedToken().text
+        let text = IssuedAPIToken().text
         for wrong in [
             "", "wolfscale_", String(text.dropLast()), text + "x", text.uppercased(), "x" + text.dropFirst(),
             text.replacingOccurrences(of: "wolfscale_", with: "wolfscale-"), String(text.dropLast()) + "é",
             String(text.dropLast()) + "+",
-        ] { #expect(IssuedToken(wrong) == nil, "\(wrong)") }
-        #expect(Set((0..<1_000).map { _ in IssuedToken().id }).count == 1_000)
+        ] { #expect(IssuedAPIToken(wrong) == nil, "\(wrong)") }
+        #expect(Set((0..<1_000).map { _ in IssuedAPIToken().id }).count == 1_000)
     }
 
     @Test("Only the bearer of the whole secret is let in, until it ends or is revoked")
     func verdicts() throws {
-        var book = TokenRegistry()
+        var book = APITokenRegistry()
         let (token, record) = try book.create(
             name: "app", role: .write, expires: Self.now.addingTimeInterval(60), now: Self.now)
         #expect(book.verdict(on: token, now: Self.now) == .valid(record))
         #expect(book.verdict(on: token, now: Self.now.addingTimeInterval(60)) == .expired(record))
-        #expect(book.verdict(on: IssuedToken(), now: Self.now) == .unknown)
-        let stolenID = try #require(IssuedToken("wolfscale_\(token.id)_\(IssuedToken().text.suffix(43))"))
+        #expect(book.verdict(on: IssuedAPIToken(), now: Self.now) == .unknown)
+        let stolenID = try #require(IssuedAPIToken("wolfscale_\(token.id)_\(IssuedAPIToken().text.suffix(43))"))
         #expect(book.verdict(on: stolenID, now: Self.now) == .unknown)
         #expect(!String(decoding: try book.encoded(), as: UTF8.self).contains(token.text.suffix(43)))
 
-        #expect(throws: TokenRegistry.Refusal.nameTaken("app")) {
+        #expect(throws: APITokenRegistry.Refusal.nameTaken("app")) {
             try book.create(name: "app", role: .read, expires: nil, now: Self.now)
         }
-        #expect(throws: TokenRegistry.Refusal.unknown("other")) { try book.revoke("other", now: Self.now) }
+        #expect(throws: APITokenRegistry.Refusal.unknown("other")) { try book.revoke("other", now: Self.now) }
         let revoked = try book.revoke("app", now: Self.now)
         #expect(revoked.map(\.digest) == [nil])
         #expect(book.verdict(on: token, now: Self.now) == .revoked(revoked[0]))
-        #expect(throws: TokenRegistry.Refusal.unknown("app")) { try book.revoke("app", now: Self.now) }
+        #expect(throws: APITokenRegistry.Refusal.unknown("app")) { try book.revoke("app", now: Self.now) }
         _ = try book.create(name: "app", role: .read, expires: nil, now: Self.now)
     }
 
     @Test("Names are bounded", arguments: ["", "a b", "é", String(repeating: "a", count: 65), "a/b", "a\"b"])
     func names(_ name: String) {
-        var book = TokenRegistry()
-        #expect(throws: TokenRegistry.Refusal.invalidName(name)) {
+        var book = APITokenRegistry()
+        #expect(throws: APITokenRegistry.Refusal.invalidName(name)) {
             try book.create(name: name, role: .read, expires: nil, now: Self.now)
         }
     }
 
     @Test("The number of tokens is bounded; what is long expired makes room")
     func bounds() throws {
-        var book = TokenRegistry()
-        for number in 0..<TokenRegistry.recordsMax {
+        var book = APITokenRegistry()
+        for number in 0..<APITokenRegistry.recordsMax {
             _ = try book.create(
                 name: "t\(number)", role: .read, expires: Self.now.addingTimeInterval(60), now: Self.now)
         }
-        #expect(throws: TokenRegistry.Refusal.full) {
+        #expect(throws: APITokenRegistry.Refusal.full) {
             try book.create(name: "more", role: .read, expires: nil, now: Self.now)
         }
-        let later = Self.now.addingTimeInterval(61 + TokenRegistry.retentionSeconds)
+        let later = Self.now.addingTimeInterval(61 + APITokenRegistry.retentionSeconds)
         _ = try book.create(name: "more", role: .read, expires: nil, now: later)
         #expect(book.records.map(\.name) == ["more"])
     }
@@ -75,9 +75,9 @@ import Testing
         "Members agree in the end, and what one revoked is good nowhere", arguments: [UInt64(1), 2, 3, 4, 5, 6, 7, 8])
     func merging(seed: UInt64) throws {
         var generator = SplitMix64(seed: seed)
-        var books = [TokenRegistry(), TokenRegistry(), TokenRegistry()]
-        var revoked: [IssuedToken] = []
-        var issued: [IssuedToken] = []
+        var books = [APITokenRegistry(), APITokenRegistry(), APITokenRegistry()]
+        var revoked: [IssuedAPIToken] = []
+        var issued: [IssuedAPIToken] = []
         var now = Self.now
         for step in 0..<200 {
             now += Double.random(in: 0...100, using: &generator)
@@ -94,7 +94,7 @@ import Testing
                 revoked.append(token)
             default:
                 let to = Int.random(in: 0..<3, using: &generator)
-                let sent = try TokenRegistry(books[at].encoded(), now: now)
+                let sent = try APITokenRegistry(books[at].encoded(), now: now)
                 #expect(sent == books[at])
                 books[to].merge(sent.records, now: now)
             }
@@ -123,6 +123,6 @@ import Testing
     @Test(
         "What is no list of tokens is refused, never a crash", arguments: ["", "[]", "{}", "{\"tokens\": 7}", "\u{0}"])
     func garbage(_ text: String) {
-        #expect(throws: (any Error).self) { try TokenRegistry(Data(text.utf8), now: Self.now) }
+        #expect(throws: (any Error).self) { try APITokenRegistry(Data(text.utf8), now: Self.now) }
     }
 }

@@ -33,7 +33,7 @@ import Testing
                 """
             let response = try await client.post("/write/transaction", body)
             #expect(response.status == .ok, "\(response.text)")
-            let answer = try response.decoded(TransactionResponse.self)
+            let answer = try response.decoded(APITransactionResponse.self)
             #expect(answer.lsn == LSN(42) && answer.replayed == nil)
             #expect(answer.results.map(\.affectedRows) == [1, 1, 1, 1, 1, 0, 1])
             #expect(answer.results[2].id == .number(7_000_000_000_000_000_001))
@@ -43,7 +43,7 @@ import Testing
             let text = try await client.post(
                 "/write/transaction?big_integers=string", body.replacing("30.50", with: "1"))
             #expect(text.text.contains(#""id":"7000000000000000002""#))
-            let next = try #require(try text.decoded(TransactionResponse.self).gtid.flatMap { GTID($0) })
+            let next = try #require(try text.decoded(APITransactionResponse.self).gtid.flatMap { GTID($0) })
             #expect(next.sequence > gtid.sequence)
         }
     }
@@ -51,7 +51,7 @@ import Testing
     @Test("What one operation refuses undoes all of them, and is named")
     func allOrNone() async throws {
         try await withLeader("x_none", tables: Self.tables) { client, _, runner in
-            let cases: [(String, Int, Int, Problem.Kind)] = [
+            let cases: [(String, Int, Int, HTTPProblem.Kind)] = [
                 (#"{"insert": {"table": "accounts", "values": {"id": 1, "balance": 0}}}"#, 409, 2, .conflict),
                 (#"{"insert": {"table": "accounts", "values": {"id": 4}}}"#, 422, 2, .badData),
                 (#"{"sql": "UPDATE none SET a = 1"}"#, 422, 2, .badData),
@@ -101,7 +101,7 @@ import Testing
             {"operations": [{"insert": {"table": "notes", "values": {"note": "first"}}},
              {"sql": \(JSONValue.string(sql).text)}]}
             """
-        let error = #expect(throws: Problem.self) { try WriteRequest(.transaction, body: Array(body.utf8)) }
+        let error = #expect(throws: HTTPProblem.self) { try APIWriteRequest(.transaction, body: Array(body.utf8)) }
         #expect(error?.status == 400 && error?.operation == 1)
         #expect(error?.detail.contains("operations[1]: ") == true)
     }
@@ -138,7 +138,7 @@ import Testing
             (#"{"operations": [], "x": 1}"#, "'x'"),
         ])
     func badBodies(_ body: String, _ named: String) {
-        let error = #expect(throws: Problem.self) { try WriteRequest(.transaction, body: Array(body.utf8)) }
+        let error = #expect(throws: HTTPProblem.self) { try APIWriteRequest(.transaction, body: Array(body.utf8)) }
         #expect(error?.detail.contains(named) == true, "\(error?.detail ?? "")")
     }
 
@@ -148,11 +148,11 @@ import Testing
             let operations = Array(repeating: #"{"sql": "DELETE FROM t"}"#, count: count).joined(separator: ",")
             return Array("{\"operations\": [\(operations)]}".utf8)
         }
-        guard case .transaction(let operations) = try WriteRequest(.transaction, body: body(1_000)) else {
+        guard case .transaction(let operations) = try APIWriteRequest(.transaction, body: body(1_000)) else {
             throw LabError("parsed as another kind of write")
         }
         #expect(operations.count == 1_000)
-        #expect(throws: Problem.self) { try WriteRequest(.transaction, body: body(1_001)) }
+        #expect(throws: HTTPProblem.self) { try APIWriteRequest(.transaction, body: body(1_001)) }
     }
 
     @Test("A transaction that waits for a row is given up with certainty; one that waits for its quorum is not")

@@ -18,7 +18,7 @@ import Testing
             let inserted = try await client.post(
                 "/write/insert", #"{"table": "users", "values": {"id": 1, "name": "Alice"}}"#)
             #expect(inserted.status == .ok)
-            let answer = try inserted.decoded(WriteResponse.self)
+            let answer = try inserted.decoded(APIWriteResponse.self)
             #expect(answer.lsn == LSN(42) && answer.id == .number(1) && answer.affectedRows == 1)
             let gtid = try #require(answer.gtid.flatMap { GTID($0) })
             #expect(gtid.server == 7)
@@ -29,7 +29,7 @@ import Testing
                 ]))
             let updated = try await client.post(
                 "/write/update", #"{"table": "users", "set": {"name": "Bob"}, "where_key": {"id": 1}}"#)
-            #expect(try updated.decoded(WriteResponse.self).affectedRows == 1)
+            #expect(try updated.decoded(APIWriteResponse.self).affectedRows == 1)
             #expect(try await runner.query("SELECT name FROM users").scalar == "Bob")
             let again = try await client.post(
                 "/write/update", #"{"table": "users", "set": {"name": "Bob"}, "where_key": {"id": 1}}"#)
@@ -37,9 +37,9 @@ import Testing
             let ddl = try await client.post(
                 "/write/ddl", #"{"ddl": "ALTER TABLE users ADD COLUMN email VARCHAR(255)"}"#)
             #expect(ddl.status == .ok)
-            #expect(try ddl.decoded(WriteResponse.self).gtid != nil)
+            #expect(try ddl.decoded(APIWriteResponse.self).gtid != nil)
             let deleted = try await client.post("/write/delete", #"{"table": "users", "where_key": {"email": null}}"#)
-            #expect(try deleted.decoded(WriteResponse.self).affectedRows == 1)
+            #expect(try deleted.decoded(APIWriteResponse.self).affectedRows == 1)
         }
     }
 
@@ -60,18 +60,18 @@ import Testing
             #expect(made.text.contains("\"id\":\(first)"))
             #expect(try await runner.query("SELECT id FROM s").scalar == String(first))
             let nulled = try await insert(#"{"table": "u", "values": {"id": null, "v": 1}}"#)
-            #expect(try nulled.decoded(WriteResponse.self).id == .number(first + 1))
+            #expect(try nulled.decoded(APIWriteResponse.self).id == .number(first + 1))
             let given = try await insert(#"{"table": "w_snowflake.s", "values": {"v": 1, "id": -3}}"#)
-            #expect(try given.decoded(WriteResponse.self).id == .negative(-3))
+            #expect(try given.decoded(APIWriteResponse.self).id == .negative(-3))
             let automatic = try await insert(#"{"table": "a", "values": {"v": 1}}"#)
-            #expect(try automatic.decoded(WriteResponse.self).id == .number(1))
+            #expect(try automatic.decoded(APIWriteResponse.self).id == .number(1))
             _ = try await insert(#"{"table": "d", "values": {"v": 1}}"#)
             #expect(try await runner.query("SELECT id FROM d").scalar == "5")
             #expect(try await insert(#"{"table": "c", "values": {"v": 1}}"#).status == .unprocessableContent)
             #expect(try await insert(#"{"table": "i", "values": {"v": 1}}"#).status == .unprocessableContent)
-            #expect(try await insert(#"{"table": "n", "values": {"v": 1}}"#).decoded(WriteResponse.self).id == nil)
+            #expect(try await insert(#"{"table": "n", "values": {"v": 1}}"#).decoded(APIWriteResponse.self).id == nil)
             let text = try await insert(#"{"table": "t", "values": {"id": "k-1"}}"#)
-            #expect(try text.decoded(WriteResponse.self).id == .text("k-1"))
+            #expect(try text.decoded(APIWriteResponse.self).id == .text("k-1"))
         }
     }
 
@@ -81,16 +81,16 @@ import Testing
             "w_changed", tables: ["CREATE TABLE t (id BIGINT AUTO_INCREMENT PRIMARY KEY, v INT)"]
         ) { client, _, runner in
             let body = #"{"table": "t", "values": {"v": 1}}"#
-            #expect(try await client.post("/write/insert", body).decoded(WriteResponse.self).id == .number(1))
+            #expect(try await client.post("/write/insert", body).decoded(APIWriteResponse.self).id == .number(1))
             try await runner.query("ALTER TABLE t MODIFY id BIGINT")
             let second = try await client.post("/write/insert", body)
-            #expect(try second.decoded(WriteResponse.self).id == .number(7_000_000_000_000_000_001))
+            #expect(try second.decoded(APIWriteResponse.self).id == .number(7_000_000_000_000_000_001))
             try await runner.query("DROP TABLE t")
             try await runner.query("CREATE TABLE t (other BIGINT PRIMARY KEY, v INT)")
             let third = try await client.post("/write/insert", body)
             // The second identifier was for the table as it was, unless that has been forgotten, which takes ten seconds.
-            let possible: [RowID] = [.number(7_000_000_000_000_000_003), .number(7_000_000_000_000_000_002)]
-            let id = try #require(try third.decoded(WriteResponse.self).id)
+            let possible: [PrimaryKeyValue] = [.number(7_000_000_000_000_000_003), .number(7_000_000_000_000_000_002)]
+            let id = try #require(try third.decoded(APIWriteResponse.self).id)
             #expect(possible.contains(id))
         }
     }
@@ -213,9 +213,9 @@ import Testing
         let budget = RequestBodyBudget(bytesMax: 100, requestsMax: 2)
         var first = try budget.begin()
         var second = try budget.begin()
-        #expect(throws: Problem.self) { _ = try budget.begin() }
+        #expect(throws: HTTPProblem.self) { _ = try budget.begin() }
         try budget.grow(&first, by: 60)
-        #expect(throws: Problem.self) { try budget.grow(&second, by: 41) }
+        #expect(throws: HTTPProblem.self) { try budget.grow(&second, by: 41) }
         try budget.grow(&second, by: 40)
         budget.end(first)
         var third = try budget.begin()
@@ -277,7 +277,7 @@ import Testing
                 let key =
                     #"{"table": "t-é x", "where_key": {"id": \#(row.id), "s s": \#(JSONValue.string(row.text).text)}}"#
                 let deleted = try await client.post("/write/delete", key)
-                #expect(try deleted.decoded(WriteResponse.self).affectedRows == 1, "\(key)")
+                #expect(try deleted.decoded(APIWriteResponse.self).affectedRows == 1, "\(key)")
             }
         }
     }
@@ -297,7 +297,9 @@ private struct FuzzRow: Sendable {
         let double = Double(Int32.random(in: .min ... .max, using: &random)) / 1024
         let flag = Bool.random(using: &random)
         text = random.text()
-        let nested = JSONValue.object([JSONMember(name: random.text(), value: .array([.string(random.text()), .null]))])
+        let nested = JSONValue.object([
+            JSONObjectField(name: random.text(), value: .array([.string(random.text()), .null]))
+        ])
         let bytes = (0..<random.count()).map { _ in UInt8.random(in: 0...255, using: &random) }
         let base64 = Data(bytes).base64EncodedString()
         insert = """

@@ -13,12 +13,12 @@ import Testing
         #expect(
             value
                 == .object([
-                    JSONMember(
+                    JSONObjectField(
                         name: "a",
                         value: .array([
                             .number("1"), .number("-0"), .number("12345678901234567890123"), .number("0.10"),
                             .number("1e-7"), .bool(true), .bool(false), .null, .string(""),
-                        ])), JSONMember(name: "b", value: .object([])),
+                        ])), JSONObjectField(name: "b", value: .object([])),
                 ]))
     }
 
@@ -80,7 +80,8 @@ import Testing
         case 4: return .array((0..<random.count()).map { _ in randomValue(&random, depth: depth + 1) })
         default:
             let names = Set((0..<random.count()).map { _ in random.text() })
-            return .object(names.sorted().map { JSONMember(name: $0, value: randomValue(&random, depth: depth + 1)) })
+            return .object(
+                names.sorted().map { JSONObjectField(name: $0, value: randomValue(&random, depth: depth + 1)) })
         }
     }
 }

@@ -5,8 +5,8 @@ import Testing
 @testable import API
 
 @Suite("Write requests and their statements") struct WriteRequestTests {
-    private func request(_ form: WriteRequest.WriteKind, _ body: String) throws -> WriteRequest {
-        try WriteRequest(form, body: Array(body.utf8))
+    private func request(_ form: APIWriteRequest.WriteKind, _ body: String) throws -> APIWriteRequest {
+        try APIWriteRequest(form, body: Array(body.utf8))
     }
 
     @Test("An insert of the seed's shape")
@@ -15,7 +15,7 @@ import Testing
             case .insert(let insert) = try request(
                 .insert, #"{"table": "users", "values": {"id": 1, "name": "Alice"}}"#)
         else { throw LabError("parsed as another kind of write") }
-        let statement = WriteStatement(insert)
+        let statement = ParameterizedStatement(insert)
         #expect(statement.sql == "INSERT INTO `users` (`id`, `name`) VALUES (?, ?)")
         #expect(statement.parameters == [1, "Alice"])
     }
@@ -26,7 +26,7 @@ import Testing
         guard case .update(let update) = try request(.update, body) else {
             throw LabError("parsed as another kind of write")
         }
-        let statement = WriteStatement(update)
+        let statement = ParameterizedStatement(update)
         #expect(statement.sql == "UPDATE `a`.`b c` SET `x` = ?, `y` = ? WHERE `k` IS NULL AND `l` = ? AND `m` = ?")
         #expect(statement.parameters == [.null, 1, 2, "x"])
     }
@@ -36,8 +36,8 @@ import Testing
         guard case .delete(let delete) = try request(.delete, #"{"table": "t", "where_key": {"id": 1}}"#),
             case .insert(let insert) = try request(.insert, #"{"table": "t", "values": {}}"#)
         else { throw LabError("parsed as another kind of write") }
-        #expect(WriteStatement(delete).sql == "DELETE FROM `t` WHERE `id` = ?")
-        #expect(WriteStatement(insert).sql == "INSERT INTO `t` () VALUES ()")
+        #expect(ParameterizedStatement(delete).sql == "DELETE FROM `t` WHERE `id` = ?")
+        #expect(ParameterizedStatement(insert).sql == "INSERT INTO `t` () VALUES ()")
     }
 
     @Test(
@@ -80,8 +80,8 @@ import Testing
             ("delete", #"{"table": "t", "where": {"a": 1}}"#, "'where'"), ("ddl", #"{"ddl": 1}"#, "'ddl'"),
         ])
     func wrong(_ form: String, _ body: String, _ named: String) throws {
-        let form = try #require(WriteRequest.WriteKind(rawValue: form))
-        let problem = #expect(throws: Problem.self) { try request(form, body) }
+        let form = try #require(APIWriteRequest.WriteKind(rawValue: form))
+        let problem = #expect(throws: HTTPProblem.self) { try request(form, body) }
         #expect(problem?.status == 400)
         #expect(problem?.detail.contains(named) == true, "\(problem?.detail ?? "")")
     }
@@ -91,7 +91,7 @@ import Testing
         let long = String(repeating: "ü", count: 64)
         #expect(try SQLIdentifier(long, field: "f").quoted == "`\(long)`")
         for name in [long + "x", "😀", " a", "a ", "a\u{0}", "a/b", "a\\b", "a'b", "a(b)", "a\nb"] {
-            #expect(throws: Problem.self) { try SQLIdentifier(name, field: "f") }
+            #expect(throws: HTTPProblem.self) { try SQLIdentifier(name, field: "f") }
         }
     }
 
@@ -126,7 +126,7 @@ import Testing
             "BEGIN; CREATE TABLE a (b INT)", "GRANT ALL ON *.* TO x", "KILL 5", "`CREATE` TABLE",
         ])
     func notDDL(_ text: String) {
-        let problem = #expect(throws: Problem.self) { try DDLStatement(text) }
+        let problem = #expect(throws: HTTPProblem.self) { try DDLStatement(text) }
         #expect(problem?.status == 400)
     }
 }

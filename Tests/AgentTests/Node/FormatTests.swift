@@ -13,40 +13,42 @@ import Testing
 /// What members say while one copies the other, and what lies in a backup store, which outlives every release.
 @Suite struct FormatTests {
     @Test func copies() throws {
-        try Recorded.check(CopyRequest.self, json: #"{"through": 40, "bytesPerSecondMax": 1000}"#)
-        try Recorded.check(CopyRequest.self, json: #"{"through": 40}"#)
-        try Recorded.check(CopyHeader.self, json: #"{"dataBytes": 4096, "version": "10.11.19-MariaDB"}"#)
+        try Recorded.check(PhysicalCopyRequest.self, json: #"{"through": 40, "bytesPerSecondMax": 1000}"#)
+        try Recorded.check(PhysicalCopyRequest.self, json: #"{"through": 40}"#)
+        try Recorded.check(PhysicalCopyHeader.self, json: #"{"dataBytes": 4096, "version": "10.11.19-MariaDB"}"#)
         try Recorded.check(
-            CopyTrailer.self, json: #"{"wasPrimary": true, "withoutData": ["shop/v"], "tables": "10.11.19"}"#)
-        try Recorded.check(CopyTrailer.self, json: #"{"wasPrimary": false}"#)
-        try check(.failed(reason: "no"), "05 00000002 6e6f") { $1.writeBytes(try CopyCodec.encode($0)) }
-        try check(.request(CopyRequest(through: LSN(9))), "01 0000000d 7b227468726f756768223a397d")
+            PhysicalCopyTrailer.self, json: #"{"wasPrimary": true, "withoutData": ["shop/v"], "tables": "10.11.19"}"#)
+        try Recorded.check(PhysicalCopyTrailer.self, json: #"{"wasPrimary": false}"#)
+        try check(.failed(reason: "no"), "05 00000002 6e6f") { $1.writeBytes(try PhysicalCopyCodec.encode($0)) }
+        try check(.request(PhysicalCopyRequest(through: LSN(9))), "01 0000000d 7b227468726f756768223a397d")
         try check(
-            .begin(CopyHeader(dataBytes: 9, version: "")),
+            .begin(PhysicalCopyHeader(dataBytes: 9, version: "")),
             "02 0000001c 7b22646174614279746573223a392c2276657273696f6e223a22227d")
         try check(.data([UInt8](repeating: 0x61, count: 40)), "03 00000011 28b52ffd202845000010616101001f8005")
-        try check(.end(CopyTrailer(wasPrimary: true)), "04 00000013 7b227761735072696d617279223a747275657d")
+        try check(.end(PhysicalCopyTrailer(wasPrimary: true)), "04 00000013 7b227761735072696d617279223a747275657d")
     }
 
     private func check(
-        _ message: CopyMessage, _ recorded: String, write: ((CopyMessage, inout ByteBuffer) throws -> Void)? = nil
+        _ message: PhysicalCopyMessage, _ recorded: String,
+        write: ((PhysicalCopyMessage, inout ByteBuffer) throws -> Void)? = nil
     ) throws {
         try Recorded.check(message, recorded, write: write) {
-            let header = $0.readBytes(length: CopyCodec.headerBytes) ?? []
-            return try CopyCodec.decode(header, $0.readBytes(length: try CopyCodec.payloadLength(header)) ?? [])
+            let header = $0.readBytes(length: PhysicalCopyCodec.headerBytes) ?? []
+            return try PhysicalCopyCodec.decode(
+                header, $0.readBytes(length: try PhysicalCopyCodec.payloadLength(header)) ?? [])
         }
     }
 
     @Test func backups() throws {
-        try Recorded.check(BackupCatalog.Owner.self, json: #"{"id": "c1", "name": "shop"}"#)
+        try Recorded.check(BackupCatalog.OwningCluster.self, json: #"{"id": "c1", "name": "shop"}"#)
         try Recorded.check(
-            BackupRecord.self,
+            BaseBackupMetadata.self,
             json: """
                 {"id": "20261217-140500", "position": {"lsn": 40, "term": 6}, "state": "0-1-9", "end": 42, "endState": "0-1-11",
                 "finishedAt": 803217900, "dataBytes": 4096, "storedBytes": 1024, "parts": 1, "version": "10.11.19", "node": "db1"}
                 """)
         #expect(
-            ArchivedLogPiece(era: 1, first: LSN(2), last: LSN(30)).name
+            ArchivedLogRange(era: 1, first: LSN(2), last: LSN(30)).name
                 == "log/1-00000000000000000002-00000000000000000030")
         let folder = FileManager.default.temporaryDirectory.path + "/wolfscale-store-\(UUID().uuidString)"
         try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
@@ -77,12 +79,13 @@ import Testing
     /// It is in a table of the cluster. A leader of another release may go on with the import.
     @Test func imports() throws {
         try Recorded.check(
-            ImportRecord.self,
+            ImportJobRecord.self,
             json: """
                 {"phase": "following", "databases": ["shop"], "wantsFinish": false, "skipsComparison": false,
                 "hasClosedSource": true, "failure": "no", "source": {"host": "old", "port": 3306, "user": "root", "usesTLS": true,
                 "scope": {"databases": ["shop"]}, "sealedPassword": "x"}}
                 """)
-        #expect(try EncryptedText.open("AAECAwQFBgcICQoLHFQw7V7sYU+we8Ne2+Bvi7RTFSoxCQ==", key: [1, 255]) == "secret")
+        #expect(
+            try StoredSecretCipher.open("AAECAwQFBgcICQoLHFQw7V7sYU+we8Ne2+Bvi7RTFSoxCQ==", key: [1, 255]) == "secret")
     }
 }

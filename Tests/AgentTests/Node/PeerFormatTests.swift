@@ -50,7 +50,7 @@ import Testing
         """,
     ]
     @Test(arguments: reports) func aReport(recorded: String) throws {
-        try Recorded.check(PeerReport.self, json: recorded)
+        try Recorded.check(PeerStatusReport.self, json: recorded)
     }
 
     private static let requests: [String] = [
@@ -76,7 +76,7 @@ import Testing
 
     @Test func theManifestOfAnExport() throws {
         try Recorded.check(
-            OrphanManifest.self,
+            OrphanExportManifest.self,
             json: """
                 {"state": "open", "exported_at": "2026-12-17T14:05:00Z", "transactions": 2, "shared": "0-1-9", "fingerprint": "ab",
                 "obstacle": "no", "site": {"after": "1-1-9", "through": "1-1-11", "incomplete": false, "rejoined": true}}
@@ -116,7 +116,7 @@ import Testing
         try Recorded.check(cases: Role.self, "voter=voter witness=witness learner=learner")
         // What a proxy on a host of its own asks.
         try Recorded.check(
-            NodeRoute.self,
+            NodeRoutingInfo.self,
             json: """
                 {"cluster_id": "c1", "number": 2, "term": 6, "database": "replica", "address": "db2:3306", "lag_seconds": 0.5,
                 "lease_ms": 9, "reason": "", "members": ["db1:8080"]}
@@ -128,7 +128,7 @@ import Testing
             {"tokens":[{"created":"2026-12-17T14:05:00Z","digest":"ab","id":"1","name":"ci","role":"write"},\
             {"created":"2026-12-17T14:05:00Z","digest":"cd","id":"2","name":"graphs","role":"read","seesNoRows":true}],"version":1}
             """
-        let book = try TokenRegistry(Data(recorded.utf8), now: Date(timeIntervalSince1970: 0))
+        let book = try APITokenRegistry(Data(recorded.utf8), now: Date(timeIntervalSince1970: 0))
         #expect(String(decoding: try book.encoded(), as: UTF8.self) == recorded)
         #expect(book.records.map(\.role) == [.write, .monitor], "earlier releases take the second for one that reads")
         try Recorded.check(cases: APIRole.self, "monitor=monitor read=read write=write admin=admin")
@@ -145,8 +145,8 @@ import Testing
             AAAvAwAAAAASAAAAAAABAAID/AEAAAADb25l/AIAAAADdHdv6OgO6ProA2sQAQAAAB8AAABOAwAAAAADAAAAAAAAALlyHoc=
             """
         let body = ByteBuffer(bytes: try #require(Data(base64Encoded: events, options: .ignoreUnknownCharacters)))
-        let entry = Entry.transaction(GTID(domain: 0, server: 1, sequence: 3), events: body)
-        let batch = try Batch.encode([entry], first: LSN(7), term: Term(5), codec: .none, appendedMs: 9)
+        let entry = RaftLogEntry.transaction(GTID(domain: 0, server: 1, sequence: 3), events: body)
+        let batch = try LogBatch.encode([entry], first: LSN(7), term: Term(5), codec: .none, appendedMs: 9)
         let head = """
             5753423102020000540000000100000007000000000000000500000000000000ee000000ee0000004133849d010000000900000000000000
             000000000100000003000000000000000300000000000000f391682400e900000001
@@ -161,8 +161,8 @@ import Testing
             fae8036b17010000003300000000000000000012000000000001000203fc01000000036f6e65fc020000000374776f
             fae8036b10010000001f0000000000000000000300000000000000
             """,
-            write: { _, bytes in bytes = try TrimmedBatch.write(batch, BinlogEventTrimmer.self) },
-            read: { try TrimmedBatch.read($0, bytesMax: 1_000, BinlogEventTrimmer.self).bytes })
+            write: { _, bytes in bytes = try CompactBatchCodec.write(batch, BinlogCRCPositionStripper.self) },
+            read: { try CompactBatchCodec.read($0, bytesMax: 1_000, BinlogCRCPositionStripper.self).bytes })
         try Recorded.check(
             [batch.bytes],
             """
@@ -176,12 +176,15 @@ import Testing
             fcfc010200000000000003036f6e6574776f
             """,
             write: { _, bytes in
-                for part in try BatchGroup.write([batch], ColumnarEventEncoder()) { bytes.writeImmutableBuffer(part) }
-            }, read: { try BatchGroup.read($0, ColumnarEventDecoder.self).map(\.bytes) })
+                for part in try ColumnarBatchCodec.write([batch], ColumnarBinlogEncoder()) {
+                    bytes.writeImmutableBuffer(part)
+                }
+            }, read: { try ColumnarBatchCodec.read($0, ColumnarBinlogDecoder.self).map(\.bytes) })
     }
 
     @Test func aStateOfALaterReleaseIsOneThatDoesNotServe() throws {
-        let states = try JSONDecoder().decode([ServingState].self, from: Data(#"["none", "replica", "napping"]"#.utf8))
+        let states = try JSONDecoder().decode(
+            [DatabaseServingState].self, from: Data(#"["none", "replica", "napping"]"#.utf8))
         #expect(states == [.absent, .replica, .recovering])
     }
 }

@@ -44,9 +44,9 @@ import WANLink
     }
 
     @NodeLoop @Test func aStolenKeysCertificatesCountNoMore() throws {
-        let store = try StateStore(path: ":memory:")
-        let history = EventHistory(store, logger: Logger(label: "test"))
-        let removed = RemovedMembers(history: history, logger: Logger(label: "test"))
+        let store = try NodeStateStore(path: ":memory:")
+        let history = NodeHistoryRecorder(store, logger: Logger(label: "test"))
+        let removed = MemberCertificateRevoker(history: history, logger: Logger(label: "test"))
         let now = Date()
         let member = Member(id: "a", number: NodeNumber(1), role: .voter, site: "", address: "a:1", api: "")
         removed.committed(Membership([member]), now: now)
@@ -58,7 +58,7 @@ import WANLink
         #expect(!removed.learn(renewed: ["a": now + 86_400]), "that would lock a out")
         history.flush()
         #expect(
-            RemovedMembers(history: history, logger: Logger(label: "test")).objection(to: stolen) != nil)
+            MemberCertificateRevoker(history: history, logger: Logger(label: "test")).objection(to: stolen) != nil)
     }
 
     @NodeLoop @Test func aRemovedMembersOldCertificateCountsNoMore() throws {
@@ -66,12 +66,12 @@ import WANLink
             .path
         try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
         defer { do { try FileManager.default.removeItem(atPath: folder) } catch { Issue.record(error) } }
-        let store = try StateStore(path: folder + "/state.sqlite")
-        let history = EventHistory(store, logger: Logger(label: "test"))
+        let store = try NodeStateStore(path: folder + "/state.sqlite")
+        let history = NodeHistoryRecorder(store, logger: Logger(label: "test"))
         func member(_ id: String, _ number: UInt16) -> Member {
             Member(id: id, number: NodeNumber(number), role: .voter, site: "", address: "\(id):1", api: "")
         }
-        let removed = RemovedMembers(history: history, logger: Logger(label: "test"))
+        let removed = MemberCertificateRevoker(history: history, logger: Logger(label: "test"))
         let now = Date()
         removed.committed(Membership([member("a", 1), member("b", 2)]), now: now)
         let old = try certificate("b", now: now - 60)
@@ -82,10 +82,10 @@ import WANLink
         #expect(removed.objection(to: try certificate("a", now: now - 60)) == nil)
         // It is remembered, also by one that joins later.
         history.flush()
-        #expect(RemovedMembers(history: history, logger: Logger(label: "test")).objection(to: old) != nil)
-        let other = try StateStore(path: folder + "/other.sqlite")
-        try RemovedMembers.learn(removed.all, in: other)
-        let learnt = RemovedMembers(history: history, logger: Logger(label: "test"))
+        #expect(MemberCertificateRevoker(history: history, logger: Logger(label: "test")).objection(to: old) != nil)
+        let other = try NodeStateStore(path: folder + "/other.sqlite")
+        try MemberCertificateRevoker.learn(removed.all, in: other)
+        let learnt = MemberCertificateRevoker(history: history, logger: Logger(label: "test"))
         learnt.committed(Membership([member("a", 1)]), now: now)
         #expect(learnt.objection(to: old) != nil)
     }

@@ -47,8 +47,8 @@ import WANLink
             #expect(report.problem == nil && report.hasCAKey && report.certificates.count == 2)
             // Nothing is replaced unless that is said.
             let before = try Data(contentsOf: URL(fileURLWithPath: files.ca))
-            #expect(throws: CommandFailure.self) { try run(CertInitCommand.self, ["--config", file]) }
-            #expect(throws: CommandFailure.self) { try run(CertIssueCommand.self, ["a", "--config", file]) }
+            #expect(throws: CLIError.self) { try run(CertInitCommand.self, ["--config", file]) }
+            #expect(throws: CLIError.self) { try run(CertIssueCommand.self, ["a", "--config", file]) }
             #expect(try Data(contentsOf: URL(fileURLWithPath: files.ca)) == before)
             try run(CertIssueCommand.self, ["a", "--days", "3", "--force", "--config", file])
             let soon = Date(timeIntervalSinceNow: 60)
@@ -118,7 +118,7 @@ import WANLink
         let short = try material(100)
         let long = try material(3_650)
         func warning(_ days: Double, of material: TLSMaterial? = nil) -> String? {
-            CertificateExpiry.warning(material ?? short, now: Date(timeIntervalSinceNow: days * 86_400))
+            CertificateExpiryWarning.warning(material ?? short, now: Date(timeIntervalSinceNow: days * 86_400))
         }
         #expect(warning(0) == nil && warning(74) == nil, "the agent renews it by itself")
         #expect(warning(75.5)?.contains("expires in 24 days") == true)
@@ -134,11 +134,11 @@ import WANLink
             let files = configuration.tlsFiles
             let material = try TLSLoader.load(files, node: "a")
             func isDue(_ material: TLSMaterial, _ days: Double) -> Bool {
-                CertificateRenewal.isDue(material, now: Date(timeIntervalSinceNow: days * 86_400))
+                CertificateRenewer.isDue(material, now: Date(timeIntervalSinceNow: days * 86_400))
             }
             #expect(!isDue(material, 240) && isDue(material, 245))
-            let request = try CertificateRequest(
-                pem: CertificateRequest.make(
+            let request = try NodeCSR(
+                pem: NodeCSR.make(
                     node: "a", hosts: [], keyPEM: String(contentsOfFile: files.privateKey, encoding: .utf8)))
             #expect(try files.renew(request, isWanted: false).ca == String(contentsOfFile: files.ca, encoding: .utf8))
             // Members may not trust the new CA yet.

@@ -9,10 +9,10 @@ import Testing
 @Suite struct CommandLineTests {
     private func refusal(_ arguments: [String]) -> String? {
         do {
-            _ = try Wolfscale.parseAsRoot(arguments)
+            _ = try WolfscaleCommand.parseAsRoot(arguments)
             return nil
         } catch {
-            return Wolfscale.message(for: error)
+            return WolfscaleCommand.message(for: error)
         }
     }
 
@@ -37,9 +37,9 @@ import Testing
     }
 
     @Test func aMissingConfigurationSaysHowToMakeOne() throws {
-        let options = try ConfigurationOptions.parse(["--config", "/nonexistent/w.toml"])
+        let options = try ConfigFileOption.parse(["--config", "/nonexistent/w.toml"])
         #expect(
-            throws: CommandFailure(
+            throws: CLIError(
                 "/nonexistent/w.toml does not exist; "
                     + "`wolfscale init --node-id ID --output /nonexistent/w.toml` makes one"
             )
@@ -49,7 +49,7 @@ import Testing
     @Test func aConfigurationThatTheUserMayNotSeeIsNotMissing() {
         let errors = ["here": ENOENT, "readable": 0, "hidden": EACCES]
         func hidden(_ paths: String...) -> String? {
-            ConfigurationOptions.firstInaccessible(paths) { errors[$0] ?? ENOENT }
+            ConfigFileOption.firstInaccessible(paths) { errors[$0] ?? ENOENT }
         }
         #expect(hidden("here", "hidden") == "hidden")
         #expect(hidden("readable", "hidden") == nil)
@@ -59,15 +59,15 @@ import Testing
     @Test func anAgentThatDoesNotRunIsNamed() async throws {
         let configuration = try ConfigurationReader.read(
             text: "[node]\nid = \"a\"\n[api]\nbind_address = \"127.0.0.1:1\"\n")
-        let api = try LocalAPI(configuration)
-        let failure = await #expect(throws: CommandFailure.self) { try await api.send(.get, "/status") }
+        let api = try LocalAgentClient(configuration)
+        let failure = await #expect(throws: CLIError.self) { try await api.send(.get, "/status") }
         #expect(failure?.description.hasPrefix("no agent answers at http://127.0.0.1:1: is it running?") == true)
     }
 
     @Test func aSwitchedOffAPIIsNamed() throws {
         let configuration = try ConfigurationReader.read(
             text: "[node]\nid = \"a\"\n[api]\nenabled = false\n")
-        #expect(throws: CommandFailure.self) { try LocalAPI(configuration) }
+        #expect(throws: CLIError.self) { try LocalAgentClient(configuration) }
     }
 
     @Test(

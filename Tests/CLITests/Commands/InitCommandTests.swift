@@ -15,7 +15,7 @@ import Testing
     }
 
     private func run(_ arguments: [String]) throws {
-        var command = try Wolfscale.parseAsRoot(["init"] + arguments)
+        var command = try WolfscaleCommand.parseAsRoot(["init"] + arguments)
         try command.run()
     }
 
@@ -47,7 +47,7 @@ import Testing
             let file = folder.appendingPathComponent("w.toml").path
             try run(["--node-id", "db1", "--output", file])
             let token = try ConfigurationReader.read(path: file, environment: [:]).apiToken()
-            #expect(throws: CommandFailure("\(file) exists; --force overwrites it, --output writes elsewhere")) {
+            #expect(throws: CLIError("\(file) exists; --force overwrites it, --output writes elsewhere")) {
                 try run(["--node-id", "db2", "--output", file])
             }
             #expect(try ConfigurationReader.read(path: file, environment: [:]).node.id == "db1")
@@ -61,7 +61,7 @@ import Testing
     @Test func aBadNameIsRefusedBeforeAnythingIsWritten() throws {
         try inFolder { folder in
             let file = folder.appendingPathComponent("w.toml").path
-            #expect(throws: CommandFailure.self) { try run(["--node-id", "a b", "--output", file]) }
+            #expect(throws: CLIError.self) { try run(["--node-id", "a b", "--output", file]) }
             let files = try FileManager.default.contentsOfDirectory(atPath: folder.path)
             #expect(files.isEmpty)
         }

@@ -17,7 +17,7 @@ import Testing
     }
 
     private func failures(_ configuration: Configuration) -> [String] {
-        MachineChecks(configuration).run().filter { $0.result == .failed }.map(\.message)
+        HostPrerequisiteChecks(configuration).run().filter { $0.result == .failed }.map(\.message)
     }
 
     @Test func aTakenPortIsNamedWithItsKey() throws {
@@ -47,21 +47,23 @@ import Testing
         let text =
             "[proxy]\nmembers = [\"db1:8080\"]\nbind_address = \"127.0.0.1:\(listener.port)\"\n"
             + "[database]\nuser = \"router\"\npassword_file = \"/nonexistent/secret\"\n"
-        let checks = MachineChecks(try ConfigurationReader.read(text: text, for: .proxy)).runForProxy()
+        let checks = HostPrerequisiteChecks(try ConfigurationReader.read(text: text, for: .proxy)).runForProxy()
         #expect(checks.filter { $0.result == .failed }.map(\.name) == ["database.password_file", "ports"])
     }
 
     @Test func aHeldDataDirectoryIsSeen() throws {
         let configuration = try configuration()
         let folder = configuration.node.dataDirectory
-        #expect(AgentLock.holder(dataDirectory: folder) == .free)
+        #expect(AgentLockProbe.holder(dataDirectory: folder) == .free)
         try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
         defer { do { try FileManager.default.removeItem(atPath: folder) } catch { Issue.record(error) } }
         let descriptor = open(folder + "/lock", O_RDWR | O_CREAT, 0o600)
         defer { close(descriptor) }
         #expect(flock(descriptor, LOCK_EX | LOCK_NB) == 0)
-        #expect(AgentLock.holder(dataDirectory: folder) == .held)
-        #expect(MachineChecks(configuration).run().contains { $0.message.contains("is in use by a running agent") })
+        #expect(AgentLockProbe.holder(dataDirectory: folder) == .held)
+        #expect(
+            HostPrerequisiteChecks(configuration).run().contains { $0.message.contains("is in use by a running agent") }
+        )
     }
 
     @Test(arguments: [
@@ -80,7 +82,7 @@ import Testing
 
     @Test(arguments: [ServerVersion(10, 6, 18), ServerVersion(10, 11, 8), ServerVersion(11, 4, 2)])
     func aReleaseThatIsTooOldIsNamed(version: ServerVersion) {
-        let check = ServerProgram.check("/usr/sbin/mariadbd", version)
+        let check = MariaDBExecutable.check("/usr/sbin/mariadbd", version)
         #expect(check.result == .failed)
         #expect(check.message.hasPrefix("/usr/sbin/mariadbd is MariaDB \(version), which is too old"))
         #expect(check.message.contains("Install 10.6.19, 10.11.9, 11.4.3 or a later release"))
@@ -88,7 +90,7 @@ import Testing
 
     @Test(arguments: [ServerVersion(10, 6, 19), ServerVersion(10, 11, 9), ServerVersion(11, 4, 3)])
     func theFirstGoodReleasesAreAccepted(version: ServerVersion) {
-        #expect(ServerProgram.check("/usr/sbin/mariadbd", version).result == .ok)
+        #expect(MariaDBExecutable.check("/usr/sbin/mariadbd", version).result == .ok)
     }
 
     @Test(arguments: [
@@ -97,8 +99,8 @@ import Testing
         (["sql_mode=STRIKT"], "Error while setting value 'STRIKT' to 'sql_mode'"),
     ])
     func optionsThatTheServerDoesNotTakeAreNamed(options: [String], reason: String?) throws {
-        let server = try #require(ServerProgram.find("mariadbd"))
-        #expect(ServerProgram.refusal(of: options, by: server) == reason.map { "\(server): " + $0 })
+        let server = try #require(MariaDBExecutable.find("mariadbd"))
+        #expect(MariaDBExecutable.refusal(of: options, by: server) == reason.map { "\(server): " + $0 })
     }
 }
 

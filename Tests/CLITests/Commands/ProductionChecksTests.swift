@@ -44,7 +44,7 @@ import Testing
     }
 
     @Test func somebodyWhoAsksOnceIsNoMonitoring() throws {
-        func monitoring(_ count: Int) throws -> Check.Result {
+        func monitoring(_ count: Int) throws -> DiagnosticCheck.Result {
             let line = #"wolfscale_api_requests_total{method="GET",route="/metrics",status="200"} \#(count)"#
             return try checks().monitoring("# HELP x\n\(line)\n").result
         }

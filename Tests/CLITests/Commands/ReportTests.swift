@@ -16,12 +16,14 @@ import Testing
             entriesLeft: 12_345, bytesLeft: 512 << 20, bytesPerSecond: 11 << 20, etaSeconds: 46.2,
             bytesAtBegin: 1_024 << 20)
         #expect(
-            LinksReport.progress(catchUp)
+            PeerLinkStatusFormatter.progress(catchUp)
                 == "[##########          ] 50 %, 12345 entries (512 MB) to go at 11 MB/s, about 47 s")
         var link = ReplicationLinkStatus(peer: "far", state: .up)
         (link.rttMS, link.compression, link.level, link.congestion, link.streams) = (80.5, "zstd", 7, "bbr", 4)
         (link.bytesRaw, link.bytesWire) = (100 << 20, 25 << 20)
-        #expect(LinksReport.line(link) == "far: up, 80.5 ms, 4 streams, bbr, zstd level 7, sent 100 MB as 25 MB")
+        #expect(
+            PeerLinkStatusFormatter.line(link) == "far: up, 80.5 ms, 4 streams, bbr, zstd level 7, sent 100 MB as 25 MB"
+        )
     }
 
     @Test func columnsAreAligned() {
@@ -35,7 +37,7 @@ import Testing
         let member = Member(
             id: "db1", number: NodeNumber(1), role: .voter, site: "fra", address: "db1:7654", api: "db1:8080")
         let other = Member(id: "db2", number: NodeNumber(2), role: .witness, address: "db2:7654")
-        let text = MembersReport.render(
+        let text = MemberListFormatter.render(
             ClusterStatus(
                 leaderID: "db1", term: Term(7),
                 members: [
@@ -58,35 +60,35 @@ import Testing
             log: .init(first: LSN(1), last: LSN(9), durable: LSN(9), committed: LSN(8), applied: LSN(7)),
             database: .init(mode: "managed", state: "replica", endpoint: nil, gtid: "0-1-9", writable: false),
             lag: .init(entries: 1, seconds: 0.25), version: "9", warnings: ["look here"])
-        let text = StatusReport.render(status)
+        let text = NodeStatusFormatter.render(status)
         #expect(text.contains("node      db1 (member 1, voter, site fra), version 9"))
         #expect(text.contains("raft      follower, term 3, no leader known"))
         #expect(text.contains("lag       unknown"))
         var following = status
         following.raft.leaderID = "db2"
-        #expect(StatusReport.render(following).contains("lag       1 entry, 0.3 s"))
+        #expect(NodeStatusFormatter.render(following).contains("lag       1 entry, 0.3 s"))
         #expect(text.contains("warning   look here"))
     }
 
     @Test func infoHidesSecrets() throws {
         let configuration = try ConfigurationReader.read(
             text: "[node]\nid = \"a\"\n[database]\npassword = \"hidden-one\"\n")
-        let text = InfoReport.render(configuration)
-        let json = try InfoReport.json(configuration)
+        let text = ConfigurationFormatter.render(configuration)
+        let json = try ConfigurationFormatter.json(configuration)
         #expect(!text.contains("hidden-one") && !json.contains("hidden-one"))
         #expect(text.contains("(set)") && text.contains("node.id"))
         let object = try JSONSerialization.jsonObject(with: Data(json.utf8)) as? [String: Any]
         let sections = object?["configuration"] as? [String: [String: Any]]
-        #expect(sections?.count == Setting.sections.count)
+        #expect(sections?.count == SettingDefinition.sections.count)
         #expect(sections?["wal"]?["segment_size_mb"] as? Int == 64)
     }
 
     @Test func aDifferenceWhoseKeysAreNotKnownIsReportedAsItsRange() {
-        let range = ComparedTable.Range(after: ["'4711'", "0x01"], through: ["'4800'", "0x02"])
+        let range = TableChecksumQueries.Range(after: ["'4711'", "0x01"], through: ["'4800'", "0x02"])
         #expect(range.keys(found: ["4712"]) == ["4712"])
         #expect(range.keys(found: []) == [])
         #expect(range.keys(found: nil) == ["4711,0x01…4800,0x02"])
-        #expect(ComparedTable.Range().keys(found: nil) == ["…"])
+        #expect(TableChecksumQueries.Range().keys(found: nil) == ["…"])
     }
 
     @Test func aBackupIsNotGivenUpForAnOldFailure() {
@@ -100,19 +102,21 @@ import Testing
     @Test(arguments: [["--json"], []])
     func aComparisonThatWasGivenUpIsNoSuccess(arguments: [String]) throws {
         let command = try VerifyCommand.parse(arguments)
-        #expect(throws: (any Error).self) { try command.finish(VerificationStatus(failure: "the leader changed")) }
+        #expect(throws: (any Error).self) { try command.finish(DataVerificationStatus(failure: "the leader changed")) }
         #expect(throws: ExitCode.self) {
             try command.finish(
-                VerificationStatus(differences: [VerificationStatus.Difference(node: "db3", table: "s.t", keys: ["1"])])
+                DataVerificationStatus(differences: [
+                    DataVerificationStatus.RowDifference(node: "db3", table: "s.t", keys: ["1"])
+                ])
             )
         }
         #expect(throws: ExitCode.self) {
             try command.finish(
-                VerificationStatus(definitions: [
+                DataVerificationStatus(definitions: [
                     .init(node: "db3", name: "role r1", leader: "{}", member: nil, text: "role r1 is missing at db3")
                 ]))
         }
-        try command.finish(VerificationStatus(tables: 1))
+        try command.finish(DataVerificationStatus(tables: 1))
     }
 
     /// It refuses `--repair`.
@@ -124,7 +128,7 @@ import Testing
     /// Members hear of it through the leader's reports, which may be of an earlier release.
     @Test func comparisonsOfEarlierReleasesCanBeRead() throws {
         let text = #"{"table":null,"tables":3,"skipped":[],"differences":[],"failure":null}"#
-        let status = try JSONDecoder().decode(VerificationStatus.self, from: Data(text.utf8))
+        let status = try JSONDecoder().decode(DataVerificationStatus.self, from: Data(text.utf8))
         #expect(status.tables == 3 && status.definitions == nil && !status.differs)
     }
 }

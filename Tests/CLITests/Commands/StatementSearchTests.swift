@@ -13,6 +13,6 @@ import Testing
         ("INSERT INTO orders (id) VALUES (1)", "INSERT shop.orders", true), ("delete", "UPDATE shop.orders", false),
     ])
     func statementsAreFound(words: String, line: String, isFound: Bool) throws {
-        #expect(try StatementSearch(words).isMatch(line) == isFound)
+        #expect(try WALStatementSearch(words).isMatch(line) == isFound)
     }
 }

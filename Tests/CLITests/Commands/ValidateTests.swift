@@ -30,7 +30,8 @@ import Testing
     }
 
     private func failures(_ configuration: Configuration) -> String {
-        MachineChecks(configuration).run().filter { $0.result == .failed }.map(\.message).joined(separator: "\n")
+        HostPrerequisiteChecks(configuration).run().filter { $0.result == .failed }.map(\.message).joined(
+            separator: "\n")
     }
 
     @Test(

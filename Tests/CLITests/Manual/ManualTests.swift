@@ -56,7 +56,7 @@ import Testing
         let page = try ManualPages.read("docs/install.md")
         let told = page.matches(of: /\| (\d+) \| `([a-z_.]+)` \|/).map { [String($0.2), String($0.1)] }
         let real = ["node.bind_address", "api.bind_address", "proxy.bind_address", "database.port"].map { key in
-            let fallback = Setting.all.first { $0.key == key }?.defaultValue.map { "\($0)" } ?? ""
+            let fallback = SettingDefinition.all.first { $0.key == key }?.defaultValue.map { "\($0)" } ?? ""
             return [key, String(fallback.split(separator: ":").last ?? "").filter(\.isNumber)]
         }
         #expect(told == real)
@@ -66,14 +66,16 @@ import Testing
         let page = try ManualPages.read("docs/OPERATIONS.md").replacing("\n", with: " ")
         let sentence = try #require(page.firstMatch(of: /These have no `--json`: ([^.]+)\./)).1
         let told = sentence.matches(of: /`([a-z ]+)`/).map { String($0.1) }
-        #expect(told == Self.commands(of: Wolfscale.self).filter { !$0.help.contains("--json") }.map(\.name).sorted())
+        #expect(
+            told == Self.commands(of: WolfscaleCommand.self).filter { !$0.help.contains("--json") }.map(\.name).sorted()
+        )
     }
 
     private static func commands(of parent: any ParsableCommand.Type) -> [(name: String, help: String)] {
         parent.configuration.subcommands.flatMap { command -> [(name: String, help: String)] in
             let name = command._commandName
             let nested = commands(of: command)
-            if nested.isEmpty { return [(name, Wolfscale.helpMessage(for: command))] }
+            if nested.isEmpty { return [(name, WolfscaleCommand.helpMessage(for: command))] }
             return nested.map { ("\(name) \($0.name)", $0.help) }
         }
     }

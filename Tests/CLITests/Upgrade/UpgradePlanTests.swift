@@ -12,7 +12,7 @@ import Testing
     ) -> MemberStatus {
         let known = Member(id: "db\(number)", number: NodeNumber(number), role: role, address: "db\(number):7654")
         var status = MemberStatus(known, state: state)
-        status.software = MemberSoftware(
+        status.software = MemberSoftwareVersions(
             agent: agent, mode: mode, mariadb: running, installed: mode == "managed" ? installed ?? running : nil,
             tables: tables)
         return status
@@ -28,7 +28,7 @@ import Testing
         let plan = plan(member(1), member(2), member(3), member(4, role: .learner))
         #expect(plan.hosts.map(\.id) == ["db4", "db2", "db3", "db1"])
         #expect(plan.next == nil && plan.obstacles.isEmpty)
-        let text = UpgradeReport.render(plan)
+        let text = UpgradePlanFormatter.render(plan)
         #expect(text.contains("in this order: db4, db2, db3, db1"))
         #expect(text.contains("sudo wolfscale upgrade next"))
     }
@@ -102,7 +102,7 @@ import Testing
         #expect(plan.next?.id == "db2" && plan.next?.problem?.contains(reason) == true)
         #expect(plan.next?.steps == [.installMariaDB])
         #expect(plan.hosts.filter { $0.id != "db2" }.allSatisfy { $0.steps.isEmpty }, "nobody else is to follow it")
-        #expect(UpgradeReport.render(plan).contains(reason))
+        #expect(UpgradePlanFormatter.render(plan).contains(reason))
     }
 
     @Test func aReleaseThatKeepsUnconfirmedWritesIsNamed() {

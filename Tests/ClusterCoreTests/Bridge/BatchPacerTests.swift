@@ -4,7 +4,7 @@ import Testing
 @Suite struct BatchPacerTests {
     /// How long each batch waits, if its first transaction arrives `pause` after the batch before it was sent.
     private func delays(pause: Duration, delayMax: Duration = .milliseconds(100)) -> [Duration] {
-        var pacer = BatchPacer(delayMax: delayMax)
+        var pacer = BridgeBatchPacer(delayMax: delayMax)
         var now = Instant.zero
         return (0..<50).map { _ in
             now = now + pause

@@ -71,12 +71,12 @@ import Testing
     private let term = Term(3)
 
     /// Leads, and its only endpoint is gone.
-    private func lostSite() throws -> (bridge: Bridge, pause: RoleActionRequest<BridgeAction>?) {
-        var bridge = Bridge()
+    private func lostSite() throws -> (bridge: BridgeRoleMachine, pause: RoleActionRequest<BridgeAction>?) {
+        var bridge = BridgeRoleMachine()
         _ = bridge.begin()
-        _ = bridge.handle(.endpoint(EndpointID(0), reason: ""))
+        _ = bridge.handle(.endpoint(GaleraNodeID(0), reason: ""))
         var order = try #require(bridge.handle(.leadership(.leader(term: term, noOp: LSN(1), settled: true))).order)
-        for outcome in [BridgeOutcome.compared(.contained(complete: true)), .done, .done, .done] {
+        for outcome in [BridgeActionResult.compared(.contained(complete: true)), .done, .done, .done] {
             order = bridge.handle(.finished(order.id, outcome)).order ?? order
         }
         guard case .sourcing(.running, _) = bridge.state else { throw Failure(state: "\(bridge.state)") }
@@ -106,7 +106,7 @@ import Testing
         let order = try #require(bridge.handle(.abandon(target: nil)).order)
         _ = bridge.handle(.finished(order.id, .done))
         let effects = bridge.handle(.handOverFailed(reason: "no answer"))
-        #expect(effects.order?.action == .startCapture(EndpointID(0), term: term) && !bridge.isAbandoned)
+        #expect(effects.order?.action == .startCapture(GaleraNodeID(0), term: term) && !bridge.isAbandoned)
         #expect(bridge.site == .closed, "it may have been set back")
     }
 

@@ -6,14 +6,14 @@ import Testing
 @Suite struct CommitGateTests {
     /// A server's binlog, with the gate that reads it. Transaction `n` ends at offset `n`.
     struct Script {
-        var gate: CommitGate
+        var gate: SemiSyncCommitGate
         private(set) var log = LSN(100)
         private(set) var batches: [Int] = []
         private var gathered = 0
 
         /// Attached in term 3 at transaction 0-1-10, at which the log ends.
         init(holdsCommits: Bool = true, batchEntriesMax: Int = 10) {
-            gate = CommitGate(holdsCommits: holdsCommits, batchEntriesMax: batchEntriesMax)
+            gate = SemiSyncCommitGate(holdsCommits: holdsCommits, batchEntriesMax: batchEntriesMax)
             attach(at: 10, logged: 10)
         }
 
@@ -26,8 +26,8 @@ import Testing
         @discardableResult
         mutating func capture(
             _ sequence: UInt64, _ part: CapturedTransactionPart = .whole, bytes: Int = 100, ackWanted: Bool = true
-        ) -> CommitGate.CaptureAction {
-            let transaction = CommitGate.Transaction(
+        ) -> SemiSyncCommitGate.CaptureAction {
+            let transaction = SemiSyncCommitGate.Transaction(
                 gtid: GTID(domain: 0, server: 1, sequence: sequence), part: part, position: Self.place(sequence),
                 ackWanted: ackWanted && part != .first && part != .middle, bytes: bytes)
             var intake = gate.captured(transaction)
@@ -55,8 +55,8 @@ import Testing
         private static func position(_ sequence: UInt64) -> GTIDPosition {
             GTIDPosition([GTID(domain: 0, server: 1, sequence: sequence)])
         }
-        private static func place(_ sequence: UInt64) -> SourcePosition {
-            SourcePosition(file: "binlog.000001", offset: sequence)
+        private static func place(_ sequence: UInt64) -> SourceBinlogPosition {
+            SourceBinlogPosition(file: "binlog.000001", offset: sequence)
         }
     }
 
@@ -200,7 +200,7 @@ import Testing
         for sequence in UInt64(11)...17 { script.capture(sequence) }
         script.propose()
         #expect(script.batches == [3, 3, 1])
-        script.capture(18, bytes: CommitGate.batchBytesMax)
+        script.capture(18, bytes: SemiSyncCommitGate.batchBytesMax)
         script.capture(19)
         script.propose()
         #expect(script.batches == [3, 3, 1, 1, 1])
@@ -208,12 +208,12 @@ import Testing
 
     @Test func aBacklogStopsTheReadingUntilHalfOfItIsCommitted() {
         var script = Script()
-        let (half, bytes) = (CommitGate.backlogBytesMax / 2, CommitGate.backlogBytesMax / 4)
+        let (half, bytes) = (SemiSyncCommitGate.backlogBytesMax / 2, SemiSyncCommitGate.backlogBytesMax / 4)
         for sequence in UInt64(11)...14 { script.capture(sequence, bytes: bytes) }
         script.propose()
         #expect(script.gate.applyBackpressure(queuedBytes: 0) == nil)
         #expect(
-            script.gate.applyBackpressure(queuedBytes: CommitGate.backlogBytesMax + 1) == false,
+            script.gate.applyBackpressure(queuedBytes: SemiSyncCommitGate.backlogBytesMax + 1) == false,
             "its own disk is behind")
         #expect(script.gate.hold(.disk, true) == nil, "it is not read anyway")
         _ = script.commit(through: 103)

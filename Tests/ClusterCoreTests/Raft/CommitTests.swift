@@ -121,8 +121,8 @@ struct CommitTests {
         cluster.elect(1)
         #expect(throws: ProposeError.notLeader(hint: node(1))) { try cluster.propose(at: 2) }
         try cluster.propose(4, at: 1)
-        #expect(cluster.batches(of: 2).last == BatchDescriptor(first: LSN(2), count: 4, term: Term(1), bytes: 4))
-        #expect(cluster[2].log.runs == [TermRun(first: LSN(1), term: Term(1))], "one run, however long")
+        #expect(cluster.batches(of: 2).last == LogBatchDescriptor(first: LSN(2), count: 4, term: Term(1), bytes: 4))
+        #expect(cluster[2].log.runs == [RaftTermStart(first: LSN(1), term: Term(1))], "one run, however long")
     }
 
     @Test("A committed entry survives the loss of any minority")

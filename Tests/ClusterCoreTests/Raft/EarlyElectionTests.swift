@@ -42,7 +42,7 @@ import Testing
         // The others are cut off: the leader speaks on, and is not sure any more.
         let soon = cluster.now + .milliseconds(10)
         for until in [soon, .zero] {
-            let heartbeat = Heartbeat(term: Term(1), commit: .zero, sentAt: cluster.now, trustedUntil: until)
+            let heartbeat = RaftHeartbeat(term: Term(1), commit: .zero, sentAt: cluster.now, trustedUntil: until)
             cluster.handle(.message(from: node(1), .heartbeat(heartbeat)), at: 2)
             #expect(cluster[2].leaderKnownUntil == until)
         }

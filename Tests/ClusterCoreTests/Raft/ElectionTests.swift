@@ -34,7 +34,7 @@ struct ElectionTests {
         cluster.cutOff = [node(4), node(5)]
         cluster.elect(1)
         #expect(cluster[1].noOpCommitted)
-        #expect(cluster.batches(of: 1) == [BatchDescriptor(first: LSN(1), count: 1, term: Term(1), bytes: 0)])
+        #expect(cluster.batches(of: 1) == [LogBatchDescriptor(first: LSN(1), count: 1, term: Term(1), bytes: 0)])
         #expect(cluster[2].leader == node(1))
         #expect(cluster.notices(of: 1).contains(.termEstablished(Term(1), noOp: LSN(1))))
     }
@@ -89,7 +89,7 @@ struct ElectionTests {
             (position(3, 2), true), (position(2, 2), false), (position(4, 2), true), (position(1, 3), true),
             (position(9, 1), false),
         ])
-    func upToDate(last: LogPosition, granted: Bool) {
+    func upToDate(last: RaftLogPosition, granted: Bool) {
         for isPreVote in [true, false] {
             var raft = raft(1, term: 3, log: log([1, 1, 2]))
             let request = voteRequest(4, last: last, preVote: isPreVote)

@@ -6,9 +6,9 @@ import Testing
 struct LogSummaryTests {
     @Test("Every entry has its term, and nothing beyond the ends does")
     func terms() throws {
-        let summary = try LogSummary(
+        let summary = try LogTermMap(
             base: position(10, 2),
-            runs: [TermRun(first: LSN(11), term: Term(2)), TermRun(first: LSN(14), term: Term(5))],
+            runs: [RaftTermStart(first: LSN(11), term: Term(2)), RaftTermStart(first: LSN(14), term: Term(5))],
             last: LSN(15))
         #expect(summary.term(at: LSN(9)) == nil)
         #expect(summary.term(at: LSN(10)) == Term(2))
@@ -17,30 +17,30 @@ struct LogSummaryTests {
         #expect(summary.term(at: LSN(15)) == Term(5))
         #expect(summary.term(at: LSN(16)) == nil)
         #expect(summary.end == position(15, 5))
-        #expect(LogSummary().end == .zero)
+        #expect(LogTermMap().end == .zero)
     }
 
     @Test("Runs from a disk that cannot be are refused")
     func refused() {
-        let runs = [TermRun(first: LSN(1), term: Term(3)), TermRun(first: LSN(4), term: Term(2))]
-        #expect(throws: LogSummaryError.self) { try LogSummary(base: .zero, runs: runs, last: LSN(9)) }
-        #expect(throws: LogSummaryError.self) { try LogSummary(base: .zero, runs: [], last: LSN(1)) }
-        #expect(throws: LogSummaryError.self) {
-            try LogSummary(base: .zero, runs: [TermRun(first: LSN(2), term: Term(1))], last: LSN(2))
+        let runs = [RaftTermStart(first: LSN(1), term: Term(3)), RaftTermStart(first: LSN(4), term: Term(2))]
+        #expect(throws: LogTermMapError.self) { try LogTermMap(base: .zero, runs: runs, last: LSN(9)) }
+        #expect(throws: LogTermMapError.self) { try LogTermMap(base: .zero, runs: [], last: LSN(1)) }
+        #expect(throws: LogTermMapError.self) {
+            try LogTermMap(base: .zero, runs: [RaftTermStart(first: LSN(2), term: Term(1))], last: LSN(2))
         }
-        #expect(throws: LogSummaryError.self) {
-            try LogSummary(base: .zero, runs: [TermRun(first: LSN(1), term: Term(1))], last: LSN(.max))
+        #expect(throws: LogTermMapError.self) {
+            try LogTermMap(base: .zero, runs: [RaftTermStart(first: LSN(1), term: Term(1))], last: LSN(.max))
         }
-        #expect(throws: LogSummaryError.self) {
-            try LogSummary(base: position(5, 4), runs: [TermRun(first: LSN(6), term: Term(3))], last: LSN(6))
+        #expect(throws: LogTermMapError.self) {
+            try LogTermMap(base: position(5, 4), runs: [RaftTermStart(first: LSN(6), term: Term(3))], last: LSN(6))
         }
     }
 
     @Test("Two runs of one term are one")
     func merges() throws {
-        let runs = [TermRun(first: LSN(1), term: Term(1)), TermRun(first: LSN(3), term: Term(1))]
-        let summary = try LogSummary(base: .zero, runs: runs, last: LSN(4))
-        #expect(summary.runs == [TermRun(first: LSN(1), term: Term(1))])
+        let runs = [RaftTermStart(first: LSN(1), term: Term(1)), RaftTermStart(first: LSN(3), term: Term(1))]
+        let summary = try LogTermMap(base: .zero, runs: runs, last: LSN(4))
+        #expect(summary.runs == [RaftTermStart(first: LSN(1), term: Term(1))])
     }
 
     @Test("Appending, truncating and trimming keep to the terms")
@@ -56,7 +56,7 @@ struct LogSummaryTests {
         #expect(summary.end == position(4, 2))
         summary.trim(through: LSN(3))
         #expect(summary.base == position(3, 2))
-        #expect(summary.runs == [TermRun(first: LSN(4), term: Term(2))])
+        #expect(summary.runs == [RaftTermStart(first: LSN(4), term: Term(2))])
         summary.trim(through: LSN(4))
         #expect(summary.base == position(4, 2))
         #expect(summary.runs.isEmpty)

@@ -90,7 +90,7 @@ struct PreVoteTests {
         leader.elect(1)
         var raft = leader[1]
         for time in stride(from: UInt64(10), through: 150, by: 10) { _ = raft.handle(.tick, now: ms(time)) }
-        let late = HeartbeatReply(term: Term(1), sentAt: ms(1), durable: LSN(1), received: LSN(1), mayLead: true)
+        let late = RaftHeartbeatReply(term: Term(1), sentAt: ms(1), durable: LSN(1), received: LSN(1), mayLead: true)
         _ = raft.handle(.message(from: node(2), .heartbeatReply(late)), now: ms(151))
         #expect(raft.quorumReachable(ms(151)))
         #expect(!raft.quorumReachable(ms(152)))

@@ -12,7 +12,7 @@ struct ProvisioningTests {
         #expect(effects.restartLogAfter == position(9, 4))
         #expect(effects.hardState == HardState(term: Term(5)), "a leader of an earlier term may lack it")
         #expect(effects.committed == LSN(9))
-        #expect(raft.log == LogSummary(base: position(9, 4)) && raft.durable == LSN(9))
+        #expect(raft.log == LogTermMap(base: position(9, 4)) && raft.durable == LSN(9))
         #expect(raft.membership == voters(3))
     }
 
@@ -58,7 +58,8 @@ struct ProvisioningTests {
         #expect(effects.hardState == HardState(term: Term(4).nextEra, votedFor: node(3)))
         #expect(effects.append?.membership == alone && effects.append?.first == LSN(4))
         #expect(raft.role == .leader && raft.membership == alone)
-        #expect(raft.handle(.durable(LogPosition(lsn: LSN(4), term: Term(4).nextEra)), now: ms(2)).committed == LSN(4))
+        #expect(
+            raft.handle(.durable(RaftLogPosition(lsn: LSN(4), term: Term(4).nextEra)), now: ms(2)).committed == LSN(4))
         #expect(raft.noOpCommitted)
     }
 
@@ -72,7 +73,7 @@ struct ProvisioningTests {
             .forceMembership(Membership([member(1, .learner), member(2)]), bytes: 10), now: ms(1))
         var inbox = forced.messages(to: 1)
         if written > 0 { _ = try survivor.propose(count: written, bytes: 10) }
-        _ = survivor.handle(.durable(LogPosition(lsn: survivor.last, term: survivor.term)), now: ms(1))
+        _ = survivor.handle(.durable(RaftLogPosition(lsn: survivor.last, term: survivor.term)), now: ms(1))
         // The line is new, so that the first append asks only what the other has.
         _ = survivor.handle(.connectionReset(to: node(1)), now: ms(1))
         for step in UInt64(2)...20 where old.divergedAt == nil {
@@ -82,7 +83,7 @@ struct ProvisioningTests {
                 let batches =
                     request.mayCarryEntries
                     ? [
-                        BatchDescriptor(
+                        LogBatchDescriptor(
                             first: first, count: Int(survivor.last - request.prev.lsn), term: survivor.term, bytes: 10)
                     ] : []
                 survivor.sent(request, to: node(1), through: request.mayCarryEntries ? survivor.last : request.prev.lsn)

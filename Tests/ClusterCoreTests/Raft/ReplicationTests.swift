@@ -24,8 +24,8 @@ struct ReplicationTests {
         var raft = raft(2, term: 5, log: log([1, 1, 2, 4]), committed: 2)
         var effects = raft.handle(.message(from: node(1), append(5, prev: position(9, 5))), now: ms(1))
         let runs = [
-            TermRun(first: LSN(2), term: Term(1)), TermRun(first: LSN(3), term: Term(2)),
-            TermRun(first: LSN(4), term: Term(4)),
+            RaftTermStart(first: LSN(2), term: Term(1)), RaftTermStart(first: LSN(3), term: Term(2)),
+            RaftTermStart(first: LSN(4), term: Term(4)),
         ]
         #expect(effects.appendReply?.verdict == .rejected(prev: LSN(9), runs: runs, last: LSN(4)))
         effects = raft.handle(.message(from: node(1), append(5, prev: position(3, 3))), now: ms(2))

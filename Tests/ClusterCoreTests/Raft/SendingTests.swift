@@ -94,7 +94,7 @@ struct SendingTests {
         raft.sent(question, to: node(2), through: question.prev.lsn)
         #expect(raft.nextAppend(to: node(2)) == nil)
         let verdict = AppendReply.Verdict.rejected(
-            prev: LSN(4), runs: [TermRun(first: LSN(1), term: Term(1))], last: LSN(2))
+            prev: LSN(4), runs: [RaftTermStart(first: LSN(1), term: Term(1))], last: LSN(2))
         _ = raft.handle(.message(from: node(2), .appendReply(AppendReply(term: Term(1), verdict: verdict))), now: ms(4))
         let next = try #require(raft.nextAppend(to: node(2)))
         #expect(next.prev == position(2, 1) && next.mayCarryEntries)

@@ -167,7 +167,7 @@ import Testing
         guard let leader = cluster.leader else { return }
         let membership = cluster[leader].membership
         if moves { try? cluster.propose(membership.moving(to: leader <= 3 ? "west" : "east"), at: leader) }
-        switch VoterMigration.next(membership, leader: node(leader), isReady: { _ in true }) {
+        switch VoterMigrationPlanner.next(membership, leader: node(leader), isReady: { _ in true }) {
         case .change(let member): try? cluster.propose(membership.setting(member), at: leader)
         case .handOver:
             let heir = membership.voters.first { $0.site == membership.primarySite }

@@ -10,15 +10,15 @@ func member(_ number: UInt16, _ role: Role = .voter) -> Member {
 
 func voters(_ count: UInt16) -> Membership { Membership((1...count).map { member($0) }) }
 
-func position(_ lsn: UInt64, _ term: UInt64) -> LogPosition { LogPosition(lsn: LSN(lsn), term: Term(term)) }
+func position(_ lsn: UInt64, _ term: UInt64) -> RaftLogPosition { RaftLogPosition(lsn: LSN(lsn), term: Term(term)) }
 
 /// A log written as the terms of its entries, as the figures of the Raft paper show it: `[1, 1, 1, 4, 4]`.
-func log(_ terms: [UInt64]) -> LogSummary {
-    var runs: [TermRun] = []
+func log(_ terms: [UInt64]) -> LogTermMap {
+    var runs: [RaftTermStart] = []
     for (index, term) in terms.enumerated() where runs.last?.term != Term(term) {
-        runs.append(TermRun(first: LSN(UInt64(index + 1)), term: Term(term)))
+        runs.append(RaftTermStart(first: LSN(UInt64(index + 1)), term: Term(term)))
     }
-    do { return try LogSummary(base: .zero, runs: runs, last: LSN(UInt64(terms.count))) } catch {
+    do { return try LogTermMap(base: .zero, runs: runs, last: LSN(UInt64(terms.count))) } catch {
         preconditionFailure("\(error)")
     }
 }
@@ -31,7 +31,7 @@ func configuration(_ number: UInt16, elects: Bool = true) -> RaftConfiguration {
 
 func raft(
     _ number: UInt16 = 1, of membership: Membership = voters(3), term: UInt64 = 0, vote: UInt16? = nil,
-    log: LogSummary = LogSummary(), committed: UInt64 = 0, elects: Bool = true
+    log: LogTermMap = LogTermMap(), committed: UInt64 = 0, elects: Bool = true
 ) -> Raft {
     Raft(
         configuration: configuration(number, elects: elects),
@@ -39,20 +39,22 @@ func raft(
         memberships: [MembershipRecord(position: .zero, membership: membership)], committed: LSN(committed), now: ms(0))
 }
 
-func batch(_ first: UInt64, _ count: Int = 1, term: UInt64, membership: Membership? = nil) -> BatchDescriptor {
-    BatchDescriptor(first: LSN(first), count: count, term: Term(term), bytes: 100, membership: membership)
+func batch(_ first: UInt64, _ count: Int = 1, term: UInt64, membership: Membership? = nil) -> LogBatchDescriptor {
+    LogBatchDescriptor(first: LSN(first), count: count, term: Term(term), bytes: 100, membership: membership)
 }
 
-func append(_ term: UInt64, prev: LogPosition, _ batches: [BatchDescriptor] = [], commit: UInt64 = 0) -> RaftMessage {
+func append(_ term: UInt64, prev: RaftLogPosition, _ batches: [LogBatchDescriptor] = [], commit: UInt64 = 0)
+    -> RaftMessage
+{
     .append(AppendEntries(term: Term(term), prev: prev, batches: batches, commit: LSN(commit)))
 }
 
 func heartbeat(_ term: UInt64, commit: UInt64 = 0, sentAt: Instant = .zero) -> RaftMessage {
-    .heartbeat(Heartbeat(term: Term(term), commit: LSN(commit), sentAt: sentAt))
+    .heartbeat(RaftHeartbeat(term: Term(term), commit: LSN(commit), sentAt: sentAt))
 }
 
 func voteRequest(
-    _ round: UInt64, last: LogPosition = .zero, preVote: Bool = false, overrides: Bool = false
+    _ round: UInt64, last: RaftLogPosition = .zero, preVote: Bool = false, overrides: Bool = false
 ) -> RaftMessage {
     .voteRequest(VoteRequest(round: Term(round), isPreVote: preVote, last: last, overridesLeader: overrides))
 }
@@ -68,7 +70,7 @@ extension RaftEffects {
         for outbound in messages { if case .appendReply(let reply) = outbound.message { return reply } }
         return nil
     }
-    var heartbeatReply: HeartbeatReply? {
+    var heartbeatReply: RaftHeartbeatReply? {
         for outbound in messages { if case .heartbeatReply(let reply) = outbound.message { return reply } }
         return nil
     }

@@ -5,7 +5,7 @@ import ClusterCore
 struct TestCluster {
     struct Node {
         var raft: Raft
-        var batches: [BatchDescriptor]
+        var batches: [LogBatchDescriptor]
         /// The end of what it reported durable.
         var isDiskHeld = false
         var notices: [RaftNotice] = []
@@ -21,7 +21,7 @@ struct TestCluster {
     var line: (UInt16, UInt16) -> UInt64? = { _, _ in 0 }
     /// By sender and receiver.
     var batchesSent: [NodeNumber: [NodeNumber: Int]] = [:]
-    private var delayed: [(due: Instant, to: NodeNumber, event: RaftEvent)] = []
+    private var delayed: [(due: Instant, to: NodeNumber, event: RaftInput)] = []
     private var inFlight: [(from: NodeNumber, to: NodeNumber, message: RaftMessage)] = []
 
     init(_ rafts: [Raft]) {
@@ -31,16 +31,16 @@ struct TestCluster {
     init(_ membership: Membership) { self.init(membership.members.map { raft($0.number.rawValue, of: membership) }) }
 
     /// One entry a batch, as far as a test log goes.
-    private static func batches(of log: LogSummary) -> [BatchDescriptor] {
+    private static func batches(of log: LogTermMap) -> [LogBatchDescriptor] {
         guard log.last > log.base.lsn else { return [] }
         return (log.base.lsn.next.rawValue...log.last.rawValue).map { lsn in
-            BatchDescriptor(first: LSN(lsn), count: 1, term: log.term(at: LSN(lsn)) ?? .zero, bytes: 1)
+            LogBatchDescriptor(first: LSN(lsn), count: 1, term: log.term(at: LSN(lsn)) ?? .zero, bytes: 1)
         }
     }
 
     subscript(number: UInt16) -> Raft { nodes[node(number)]!.raft }
     func notices(of number: UInt16) -> [RaftNotice] { nodes[node(number)]!.notices }
-    func batches(of number: UInt16) -> [BatchDescriptor] { nodes[node(number)]!.batches }
+    func batches(of number: UInt16) -> [LogBatchDescriptor] { nodes[node(number)]!.batches }
     mutating func forgetNotices() { for number in nodes.keys { nodes[number]?.notices.removeAll() } }
     mutating func add(_ raft: Raft) { nodes[raft.node] = Node(raft: raft, batches: TestCluster.batches(of: raft.log)) }
     /// It keeps what is on its disk.
@@ -61,7 +61,7 @@ struct TestCluster {
         nodes.values.filter { $0.raft.role == .leader }.max { $0.raft.term < $1.raft.term }?.raft.node.rawValue
     }
 
-    mutating func handle(_ event: RaftEvent, at number: UInt16) {
+    mutating func handle(_ event: RaftInput, at number: UInt16) {
         apply(event, at: node(number))
         settle()
     }
@@ -107,12 +107,12 @@ struct TestCluster {
             precondition(delivered < 10_000, "the messages never end")
             guard nodes[to] != nil, !cutOff.contains(from), !cutOff.contains(to), !isLost(message) else { continue }
             guard let delay = line(from.rawValue, to.rawValue) else { continue }
-            let event = RaftEvent.message(from: from, message)
+            let event = RaftInput.message(from: from, message)
             if delay == 0 { apply(event, at: to) } else { delayed.append((now + .milliseconds(delay), to, event)) }
         }
     }
 
-    private mutating func apply(_ event: RaftEvent, at number: NodeNumber) {
+    private mutating func apply(_ event: RaftInput, at number: NodeNumber) {
         guard let effects = nodes[number]?.raft.handle(event, now: now) else { return }
         carryOut(effects, at: number)
     }

@@ -47,11 +47,11 @@ extension Lab {
             // Behind the FORMAT_DESCRIPTION, whose checksum is wrong while the file is in use.
             let begin = 4 + Int(try #require(BinlogEventHeader(binlog, at: 4)).length)
             let whole = try #require(binlog.getSlice(at: begin, length: binlog.readableBytes - begin))
-            let splitter = ColumnarEventEncoder()
+            let splitter = ColumnarBinlogEncoder()
             var skeleton = ByteBuffer()
             #expect(splitter.split(whole, to: &skeleton))
             let streams = splitter.streams().reduce(into: ByteBuffer()) { $0.writeImmutableBuffer($1) }
-            let joiner = try #require(ColumnarEventDecoder(streams))
+            let joiner = try #require(ColumnarBinlogDecoder(streams))
             var restored = ByteBuffer()
             #expect(joiner.join(whole.readableBytes, from: &skeleton, to: &restored))
             #expect(restored == whole)

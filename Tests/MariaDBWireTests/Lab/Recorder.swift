@@ -7,13 +7,13 @@ import NIOPosix
 import Synchronization
 
 /// Collects what a source delivers; acknowledges at once when told to.
-final class Recorder: BinlogSourceDelegate {
+final class Recorder: BinlogClientDelegate {
     struct State {
         var parts: [CapturedTransaction] = []
         var bursts = 0
         var aliveCount = 0
         var closed = false
-        var error: BinlogSourceError?
+        var error: BinlogClientError?
         var acknowledges: Bool
     }
     private let state: Mutex<State>
@@ -23,7 +23,7 @@ final class Recorder: BinlogSourceDelegate {
     func read<Value>(_ body: (State) -> Value) -> Value { state.withLock { body($0) } }
     func setAcknowledges(_ on: Bool) { state.withLock { $0.acknowledges = on } }
 
-    func binlogSource(_ source: BinlogSource, captured transactions: [CapturedTransaction]) {
+    func binlogSource(_ source: BinlogClient, captured transactions: [CapturedTransaction]) {
         let acknowledges = state.withLock { state in
             state.parts += transactions
             state.bursts += 1
@@ -32,8 +32,8 @@ final class Recorder: BinlogSourceDelegate {
         guard acknowledges, let last = transactions.last(where: \.ackWanted) else { return }
         source.acknowledge(file: last.file, offset: last.endOffset)
     }
-    func binlogSourceAlive(_ source: BinlogSource) { state.withLock { $0.aliveCount += 1 } }
-    func binlogSourceClosed(_ source: BinlogSource, error: BinlogSourceError?) {
+    func binlogSourceAlive(_ source: BinlogClient) { state.withLock { $0.aliveCount += 1 } }
+    func binlogSourceClosed(_ source: BinlogClient, error: BinlogClientError?) {
         state.withLock { state in
             state.closed = true
             state.error = error
@@ -53,20 +53,20 @@ final class Recorder: BinlogSourceDelegate {
 
 /// A source with its recorder, on a loop of the shared group.
 struct Capture: Sendable {
-    let source: BinlogSource
+    let source: BinlogClient
     let recorder: Recorder
 
     static func open(
         _ server: MariaDBServer, from start: String = "", semiSync: Bool = true, acknowledges: Bool = true,
-        serverID: UInt32 = 9001, change: (inout BinlogSource.Configuration) -> Void = { _ in }
+        serverID: UInt32 = 9001, change: (inout BinlogClient.Configuration) -> Void = { _ in }
     ) async throws -> Capture {
-        var configuration = BinlogSource.Configuration(
-            address: .unix(path: server.socket), credentials: Credentials(user: "root"), serverID: serverID,
+        var configuration = BinlogClient.Configuration(
+            address: .unix(path: server.socket), credentials: MariaDBCredentials(user: "root"), serverID: serverID,
             start: GTIDPosition(start)!, semiSync: semiSync, connectTimeout: .seconds(60),
             logger: Logger(label: "test"))
         change(&configuration)
         let recorder = Recorder(acknowledges: acknowledges)
-        let source = try await BinlogSource.connect(
+        let source = try await BinlogClient.connect(
             configuration, on: MultiThreadedEventLoopGroup.singleton.next(), delegate: recorder
         ).get()
         return Capture(source: source, recorder: recorder)

@@ -7,16 +7,16 @@ import NIOPosix
 import Synchronization
 
 /// An agent in miniature: captures from one server, keeps everything in memory, serves it to replicas.
-final class Relay: BinlogSourceDelegate, BinlogServerDelegate, @unchecked Sendable {  // its state belongs to the loop
+final class Relay: BinlogClientDelegate, BinlogServerDelegate, @unchecked Sendable {  // its state belongs to the loop
     static let password = "relay secret"
     let loop: any EventLoop
     private(set) var log: [CapturedTransaction] = []
     private var cursors: [ObjectIdentifier: (session: BinlogReplicaSession, next: Int, skipping: Bool)] = [:]
     private(set) var server: BinlogServer!
-    private(set) var source: BinlogSource?
+    private(set) var source: BinlogClient?
     private(set) var opened = 0
     private(set) var closed = 0
-    private(set) var sourceError: BinlogSourceError?
+    private(set) var sourceError: BinlogClientError?
     var acknowledges = true
     /// Breaks the connection to the replica, once, when it has sent this much.
     var breaksAfterBytes: UInt64?
@@ -41,17 +41,17 @@ final class Relay: BinlogSourceDelegate, BinlogServerDelegate, @unchecked Sendab
         let loop = MultiThreadedEventLoopGroup.singleton.next()
         let relay = Relay(loop: loop)
         let configuration = BinlogServer.Configuration(
-            host: "127.0.0.1", port: port, credentials: Credentials(user: "relay", password: password),
+            host: "127.0.0.1", port: port, credentials: MariaDBCredentials(user: "relay", password: password),
             serverID: serverID, loginTimeout: .seconds(60), logger: Logger(label: "relay"))
         try await BinlogServer.start(configuration, on: loop, delegate: relay).map { relay.server = $0 }.get()
         return relay
     }
 
     func capture(_ server: MariaDBServer, from start: String, serverID: UInt32 = 9001) async throws {
-        let configuration = BinlogSource.Configuration(
-            address: .unix(path: server.socket), credentials: Credentials(user: "root"), serverID: serverID,
+        let configuration = BinlogClient.Configuration(
+            address: .unix(path: server.socket), credentials: MariaDBCredentials(user: "root"), serverID: serverID,
             start: GTIDPosition(start)!, semiSync: true, connectTimeout: .seconds(60), logger: Logger(label: "relay"))
-        try await BinlogSource.connect(configuration, on: loop, delegate: self).map { self.source = $0 }.get()
+        try await BinlogClient.connect(configuration, on: loop, delegate: self).map { self.source = $0 }.get()
     }
 
     func run<Value: Sendable>(_ body: @escaping @Sendable () throws -> Value) async throws -> Value {
@@ -80,14 +80,14 @@ final class Relay: BinlogSourceDelegate, BinlogServerDelegate, @unchecked Sendab
 
     // MARK: Capturing
 
-    func binlogSource(_ source: BinlogSource, captured transactions: [CapturedTransaction]) {
+    func binlogSource(_ source: BinlogClient, captured transactions: [CapturedTransaction]) {
         log += transactions
         for key in cursors.keys { pump(key) }
         guard acknowledges, let last = transactions.last(where: \.ackWanted) else { return }
         source.acknowledge(file: last.file, offset: last.endOffset)
     }
-    func binlogSourceAlive(_ source: BinlogSource) {}
-    func binlogSourceClosed(_ source: BinlogSource, error: BinlogSourceError?) { sourceError = error }
+    func binlogSourceAlive(_ source: BinlogClient) {}
+    func binlogSourceClosed(_ source: BinlogClient, error: BinlogClientError?) { sourceError = error }
 
     // MARK: Serving
 

@@ -12,14 +12,14 @@ extension Lab {
     @Suite(.timeLimit(.minutes(5))) struct SourceConnectTests {
         private func failure(
             _ server: MariaDBServer, from start: String = "",
-            change: (inout BinlogSource.Configuration) -> Void = { _ in }
-        ) async throws -> BinlogSourceError {
+            change: (inout BinlogClient.Configuration) -> Void = { _ in }
+        ) async throws -> BinlogClientError {
             do {
                 let capture = try await Capture.open(server, from: start, change: change)
                 // Some refusals come only when the server has searched its binlog.
                 try await MariaDBServer.eventually("the source ends") { capture.recorder.read(\.closed) }
                 return try #require(capture.recorder.read(\.error))
-            } catch let error as BinlogSourceError {
+            } catch let error as BinlogClientError {
                 #expect(!error.description.isEmpty)
                 return error
             }
@@ -33,14 +33,14 @@ extension Lab {
                     CREATE USER empty; GRANT REPLICATION SLAVE ON *.* TO empty;
                     CREATE USER weak IDENTIFIED BY 'x'
                     """)
-                let tcp = ServerAddress.tcp(host: "127.0.0.1", port: server.port)
+                let tcp = MariaDBAddress.tcp(host: "127.0.0.1", port: server.port)
                 for (address, user, password) in [
                     (tcp, "plain", "pass word"), (tcp, "empty", ""), (.unix(path: server.socket), "plain", "pass word"),
                     (.unix(path: server.socket), "root", ""),
                 ] {
                     let capture = try await Capture.open(server) {
                         $0.address = address
-                        $0.credentials = Credentials(user: user, password: password)
+                        $0.credentials = MariaDBCredentials(user: user, password: password)
                     }
                     try await capture.recorder.waitFor("0-1-1")
                     try await capture.close()
@@ -52,15 +52,15 @@ extension Lab {
                 // As Debian and mariadb-install-db make root; the password method comes first and fails.
                 for method in ["unix_socket", "mysql_native_password USING 'invalid' OR unix_socket"] {
                     try await server.sql("ALTER USER \(account) IDENTIFIED VIA \(method)")
-                    try await Capture.open(server) { $0.credentials = Credentials(user: own) }.close()
+                    try await Capture.open(server) { $0.credentials = MariaDBCredentials(user: own) }.close()
                 }
                 for (user, password, code) in [
-                    ("plain", "wrong", BinlogSourceError.Code.authenticationRefused),
+                    ("plain", "wrong", BinlogClientError.Code.authenticationRefused),
                     ("missing", "", .authenticationRefused), ("weak", "x", .privilegeMissing),
                 ] {
                     let error = try await failure(server) {
                         $0.address = tcp
-                        $0.credentials = Credentials(user: user, password: password)
+                        $0.credentials = MariaDBCredentials(user: user, password: password)
                     }
                     #expect(error.code == code)
                     #expect(error.server != nil)
@@ -125,13 +125,13 @@ extension Lab {
         @Test func doesNotWaitForeverForAServerThatSaysNothing() async throws {
             let loop = MultiThreadedEventLoopGroup.singleton.next()
             let mute = try await ServerBootstrap(group: loop).bind(host: "127.0.0.1", port: 0).get()
-            let configuration = BinlogSource.Configuration(
+            let configuration = BinlogClient.Configuration(
                 address: .tcp(host: "127.0.0.1", port: mute.localAddress?.port ?? 0),
-                credentials: Credentials(user: "root"), serverID: 1, start: GTIDPosition(), semiSync: true,
+                credentials: MariaDBCredentials(user: "root"), serverID: 1, start: GTIDPosition(), semiSync: true,
                 connectTimeout: .milliseconds(100), logger: Logger(label: "test"))
             let recorder = Recorder()
-            let error = await #expect(throws: BinlogSourceError.self) {
-                try await BinlogSource.connect(configuration, on: loop, delegate: recorder).get()
+            let error = await #expect(throws: BinlogClientError.self) {
+                try await BinlogClient.connect(configuration, on: loop, delegate: recorder).get()
             }
             #expect(error?.code == .timedOut)
             #expect(!recorder.read(\.closed))

@@ -13,7 +13,7 @@ import Testing
     ) -> ByteBuffer {
         var events = ByteBuffer()
         func add(_ type: BinlogEventType, _ body: (inout ByteBuffer) -> Void) {
-            let writer = ArtificialEvents(serverID: server, serverVersion: "")
+            let writer = ArtificialBinlogEvents(serverID: server, serverVersion: "")
             events.writeImmutableBuffer(writer.event(type, flags: 0, body: body))
         }
         add(.gtid) { $0.writeMultipleIntegers(sequence, domain, flags.rawValue, UInt64(0), endianness: .little) }
@@ -30,7 +30,7 @@ import Testing
     private func batch(
         _ transactions: [ByteBuffer], rowsMax: Int = 0, bytesMax: Int = 1 << 30, isRetry: Bool = false
     ) -> [ByteBuffer] {
-        var batcher = ApplyBatcher(
+        var batcher = RowTransactionMerger(
             limits: .init(writeSetRowsMax: rowsMax, writeSetBytesMax: bytesMax), isRetry: isRetry)
         var sent: [ByteBuffer] = []
         for events in transactions { batcher.append(events) { sent.append($0) } }

@@ -187,12 +187,12 @@ import Testing
 
     // MARK: What must not pass
 
-    private func failure(_ events: [ByteBuffer], change: (inout ByteBuffer) -> Void = { _ in }) -> BinlogSourceError? {
+    private func failure(_ events: [ByteBuffer], change: (inout ByteBuffer) -> Void = { _ in }) -> BinlogClientError? {
         var bytes = Make.stream(events.map { ($0, false) })
         change(&bytes)
         for pieceBytes in [1, 1 << 20] {
             var stream = BinlogDumpDecoder.make()
-            do throws(BinlogSourceError) { _ = try stream.feed(bytes, pieceBytes: pieceBytes) } catch { return error }
+            do throws(BinlogClientError) { _ = try stream.feed(bytes, pieceBytes: pieceBytes) } catch { return error }
         }
         return nil
     }
@@ -207,7 +207,7 @@ import Testing
                 let byte: UInt8 = bytes.getInteger(at: index)!
                 bytes.setInteger(byte ^ bit, at: index)
                 var stream = BinlogDumpDecoder.make()
-                do throws(BinlogSourceError) {
+                do throws(BinlogClientError) {
                     let captured = try stream.feed(bytes, pieceBytes: 1 << 20)
                     // Sequence numbers are not looked at, a flag may change, a longer packet waits for more.
                     #expect(captured.isEmpty || captured[0].events == Make.concatenated(events))
@@ -230,7 +230,7 @@ import Testing
         #expect(failure([], change: { $0.writeBytes([0, 0, 0, 9]) })?.code == .protocolViolation)
         #expect(failure([], change: { $0.writeBytes([1, 0, 0, 9, 0xFE]) })?.code == .disconnected)
         var payload = ByteBuffer()
-        ServerError(code: 1236, sqlState: "HY000", message: "purged").write(to: &payload)
+        MySQLErrorPacket(code: 1236, sqlState: "HY000", message: "purged").write(to: &payload)
         #expect(failure([], change: { $0.writePacket(payload, sequence: 9) })?.code == .positionPurged)
     }
 
@@ -238,7 +238,7 @@ import Testing
         var format = Make.artificial.formatDescription()
         format.moveWriterIndex(to: format.writerIndex - 5)
         format.writeInteger(UInt8(0))
-        format.writeInteger(EventChecksum.of(format), endianness: .little)
+        format.writeInteger(BinlogEventChecksum.of(format), endianness: .little)
         #expect(failure([format])?.code == .checksumsOff)
     }
 }

@@ -15,7 +15,7 @@ import Testing
         var streams: ByteBuffer
 
         init(_ runs: [ByteBuffer], recent: RowLayoutCache? = nil) {
-            let splitter = ColumnarEventEncoder(recent: recent)
+            let splitter = ColumnarBinlogEncoder(recent: recent)
             var skeleton = ByteBuffer()
             self.runs = runs
             taken = runs.map { splitter.split($0, to: &skeleton) }
@@ -24,7 +24,7 @@ import Testing
         }
 
         func joined() -> [ByteBuffer?] {
-            guard let joiner = ColumnarEventDecoder(streams) else { return runs.map { _ in nil } }
+            guard let joiner = ColumnarBinlogDecoder(streams) else { return runs.map { _ in nil } }
             var skeleton = skeleton
             var restored: [ByteBuffer?] = []
             for (run, taken) in zip(runs, taken) {
@@ -108,7 +108,7 @@ import Testing
     }
 
     @Test func whatIsNoRunOfEventsIsLeftAlone() {
-        let splitter = ColumnarEventEncoder()
+        let splitter = ColumnarBinlogEncoder()
         var skeleton = ByteBuffer()
         for bytes in [ByteBuffer(repeating: 0, count: 50), RealEvents.bytes.getSlice(at: 0, length: 100)!] {
             #expect(!splitter.split(bytes, to: &skeleton))
@@ -123,7 +123,7 @@ import Testing
             streams.writeVarint(0)
             streams.writeVarint(count)
             streams.writeVarint(4_096)
-            #expect(ColumnarEventDecoder(streams) == nil)
+            #expect(ColumnarBinlogDecoder(streams) == nil)
         }
     }
 }

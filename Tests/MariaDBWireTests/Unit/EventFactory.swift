@@ -5,7 +5,7 @@ import NIOCore
 
 /// Makes binlog events and dump streams for tests.
 enum EventFactory {
-    static let artificial = ArtificialEvents(serverID: 501, serverVersion: "10.11.19-MariaDB-test")
+    static let artificial = ArtificialBinlogEvents(serverID: 501, serverVersion: "10.11.19-MariaDB-test")
 
     static func event(
         _ type: BinlogEventType, server: UInt32 = 1, end: UInt32 = 0, flags: UInt16 = 0, body: ByteBuffer
@@ -17,7 +17,7 @@ enum EventFactory {
             flags: flags
         ).write(to: &event)
         event.writeImmutableBuffer(body)
-        event.writeInteger(EventChecksum.of(event), endianness: .little)
+        event.writeInteger(BinlogEventChecksum.of(event), endianness: .little)
         return event
     }
 
@@ -88,7 +88,7 @@ extension BinlogDumpDecoder {
     }
 
     /// Feeds `bytes` in pieces of at most `pieceBytes`, taking what is complete after each.
-    mutating func feed(_ bytes: ByteBuffer, pieceBytes: Int) throws(BinlogSourceError) -> [CapturedTransaction] {
+    mutating func feed(_ bytes: ByteBuffer, pieceBytes: Int) throws(BinlogClientError) -> [CapturedTransaction] {
         var rest = bytes
         var captured: [CapturedTransaction] = []
         while let piece = rest.readSlice(length: min(pieceBytes, rest.readableBytes)), piece.readableBytes > 0 {
@@ -100,6 +100,6 @@ extension BinlogDumpDecoder {
     }
 }
 
-extension EventChecksum {
+extension BinlogEventChecksum {
     static func of(_ buffer: ByteBuffer) -> UInt32 { buffer.withUnsafeReadableBytes { of($0[...]) } }
 }

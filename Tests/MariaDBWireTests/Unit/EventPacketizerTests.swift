@@ -8,7 +8,7 @@ import Testing
 
     @Test func bytesOfAnEventPacket() throws {
         let event = Make.xid(end: 77)
-        var packetizer = EventPacketizer(semiSync: true, sequence: 250)
+        var packetizer = BinlogEventPacketizer(semiSync: true, sequence: 250)
         var out = ByteBuffer()
         try packetizer.write(event, to: &out)
         #expect(Array(buffer: out.readSlice(length: 7)!) == [UInt8(event.readableBytes + 3), 0, 0, 250, 0, 0xEF, 0])
@@ -17,7 +17,7 @@ import Testing
         #expect(packetizer.isAtBoundary)
         #expect(packetizer.position == 77)
 
-        var plain = EventPacketizer(semiSync: false, sequence: 1)
+        var plain = BinlogEventPacketizer(semiSync: false, sequence: 1)
         out.clear()
         try plain.write(event, to: &out)
         #expect(Array(buffer: out.readSlice(length: 5)!) == [UInt8(event.readableBytes + 1), 0, 0, 1, 0])
@@ -26,11 +26,11 @@ import Testing
     /// What it makes of any pieces, ``BinlogDumpDecoder`` reads back.
     @Test(arguments: [1, 7, 19, 20, 333, 100_000]) func anyCutGivesTheSamePackets(_ pieceBytes: Int) throws {
         let transactions = (1...9).map { Make.transaction("0-1-\($0)", rowBytes: $0 * $0 * 100) }
-        var whole = EventPacketizer(semiSync: true, sequence: 1)
+        var whole = BinlogEventPacketizer(semiSync: true, sequence: 1)
         var expected = ByteBuffer()
         try whole.write(Make.concatenated(transactions), to: &expected)
 
-        var packetizer = EventPacketizer(semiSync: true, sequence: 1)
+        var packetizer = BinlogEventPacketizer(semiSync: true, sequence: 1)
         var out = ByteBuffer()
         var rest = Make.concatenated(transactions)
         while let piece = rest.readSlice(length: min(pieceBytes, rest.readableBytes)), piece.readableBytes > 0 {
@@ -50,7 +50,7 @@ import Testing
         let size = PacketFraming.payloadBytesMax - overhead + more
         let rows = Make.event(.writeRowsV1, body: ByteBuffer(repeating: 0x3C, count: size))
         let transaction = Make.concatenated([Make.gtid("0-1-7"), rows, Make.xid()])
-        var packetizer = EventPacketizer(semiSync: semiSync, sequence: 1)
+        var packetizer = BinlogEventPacketizer(semiSync: semiSync, sequence: 1)
         var out = ByteBuffer()
         var rest = transaction
         while let piece = rest.readSlice(length: min(1 << 20, rest.readableBytes)), piece.readableBytes > 0 {
@@ -59,7 +59,7 @@ import Testing
         var stream = BinlogDumpDecoder.make(semiSync: semiSync)
         let captured = try stream.feed(out, pieceBytes: 1 << 19)
         #expect(Make.concatenated(captured.map(\.events)) == transaction)
-        var decoder = PacketDecoder(payloadBytesMax: 1 << 28)
+        var decoder = MySQLPacketDecoder(payloadBytesMax: 1 << 28)
         var numbers: [UInt8] = []
         while let packet = try decoder.next(from: &out) { numbers.append(packet.sequence) }
         #expect(numbers.count == 3)
@@ -68,7 +68,7 @@ import Testing
 
     /// As a replica counts: by lengths, or by the event's own position when that is higher.
     @Test func positionIsTheReplicas() throws {
-        var packetizer = EventPacketizer(semiSync: true, sequence: 1)
+        var packetizer = BinlogEventPacketizer(semiSync: true, sequence: 1)
         var out = ByteBuffer()
         packetizer.writeArtificial(Make.artificial.formatDescription(), to: &out)
         #expect(packetizer.position == 4)
@@ -82,9 +82,9 @@ import Testing
     }
 
     @Test func refusesBytesThatAreNoEvents() {
-        var packetizer = EventPacketizer(semiSync: true, sequence: 1)
+        var packetizer = BinlogEventPacketizer(semiSync: true, sequence: 1)
         var out = ByteBuffer()
-        #expect(throws: WireError.self) { try packetizer.write(ByteBuffer(repeating: 0, count: 40), to: &out) }
+        #expect(throws: MySQLProtocolError.self) { try packetizer.write(ByteBuffer(repeating: 0, count: 40), to: &out) }
     }
 
     @Test func artificialEventsAreOurOwn() throws {
@@ -98,7 +98,7 @@ import Testing
             #expect(header.timestamp == 0)
             #expect(header.logPosition == 0)
             #expect(Int(header.length) == event.readableBytes)
-            let sum = EventChecksum.of(event.getSlice(at: 0, length: event.readableBytes - 4)!)
+            let sum = BinlogEventChecksum.of(event.getSlice(at: 0, length: event.readableBytes - 4)!)
             #expect(event.getInteger(at: event.writerIndex - 4, endianness: .little) == sum)
         }
         // 19 + 57 + 172 types + algorithm + checksum. The last type is a part of a large event with rows.

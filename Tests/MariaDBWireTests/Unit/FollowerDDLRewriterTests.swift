@@ -74,7 +74,7 @@ import Testing
         let statement = "CREATE TABLE t (a CHAR(9) DEFAULT '\\', b CHAR(20) DEFAULT 'algorithm=inplace')"
         let logged = definition(statement, sqlMode: 1 << 20)
         #expect(FollowerDDLRewriter.adapted(logged) == nil)
-        #expect(try #require(LoggedDDLStatement(logged)).sqlMode == 1 << 20)
+        #expect(try #require(BinlogDDLStatement(logged)).sqlMode == 1 << 20)
         #expect(
             FollowerDDLRewriter.adapted(definition("CREATE TABLE t (a INT --\t'\n, b INT DEFAULT 'lock=none')"))
                 == nil)

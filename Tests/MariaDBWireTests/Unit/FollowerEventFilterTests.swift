@@ -50,12 +50,12 @@ import Testing
     }
 
     @Test func anOrdinaryTransactionStaysAsItIs() {
-        #expect(FollowerEventFilter.filter(transaction([("shop", "orders"), ("mysql", "global_priv")])) == nil)
+        #expect(FollowerBinlogFilter.filter(transaction([("shop", "orders"), ("mysql", "global_priv")])) == nil)
     }
 
     @Test func onlyTheirRowsAreLeftOut() throws {
         let rest = try #require(
-            FollowerEventFilter.filter(transaction([("mysql", "innodb_table_stats"), ("shop", "orders")])))
+            FollowerBinlogFilter.filter(transaction([("mysql", "innodb_table_stats"), ("shop", "orders")])))
         #expect(types(rest) == [162, 19, 25, 16])
     }
 
@@ -78,29 +78,29 @@ import Testing
                     $0.writeMultipleIntegers(UInt32(2), UInt32(2), UInt8(0), endianness: .little)
                 })
         }
-        #expect(FollowerEventFilter.filter(events) == nil)
+        #expect(FollowerBinlogFilter.filter(events) == nil)
         let carts: Set = [TableName(schema: "shop", name: "carts")]
-        #expect(types(try #require(FollowerEventFilter.filter(events, without: carts))) == [162, 19, 172, 172, 16])
-        #expect(types(try #require(TableRowEvents.of(carts, in: events)).events) == [19, 172, 172])
+        #expect(types(try #require(FollowerBinlogFilter.filter(events, without: carts))) == [162, 19, 172, 172, 16])
+        #expect(types(try #require(RowsEventExtractor.of(carts, in: events)).events) == [19, 172, 172])
     }
 
     /// MEMORY tables are empty after a restart.
     @Test func rowsThatTheServerHasLostAreLeftOut() throws {
         let events = transaction([("shop", "carts"), ("shop", "orders")])
         let lost: Set = [TableName(schema: "shop", name: "carts")]
-        #expect(types(try #require(FollowerEventFilter.filter(events, without: lost))) == [162, 19, 25, 16])
-        #expect(FollowerEventFilter.filter(transaction([("old", "carts")]), without: lost) == nil)
+        #expect(types(try #require(FollowerBinlogFilter.filter(events, without: lost))) == [162, 19, 25, 16])
+        #expect(FollowerBinlogFilter.filter(transaction([("old", "carts")]), without: lost) == nil)
     }
 
     @Test(arguments: [("FLUSH GLOBAL STATUS", true), ("FLUSH PRIVILEGES", false)])
     func statementsThatOlderReleasesDoNotKnowAreLeftOut(statement: String, isLeftOut: Bool) {
         var events = EventFactory.gtid("0-1-7", flags: [.standalone])
         events.writeImmutableBuffer(query(statement, in: "shop"))
-        #expect((FollowerEventFilter.filter(events) != nil) == isLeftOut)
+        #expect((FollowerBinlogFilter.filter(events) != nil) == isLeftOut)
     }
 
     @Test func whatRemainsOfNothingKeepsItsGTID() throws {
-        let rest = try #require(FollowerEventFilter.filter(transaction([("mysql", "column_stats")])))
+        let rest = try #require(FollowerBinlogFilter.filter(transaction([("mysql", "column_stats")])))
         #expect(types(rest) == [162, 2])
         let header = try #require(BinlogEventHeader(rest, at: rest.readerIndex))
         let body = try #require(rest.getSlice(at: 19, length: Int(header.length) - 23))
@@ -125,8 +125,8 @@ import Testing
         let left = events
         events.writeImmutableBuffer(EventFactory.event(160) { $0.writeString("INSERT INTO orders VALUES (1)") })
         events.writeImmutableBuffer(rest)
-        #expect(try types(#require(FollowerEventFilter.filter(events))) == [162, 160, 19, 25, 16])
-        #expect(try types(#require(FollowerEventFilter.filter(left))) == [162, 2])
+        #expect(try types(#require(FollowerBinlogFilter.filter(events))) == [162, 160, 19, 25, 16])
+        #expect(try types(#require(FollowerBinlogFilter.filter(left))) == [162, 2])
     }
 
     /// As after `BEGIN; CREATE TEMPORARY TABLE …; INSERT …; ROLLBACK`.
@@ -138,11 +138,11 @@ import Testing
             for statement in statements { events.writeImmutableBuffer(query(statement, in: "shop")) }
             return events
         }
-        let rest = try FollowerEventFilter.filter(ended(by: "SAVEPOINT `a`", "ROLLBACK TO `a`", "ROLLBACK"))
+        let rest = try FollowerBinlogFilter.filter(ended(by: "SAVEPOINT `a`", "ROLLBACK TO `a`", "ROLLBACK"))
         #expect(try types(#require(rest)) == [162, 2])
         // It may have changed a table that cannot roll back.
-        #expect(try FollowerEventFilter.filter(ended(by: "INSERT INTO log VALUES (1)", "ROLLBACK")) == nil)
-        #expect(try FollowerEventFilter.filter(ended(by: "ROLLBACK TO `a`", "COMMIT")) == nil)
+        #expect(try FollowerBinlogFilter.filter(ended(by: "INSERT INTO log VALUES (1)", "ROLLBACK")) == nil)
+        #expect(try FollowerBinlogFilter.filter(ended(by: "ROLLBACK TO `a`", "COMMIT")) == nil)
     }
 
     /// Each server has its own table of positions. A replica that loses it while it applies other transactions stands still.
@@ -161,7 +161,7 @@ import Testing
             body.writeRepeatingByte(0, count: 6)
         }
         events.writeImmutableBuffer(query(statement, in: schema))
-        let rest = FollowerEventFilter.filter(events)
+        let rest = FollowerBinlogFilter.filter(events)
         #expect((rest != nil) == isLeftOut)
         if let rest { #expect(types(rest) == [162, 2]) }
     }
@@ -174,7 +174,7 @@ import Testing
             for _ in 0..<4 {
                 damaged.setInteger(UInt8.random(in: 0...255, using: &random), at: Int.random(in: 0..<whole.writerIndex))
             }
-            _ = FollowerEventFilter.filter(damaged)
+            _ = FollowerBinlogFilter.filter(damaged)
         }
     }
 }

@@ -31,7 +31,7 @@ import Testing
         var rest = bytes[...]
         while !rest.isEmpty {
             let count = Int.random(in: 1...700, using: &random)
-            do throws(BinlogSourceError) { try stream.receive(ByteBuffer(bytes: rest.prefix(count))) } catch { return }
+            do throws(BinlogClientError) { try stream.receive(ByteBuffer(bytes: rest.prefix(count))) } catch { return }
             #expect(stream.heldBytes <= BinlogDumpDecoder.controlBytesMax + 2048 + 700)
             for captured in stream.take(now: .uptimeNanoseconds(0)) { #expect(captured.events.readableBytes <= 2048) }
             rest = rest.dropFirst(count)
@@ -67,7 +67,8 @@ import Testing
     @Test(arguments: seeds) func handshakesNeverTrap(_ seed: UInt64) {
         var random = SplitMix64(seed: seed)
         var greeting = ByteBuffer()
-        ServerLogin(Credentials(user: "u"), serverVersion: "10.11.19", connectionID: 1).greeting.write(to: &greeting)
+        MySQLServerHandshake(MariaDBCredentials(user: "u"), serverVersion: "10.11.19", connectionID: 1).greeting.write(
+            to: &greeting)
         var response = ByteBuffer()
         HandshakeResponse(
             capabilities: [.protocol41, .secureConnection, .pluginAuthentication, .connectWithDatabase], user: "user",
@@ -81,22 +82,23 @@ import Testing
             var bytes = Array(buffer: packets.randomElement(using: &random) ?? greeting)
             mutate(&bytes, &random)
             let payload = ByteBuffer(bytes: bytes)
-            var client = ClientLogin(Credentials(user: "u", password: "p"))
-            var server = ServerLogin(Credentials(user: "u"), serverVersion: "10.11.19", connectionID: 1)
+            var client = MySQLClientHandshake(MariaDBCredentials(user: "u", password: "p"))
+            var server = MySQLServerHandshake(MariaDBCredentials(user: "u"), serverVersion: "10.11.19", connectionID: 1)
             var reader = QueryResponseReader()
             var handshake = BinlogDumpHandshake(
                 .init(
-                    address: .unix(path: ""), credentials: Credentials(user: "u"), serverID: 1, start: GTIDPosition(),
+                    address: .unix(path: ""), credentials: MariaDBCredentials(user: "u"), serverID: 1,
+                    start: GTIDPosition(),
                     semiSync: true, gtidStrictMode: true, heartbeat: .seconds(1), logger: Logger(label: "fuzz")))
             var commands = ReplicaCommandResponder(serverID: 3)
             for _ in 0..<3 {
-                tolerate { try client.receive(Packet(sequence: 0, payload: payload)) }
+                tolerate { try client.receive(MySQLPacket(sequence: 0, payload: payload)) }
                 tolerate { try server.receive(payload) }
                 tolerate { try reader.receive(payload) }
                 tolerate { try handshake.receive(payload) }
                 _ = commands.receive(payload, unixTime: 0)
             }
-            var decoder = PacketDecoder(payloadBytesMax: 1000)
+            var decoder = MySQLPacketDecoder(payloadBytesMax: 1000)
             var inbound = payload
             tolerate { try decoder.next(from: &inbound) }
         }
@@ -108,13 +110,13 @@ import Testing
         for _ in 0..<100 {
             var bytes = original
             mutate(&bytes, &random)
-            var packetizer = EventPacketizer(semiSync: true, sequence: 0)
+            var packetizer = BinlogEventPacketizer(semiSync: true, sequence: 0)
             var rest = ByteBuffer(bytes: bytes)
             var out = ByteBuffer()
             while let piece = rest.readSlice(length: min(rest.readableBytes, Int.random(in: 1...99, using: &random))),
                 piece.readableBytes > 0
             {
-                do throws(WireError) { try packetizer.write(piece, to: &out) } catch { break }
+                do throws(MySQLProtocolError) { try packetizer.write(piece, to: &out) } catch { break }
             }
             #expect(out.readableBytes <= bytes.count * 2 + 64)
             _ = FormatDescriptionEvent(body: ByteBuffer(bytes: bytes))

@@ -29,7 +29,7 @@ import Testing
         var bytes = ByteBuffer()
         for event in events {
             bytes.writeImmutableBuffer(
-                ArtificialEvents(serverID: 9, serverVersion: "").event(event.type, flags: 0) {
+                ArtificialBinlogEvents(serverID: 9, serverVersion: "").event(event.type, flags: 0) {
                     $0.writeBytes(event.body)
                 })
         }
@@ -37,7 +37,7 @@ import Testing
     }
 
     @Test func aChangeIsDecodedInvertedAndEncoded() throws {
-        let transaction = LoggedTransaction(Self.bytes(Self.update))
+        let transaction = DecodedBinlogTransaction(Self.bytes(Self.update))
         #expect(transaction.gtid == GTID("1-9-5") && transaction.problem == nil)
         let change = try #require(transaction.changes.first)
         #expect(change.before == [.integer(signed: 1, unsigned: 1), .bytes([0x61, 0x62])])
@@ -46,13 +46,13 @@ import Testing
         var undo = Self.bytes([Self.begin])
         undo.writeImmutableBuffer(change.inverse.events(serverID: 3))
         undo.writeImmutableBuffer(Self.bytes([Self.commit]))
-        let inverse = LoggedTransaction(undo)
+        let inverse = DecodedBinlogTransaction(undo)
         #expect(inverse.changes.first?.before == change.after && inverse.changes.first?.after == change.before)
         #expect(inverse.digest != transaction.digest)
     }
 
     @Test func whatCannotBeDecodedIsReported() {
-        func problem(_ events: [Event]) -> String { LoggedTransaction(Self.bytes(events)).problem ?? "" }
+        func problem(_ events: [Event]) -> String { DecodedBinlogTransaction(Self.bytes(events)).problem ?? "" }
         #expect(problem(Self.update.dropLast()).contains("incomplete"))
         #expect(problem([Self.begin, Self.update[2], Self.commit]).contains("table map"))
         #expect(problem([Self.begin, Self.map([12], metadata: []), Self.commit]).contains("10.0 or earlier"))
@@ -61,13 +61,13 @@ import Testing
         #expect(problem([(.incident, [0])]).contains("outside"))
         var damaged = Self.bytes(Self.update)
         damaged.setInteger(UInt8(0x55), at: 70)
-        #expect(LoggedTransaction(damaged).problem?.contains("checksum") == true)
+        #expect(DecodedBinlogTransaction(damaged).problem?.contains("checksum") == true)
     }
 
     @Test(arguments: [1, 7, 1_000]) func aStreamIsSplitWhereverItWasCut(pieceBytes: Int) throws {
         let pieces: [[Event]] = [Self.update, [(.incident, [0])], Self.update.dropLast(), Self.update, [Self.begin]]
         var stream = Self.bytes([(.rotate, [0])] + pieces.flatMap { $0 })
-        var (splitter, found) = (TransactionSplitter(), [ByteBuffer]())
+        var (splitter, found) = (BinlogTransactionSplitter(), [ByteBuffer]())
         while stream.readableBytes > 0, let piece = stream.readSlice(length: min(pieceBytes, stream.readableBytes)) {
             found += try splitter.append(piece)
         }
@@ -76,9 +76,9 @@ import Testing
     }
 
     @Test func timestampsAreInUTC() {
-        #expect(LoggedColumn.utc(1) == "1970-01-01 00:00:01")
-        #expect(LoggedColumn.utc(951_868_799) == "2000-02-29 23:59:59")
-        #expect(LoggedColumn.utc(4_294_967_295) == "2106-02-07 06:28:15")
+        #expect(TableMapColumn.utc(1) == "1970-01-01 00:00:01")
+        #expect(TableMapColumn.utc(951_868_799) == "2000-02-29 23:59:59")
+        #expect(TableMapColumn.utc(4_294_967_295) == "2106-02-07 06:28:15")
     }
 
     @Test func randomColumnsNeverTrap() {
@@ -89,7 +89,7 @@ import Testing
             var metadata = random.bytes(2, mask: [0x07, 0x3F, 0xFF][Int(random.below(3))])[...]
             let type = types[Int(random.below(UInt64(types.count)))]
             var row = ByteBuffer(bytes: random.bytes(40))
-            guard let column = try? LoggedColumn(type: type, metadata: &metadata),
+            guard let column = try? TableMapColumn(type: type, metadata: &metadata),
                 let field = column.readBytes(from: &row)
             else { continue }
             _ = column.value(of: field)
@@ -116,10 +116,10 @@ import Testing
             }
             var stream = Self.bytes(events)
             if random.below(8) == 0 { stream.setInteger(random.bytes(1)[0], at: Int(random.below(80))) }
-            var splitter = TransactionSplitter()
+            var splitter = BinlogTransactionSplitter()
             let pieces = (try? splitter.append(stream)) ?? []
             for piece in pieces + [splitter.finish() ?? stream] {
-                let transaction = LoggedTransaction(piece)
+                let transaction = DecodedBinlogTransaction(piece)
                 _ = transaction.digest
                 for change in transaction.changes { _ = (change.before, change.after, change.events(serverID: 1)) }
             }

@@ -45,8 +45,8 @@ import Testing
         for whole in [bytes, reply] {
             for count in 0..<whole.readableBytes {
                 let short = whole.getSlice(at: 0, length: count)!
-                do throws(WireError) { _ = try HandshakeV10(short) } catch {}
-                do throws(WireError) { _ = try HandshakeResponse(short) } catch {}
+                do throws(MySQLProtocolError) { _ = try HandshakeV10(short) } catch {}
+                do throws(MySQLProtocolError) { _ = try HandshakeResponse(short) } catch {}
             }
         }
     }
@@ -55,57 +55,58 @@ import Testing
     @Test(arguments: [("pw", true), ("", true), ("wrong", false)])
     func clientAndServerAgree(_ password: String, _ accepted: Bool) throws {
         let real = password == "wrong" ? "pw" : password
-        var server = ServerLogin(
-            Credentials(user: "relay", password: real), serverVersion: "10.11.19-MariaDB", connectionID: 3)
-        var client = ClientLogin(Credentials(user: "relay", password: password))
+        var server = MySQLServerHandshake(
+            MariaDBCredentials(user: "relay", password: real), serverVersion: "10.11.19-MariaDB", connectionID: 3)
+        var client = MySQLClientHandshake(MariaDBCredentials(user: "relay", password: password))
         var greeting = ByteBuffer()
         server.greeting.write(to: &greeting)
-        guard case .send(let response, let sequence) = try client.receive(Packet(sequence: 0, payload: greeting))
+        guard case .send(let response, let sequence) = try client.receive(MySQLPacket(sequence: 0, payload: greeting))
         else { return #expect(Bool(false)) }
         #expect(sequence == 1)
         let step = try server.receive(response)
         if accepted { #expect(step == .accepted) } else { #expect(step != .accepted) }
 
         // The same by a switch.
-        var late = ServerLogin(
-            Credentials(user: "relay", password: real), serverVersion: "10.11.19-MariaDB", connectionID: 3)
+        var late = MySQLServerHandshake(
+            MariaDBCredentials(user: "relay", password: real), serverVersion: "10.11.19-MariaDB", connectionID: 3)
         var other = ByteBuffer()
         HandshakeResponse(
             capabilities: [.protocol41, .secureConnection, .lengthEncodedAuthentication, .pluginAuthentication],
             user: "relay", authentication: [], plugin: "client_ed25519"
         ).write(to: &other)
         guard case .send(let request) = try late.receive(other),
-            case .send(let reply, let next) = try client.receive(Packet(sequence: 2, payload: request))
+            case .send(let reply, let next) = try client.receive(MySQLPacket(sequence: 2, payload: request))
         else { return #expect(Bool(false)) }
         #expect(next == 3)
         #expect((try late.receive(reply) == .accepted) == accepted)
         var ok = ByteBuffer()
-        ok.writeImmutableBuffer(ServerReply.ok)
-        #expect(try client.receive(Packet(sequence: 4, payload: ok)) == .loggedIn(connectionID: 3))
+        ok.writeImmutableBuffer(CannedOKAndEOFPackets.ok)
+        #expect(try client.receive(MySQLPacket(sequence: 4, payload: ok)) == .loggedIn(connectionID: 3))
     }
 
     @Test func refusesMethodsItDoesNotSpeak() throws {
-        var client = ClientLogin(Credentials(user: "u", password: "p"))
+        var client = MySQLClientHandshake(MariaDBCredentials(user: "u", password: "p"))
         var greeting = ByteBuffer()
-        ServerLogin(Credentials(user: "u"), serverVersion: "10.11.19", connectionID: 1).greeting.write(to: &greeting)
-        _ = try client.receive(Packet(sequence: 0, payload: greeting))
-        for (plugin, code) in [("client_ed25519", BinlogSourceError.Code.authenticationUnsupported)] {
+        MySQLServerHandshake(MariaDBCredentials(user: "u"), serverVersion: "10.11.19", connectionID: 1).greeting.write(
+            to: &greeting)
+        _ = try client.receive(MySQLPacket(sequence: 0, payload: greeting))
+        for (plugin, code) in [("client_ed25519", BinlogClientError.Code.authenticationUnsupported)] {
             var request = ByteBuffer()
             AuthenticationSwitch(plugin: plugin, data: salt).write(to: &request)
-            let error = #expect(throws: BinlogSourceError.self) {
-                try client.receive(Packet(sequence: 2, payload: request))
+            let error = #expect(throws: BinlogClientError.self) {
+                try client.receive(MySQLPacket(sequence: 2, payload: request))
             }
             #expect(error?.code == code)
         }
         // The one byte that asks for the password format of MySQL 3.23.
-        let old = #expect(throws: BinlogSourceError.self) {
-            try client.receive(Packet(sequence: 2, payload: ByteBuffer(bytes: [0xFE])))
+        let old = #expect(throws: BinlogClientError.self) {
+            try client.receive(MySQLPacket(sequence: 2, payload: ByteBuffer(bytes: [0xFE])))
         }
         #expect(old?.code == .protocolViolation)
     }
 
     @Test func serverErrorsComeBackAndAreNamed() throws {
-        let texts: [(UInt16, String, BinlogSourceError.Code)] = [
+        let texts: [(UInt16, String, BinlogClientError.Code)] = [
             (1236, "Could not find GTID state requested by slave in any binlog files. Probably …", .positionPurged),
             (
                 1236, "Error: connecting slave requested to start from GTID 0-1-9, which is not in the master's binlog",
@@ -122,13 +123,13 @@ import Testing
         ]
         for (number, text, code) in texts {
             var bytes = ByteBuffer()
-            ServerError(code: number, sqlState: "HY000", message: text).write(to: &bytes)
-            let error = try ServerError(bytes)
+            MySQLErrorPacket(code: number, sqlState: "HY000", message: text).write(to: &bytes)
+            let error = try MySQLErrorPacket(bytes)
             #expect(error.message == text)
-            #expect(BinlogSourceError.replication(error).code == code)
-            #expect(!BinlogSourceError.replication(error).remedy.isEmpty)
+            #expect(BinlogClientError.replication(error).code == code)
+            #expect(!BinlogClientError.replication(error).remedy.isEmpty)
         }
-        #expect(try ServerError(ByteBuffer(bytes: [0xFF, 0x15, 0x04])).sqlState == "HY000")
-        #expect(throws: WireError.self) { try ServerError(ByteBuffer(bytes: [0xFF, 0x15])) }
+        #expect(try MySQLErrorPacket(ByteBuffer(bytes: [0xFF, 0x15, 0x04])).sqlState == "HY000")
+        #expect(throws: MySQLProtocolError.self) { try MySQLErrorPacket(ByteBuffer(bytes: [0xFF, 0x15])) }
     }
 }

@@ -4,9 +4,9 @@ import Testing
 @testable import MariaDBWire
 
 @Suite struct PacketTests {
-    private func pieces(_ bytes: ByteBuffer, _ count: Int) throws -> [Packet] {
-        var decoder = PacketDecoder(payloadBytesMax: 1 << 26)
-        var packets: [Packet] = []
+    private func pieces(_ bytes: ByteBuffer, _ count: Int) throws -> [MySQLPacket] {
+        var decoder = MySQLPacketDecoder(payloadBytesMax: 1 << 26)
+        var packets: [MySQLPacket] = []
         var inbound = ByteBuffer()
         var rest = bytes
         while var piece = rest.readSlice(length: min(count, rest.readableBytes)), piece.readableBytes > 0 {
@@ -43,10 +43,10 @@ import Testing
     }
 
     @Test func refusesMoreThanTheBoundBeforeKeepingIt() throws {
-        var decoder = PacketDecoder(payloadBytesMax: 100)
+        var decoder = MySQLPacketDecoder(payloadBytesMax: 100)
         var inbound = ByteBuffer()
         inbound.writePacketHeader(payloadBytes: 101, sequence: 0)
-        #expect(throws: WireError.packetTooLarge(bytes: 101, max: 100)) { try decoder.next(from: &inbound) }
+        #expect(throws: MySQLProtocolError.packetTooLarge(bytes: 101, max: 100)) { try decoder.next(from: &inbound) }
     }
 
     @Test func lengthEncodedIntegers() {

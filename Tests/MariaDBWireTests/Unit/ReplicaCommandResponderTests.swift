@@ -6,7 +6,7 @@ import Testing
 
 @Suite struct ReplicaCommandResponderTests {
     private func query(_ sql: String) -> ByteBuffer {
-        var payload = ByteBuffer(bytes: [Command.query])
+        var payload = ByteBuffer(bytes: [MySQLCommandCode.query])
         payload.writeString(sql)
         return payload
     }
@@ -35,7 +35,7 @@ import Testing
     ]
 
     private var dump: ByteBuffer {
-        var payload = ByteBuffer(bytes: [Command.binlogDump, 4, 0, 0, 0, 2, 0])
+        var payload = ByteBuffer(bytes: [MySQLCommandCode.binlogDump, 4, 0, 0, 0, 2, 0])
         payload.writeInteger(UInt32(2), endianness: .little)
         payload.writeString("wolfscale.000001")
         return payload
@@ -44,8 +44,9 @@ import Testing
     @Test func answersAReplicaWordForWord() {
         var commands = ReplicaCommandResponder(serverID: 501)
         for (sql, reply) in transcript { #expect(commands.receive(query(sql), unixTime: 1234) == reply) }
-        #expect(commands.receive(ByteBuffer(bytes: [Command.registerReplica, 2, 0, 0, 0]), unixTime: 0) == .ok)
-        let request = ReplicaCommandResponder.Request(
+        #expect(
+            commands.receive(ByteBuffer(bytes: [MySQLCommandCode.registerReplica, 2, 0, 0, 0]), unixTime: 0) == .ok)
+        let request = ReplicaCommandResponder.DumpParameters(
             position: GTIDPosition("0-1-42,1-2-7"), serverID: 2, semiSync: true, heartbeat: .seconds(30),
             file: "wolfscale.000001")
         #expect(commands.receive(dump, unixTime: 0) == .stream(request))
@@ -63,12 +64,12 @@ import Testing
     @Test func otherCommands() {
         var commands = ReplicaCommandResponder(serverID: 501)
         #expect(commands.receive(query("KILL 17"), unixTime: 0) == .kill(connectionID: 17))
-        #expect(commands.receive(ByteBuffer(bytes: [Command.quit]), unixTime: 0) == .quit)
-        #expect(commands.receive(ByteBuffer(bytes: [Command.ping]), unixTime: 0) == .ok)
+        #expect(commands.receive(ByteBuffer(bytes: [MySQLCommandCode.quit]), unixTime: 0) == .quit)
+        #expect(commands.receive(ByteBuffer(bytes: [MySQLCommandCode.ping]), unixTime: 0) == .ok)
         for odd in [
             query("KILL x"), query("SELECT 1"), query("SET @slave_until_gtid='0-1-1'"),
             query("SET @slave_connect_state='nonsense'"), ByteBuffer(), ByteBuffer(bytes: [0x77]),
-            ByteBuffer(bytes: [Command.binlogDump, 1]),
+            ByteBuffer(bytes: [MySQLCommandCode.binlogDump, 1]),
         ] {
             guard case .error = commands.receive(odd, unixTime: 0) else {
                 Issue.record("\(odd) was answered")

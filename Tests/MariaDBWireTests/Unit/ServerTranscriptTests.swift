@@ -34,7 +34,7 @@ import Testing
             try channel.writeInbound(out)
         }
         func query(_ sql: String) throws -> ByteBuffer {
-            var payload = ByteBuffer(bytes: [Command.query])
+            var payload = ByteBuffer(bytes: [MySQLCommandCode.query])
             payload.writeString(sql)
             try send(payload)
             return try sent()
@@ -52,12 +52,12 @@ import Testing
         try server.accept(channel)
         try channel.connect(to: SocketAddress(ipAddress: "127.0.0.1", port: 1)).wait()
         let replica = Replica(channel: channel)
-        var client = ClientLogin(Credentials(user: "relay", password: password))
+        var client = MySQLClientHandshake(MariaDBCredentials(user: "relay", password: password))
         var greeting = try replica.sent()
-        var decoder = PacketDecoder(payloadBytesMax: 1000)
+        var decoder = MySQLPacketDecoder(payloadBytesMax: 1000)
         guard let packet = try decoder.next(from: &greeting),
             case .send(let response, let sequence) = try client.receive(packet)
-        else { throw WireError.unexpected("step") }
+        else { throw MySQLProtocolError.unexpected("step") }
         try replica.send(response, sequence: sequence)
         return replica
     }
@@ -67,15 +67,15 @@ import Testing
         var settings = ["SET @master_heartbeat_period= 1000000000", "SET @slave_connect_state='0-1-6'"]
         if semiSync { settings.append("SET @rpl_semi_sync_slave= 1") }
         for setting in settings { #expect(try replica.query(setting).readableBytes == 11) }
-        try replica.send(ByteBuffer(bytes: [Command.registerReplica, 2, 0, 0, 0]))
+        try replica.send(ByteBuffer(bytes: [MySQLCommandCode.registerReplica, 2, 0, 0, 0]))
         _ = try replica.sent()
-        try replica.send(ByteBuffer(bytes: [Command.binlogDump, 4, 0, 0, 0, 2, 0, 2, 0, 0, 0]))
+        try replica.send(ByteBuffer(bytes: [MySQLCommandCode.binlogDump, 4, 0, 0, 0, 2, 0, 2, 0, 0, 0]))
     }
 
     private func makeServer(_ delegate: Delegate, loop: EmbeddedEventLoop, connectionsMax: Int = 4) -> BinlogServer {
         BinlogServer(
             .init(
-                host: "127.0.0.1", credentials: Credentials(user: "relay", password: "pw"), serverID: 501,
+                host: "127.0.0.1", credentials: MariaDBCredentials(user: "relay", password: "pw"), serverID: 501,
                 pendingBytesMax: 1000, connectionsMax: connectionsMax, logger: Logger(label: "test")), eventLoop: loop,
             delegate: delegate)
     }
@@ -101,7 +101,7 @@ import Testing
         #expect(session.sentBytes == UInt64(transaction.readableBytes + Make.transaction("0-1-8").readableBytes))
 
         // COM_QUIT ends it.
-        try replica.send(ByteBuffer(bytes: [Command.quit]))
+        try replica.send(ByteBuffer(bytes: [MySQLCommandCode.quit]))
         #expect(delegate.closed == 1)
         #expect(!session.isWritable)
         session.send(events: transaction)
@@ -199,7 +199,7 @@ import Testing
         // One that logs in and then says nothing.
         let mute = try connect(to: server, loop: loop)
         let last = try connect(to: server, loop: loop)
-        #expect(throws: WireError.self) { try server.accept(EmbeddedChannel(loop: loop)) }
+        #expect(throws: MySQLProtocolError.self) { try server.accept(EmbeddedChannel(loop: loop)) }
         loop.advanceTime(by: .seconds(11))
         #expect(!mute.channel.isActive)
         #expect(!last.channel.isActive)

@@ -6,29 +6,30 @@ import Testing
 
 @testable import MariaDBWire
 
-/// What ``BinlogSource`` says to a server, without one.
+/// What ``BinlogClient`` says to a server, without one.
 @Suite struct SourceTranscriptTests {
-    private final class Delegate: BinlogSourceDelegate, @unchecked Sendable {
+    private final class Delegate: BinlogClientDelegate, @unchecked Sendable {
         var captured: [CapturedTransaction] = []
         var bursts = 0
         var alive = 0
-        var closed: [BinlogSourceError?] = []
-        func binlogSource(_ source: BinlogSource, captured transactions: [CapturedTransaction]) {
+        var closed: [BinlogClientError?] = []
+        func binlogSource(_ source: BinlogClient, captured transactions: [CapturedTransaction]) {
             captured += transactions
             bursts += 1
         }
-        func binlogSourceAlive(_ source: BinlogSource) { alive += 1 }
-        func binlogSourceClosed(_ source: BinlogSource, error: BinlogSourceError?) { closed.append(error) }
+        func binlogSourceAlive(_ source: BinlogClient) { alive += 1 }
+        func binlogSourceClosed(_ source: BinlogClient, error: BinlogClientError?) { closed.append(error) }
     }
     private typealias Make = EventFactory
 
-    private func open(_ delegate: Delegate, silenceMax: Duration? = nil) throws -> (EmbeddedChannel, BinlogSource) {
+    private func open(_ delegate: Delegate, silenceMax: Duration? = nil) throws -> (EmbeddedChannel, BinlogClient) {
         let channel = EmbeddedChannel()
-        let configuration = BinlogSource.Configuration(
-            address: .unix(path: "/nowhere"), credentials: Credentials(user: "root", password: "pw"), serverID: 9001,
+        let configuration = BinlogClient.Configuration(
+            address: .unix(path: "/nowhere"), credentials: MariaDBCredentials(user: "root", password: "pw"),
+            serverID: 9001,
             start: GTIDPosition("0-1-6,2-1-1")!, semiSync: true, silenceMax: silenceMax, logger: Logger(label: "test"))
-        let source = BinlogSource(configuration, channel: channel, delegate: delegate)
-        try channel.pipeline.syncOperations.addHandler(BinlogSourceHandler(source))
+        let source = BinlogClient(configuration, channel: channel, delegate: delegate)
+        try channel.pipeline.syncOperations.addHandler(BinlogClientHandler(source))
         return (channel, source)
     }
 
@@ -51,13 +52,14 @@ import Testing
 
     /// The server's side, each step with the text that must be in the client's answer.
     private var steps: [(ByteBuffer, String)] {
-        let login = ServerLogin(Credentials(user: "root"), serverVersion: "10.11.19-MariaDB", connectionID: 44)
+        let login = MySQLServerHandshake(
+            MariaDBCredentials(user: "root"), serverVersion: "10.11.19-MariaDB", connectionID: 44)
         return [
             (packet(0) { login.greeting.write(to: &$0) }, "root\0"),
-            (packet(2) { $0.writeImmutableBuffer(ServerReply.ok) }, "SELECT @@global.log_bin"),
+            (packet(2) { $0.writeImmutableBuffer(CannedOKAndEOFPackets.ok) }, "SELECT @@global.log_bin"),
             (rows, "@slave_connect_state='0-1-6,2-1-1'"),
-            (packet(1) { $0.writeImmutableBuffer(ServerReply.ok) }, "\u{15}"),
-            (packet(1) { $0.writeImmutableBuffer(ServerReply.ok) }, "\u{12}"),
+            (packet(1) { $0.writeImmutableBuffer(CannedOKAndEOFPackets.ok) }, "\u{15}"),
+            (packet(1) { $0.writeImmutableBuffer(CannedOKAndEOFPackets.ok) }, "\u{12}"),
         ]
     }
 

@@ -6,14 +6,14 @@ struct EndpointChoiceTests {
     private let now = Instant(nanoseconds: 1_000_000_000_000)
 
     private func choose(
-        _ list: [(EndpointVerdict, weight: Int)], current: Int? = nil, settledFor seconds: UInt64 = 100
+        _ list: [(GaleraNodeVerdict, weight: Int)], current: Int? = nil, settledFor seconds: UInt64 = 100
     ) -> Int? {
         let candidates = list.enumerated().map { index, entry in
-            EndpointCandidate(
-                id: EndpointID(index), weight: entry.weight, assessment: EndpointAssessment(entry.0),
+            GaleraNodeCandidate(
+                id: GaleraNodeID(index), weight: entry.weight, assessment: GaleraNodeAssessment(entry.0),
                 since: Instant(nanoseconds: now.nanoseconds - seconds * 1_000_000_000))
         }
-        return EndpointChoice.choose(candidates, current: current.map { EndpointID($0) }, now: now).id?.index
+        return GaleraNodeChoice.choose(candidates, current: current.map { GaleraNodeID($0) }, now: now).id?.index
     }
 
     @Test func theHeaviestOfTheBestClassIsChosen() {
@@ -30,7 +30,7 @@ struct EndpointChoiceTests {
 
     @Test func nothingOutsideThePrimaryComponentIsEverChosen() {
         for verdict in [
-            EndpointVerdict.nonPrimary, .rejecting, .unreachable, .mismatched, .joining,
+            GaleraNodeVerdict.nonPrimary, .rejecting, .unreachable, .mismatched, .joining,
         ] {
             #expect(choose([(verdict, 900)], current: 0) == nil)
         }
@@ -51,18 +51,18 @@ struct EndpointChoiceTests {
     // MARK: Binary logs
 
     private func choose(
-        missing: [String?], _ verdicts: [EndpointVerdict], weights: [Int] = [100, 100], current: Int? = nil
-    ) -> EndpointChoice {
-        EndpointChoice.choose(
-            candidates(missing: missing, verdicts, weights), current: current.map { EndpointID($0) }, now: now)
+        missing: [String?], _ verdicts: [GaleraNodeVerdict], weights: [Int] = [100, 100], current: Int? = nil
+    ) -> GaleraNodeChoice {
+        GaleraNodeChoice.choose(
+            candidates(missing: missing, verdicts, weights), current: current.map { GaleraNodeID($0) }, now: now)
     }
 
     private func candidates(
-        missing: [String?], _ verdicts: [EndpointVerdict], _ weights: [Int] = [100, 100]
-    ) -> [EndpointCandidate] {
+        missing: [String?], _ verdicts: [GaleraNodeVerdict], _ weights: [Int] = [100, 100]
+    ) -> [GaleraNodeCandidate] {
         verdicts.indices.map { index in
-            EndpointCandidate(
-                id: EndpointID(index), weight: weights[index], assessment: EndpointAssessment(verdicts[index]),
+            GaleraNodeCandidate(
+                id: GaleraNodeID(index), weight: weights[index], assessment: GaleraNodeAssessment(verdicts[index]),
                 since: Instant(nanoseconds: 0), missing: missing[index])
         }
     }
@@ -79,8 +79,8 @@ struct EndpointChoiceTests {
     }
 
     @Test func theChoiceIsExplained() {
-        func explain(_ missing: [String?], _ verdicts: [EndpointVerdict], _ weights: [Int] = [100, 100]) -> String {
-            EndpointChoice.explain(EndpointID(1), among: candidates(missing: missing, verdicts, weights))
+        func explain(_ missing: [String?], _ verdicts: [GaleraNodeVerdict], _ weights: [Int] = [100, 100]) -> String {
+            GaleraNodeChoice.explain(GaleraNodeID(1), among: candidates(missing: missing, verdicts, weights))
         }
         #expect(
             explain(["old ones", nil], [.healthy, .degraded]) == "the only one with the binary logs that are needed")
@@ -91,7 +91,7 @@ struct EndpointChoiceTests {
     }
 
     @Test func binaryLogsAreNeededFromAPositionOn() {
-        let need = BinlogRequirement(after: GTIDPosition([gtid(1, 50), gtid(2, 7)]), domains: [1, 2, 3])
+        let need = RequiredBinlogRange(after: GTIDPosition([gtid(1, 50), gtid(2, 7)]), domains: [1, 2, 3])
         func missing(_ start: [GTID]) -> String? { need.missing(whenLogsBeginAfter: GTIDPosition(start)) }
         #expect(missing([]) == nil)
         #expect(missing([gtid(1, 50), gtid(2, 6)]) == nil)

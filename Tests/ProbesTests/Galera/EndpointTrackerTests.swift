@@ -4,16 +4,16 @@ import Testing
 
 /// Transcripts: looks on the left, the verdict after each on the right.
 struct EndpointTrackerTests {
-    private func transcript(_ samples: [(ProbeSample, EndpointVerdict)]) {
-        var tracker = EndpointTracker(now: Instant(nanoseconds: 0))
+    private func transcript(_ samples: [(GaleraProbeResult, GaleraNodeVerdict)]) {
+        var tracker = GaleraHealthDebouncer(now: Instant(nanoseconds: 0))
         for (index, (sample, expected)) in samples.enumerated() {
             _ = tracker.handle(sample, now: Instant(nanoseconds: UInt64(index) * 500_000_000))
             #expect(tracker.assessment.verdict == expected, "look \(index)")
         }
     }
 
-    private var healthy: ProbeSample { .seen(EndpointAssessment(.healthy)) }
-    private func seen(_ verdict: EndpointVerdict) -> ProbeSample { .seen(EndpointAssessment(verdict, "so")) }
+    private var healthy: GaleraProbeResult { .seen(GaleraNodeAssessment(.healthy)) }
+    private func seen(_ verdict: GaleraNodeVerdict) -> GaleraProbeResult { .seen(GaleraNodeAssessment(verdict, "so")) }
 
     @Test func theFirstLookCounts() {
         transcript([(healthy, .healthy)])
@@ -46,7 +46,7 @@ struct EndpointTrackerTests {
     }
 
     @Test func aFlappingNodeStaysOut() {
-        var script: [(ProbeSample, EndpointVerdict)] = [(.refused("refused"), .unreachable)]
+        var script: [(GaleraProbeResult, GaleraNodeVerdict)] = [(.refused("refused"), .unreachable)]
         for _ in 0..<5 {
             script += [(healthy, .unreachable), (healthy, .unreachable), (.refused("again"), .unreachable)]
         }

@@ -5,8 +5,8 @@ import Testing
 struct EndpointVerdictTests {
     private func verdict(
         newest: UInt64 = 0, _ change: (inout GaleraObservation) -> Void
-    ) -> EndpointVerdict {
-        EndpointAssessment(healthyNode(change), expected: siteA, newestConfID: newest).verdict
+    ) -> GaleraNodeVerdict {
+        GaleraNodeAssessment(healthyNode(change), expected: siteA, newestConfID: newest).verdict
     }
 
     @Test func eachStateHasItsVerdict() {
@@ -47,6 +47,6 @@ struct EndpointVerdictTests {
             $0.isPrimaryComponent = false
             $0.isReady = false
         }
-        #expect(EndpointAssessment(starting, expected: siteA).verdict == .nonPrimary)
+        #expect(GaleraNodeAssessment(starting, expected: siteA).verdict == .nonPrimary)
     }
 }

@@ -17,4 +17,4 @@ func healthyNode(
     return seen
 }
 
-let siteA = GaleraIdentity(stateID: "cluster-a", domain: 1, baseline: "")
+let siteA = GaleraClusterIdentity(stateID: "cluster-a", domain: 1, baseline: "")

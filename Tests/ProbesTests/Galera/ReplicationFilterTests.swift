@@ -17,6 +17,6 @@ import Testing
         #expect(found[0].remedy.hasPrefix("remove wolfscale.replicate_ignore_db"))
         #expect(found[1].remedy.hasPrefix("run SET GLOBAL slave_exec_mode = STRICT"))
         #expect(found[2].remedy.hasSuffix("restart the node"))
-        #expect(EndpointAssessment(healthyNode { $0.filters = found }, expected: siteA).verdict == .degraded)
+        #expect(GaleraNodeAssessment(healthyNode { $0.filters = found }, expected: siteA).verdict == .degraded)
     }
 }

@@ -14,10 +14,10 @@ import Testing
     }
 
     private func ends(_ source: String, _ sourcePort: UInt16, _ destination: String, _ port: UInt16)
-        -> ConnectionEndpoints?
+        -> TCPAddressPair?
     {
         guard let source = IPAddress(source), let destination = IPAddress(destination) else { return nil }
-        return ConnectionEndpoints(
+        return TCPAddressPair(
             source: source, sourcePort: sourcePort, destination: destination, destinationPort: port)
     }
 

@@ -16,9 +16,9 @@ import Testing
     /// Gives the bytes in pieces of that size; what comes out, no part of it larger than `partBytesMax`.
     private func decode(
         _ bytes: [UInt8], pieceBytes: Int = .max, partBytesMax: Int = 1 << 16, limit: Int = .max
-    ) throws(CompressionError) -> [UInt8] {
-        var decoder = CompressedFrameDecoder(tools: tools)
-        var numbers = FrameSequenceNumbers()
+    ) throws(CompressedPacketError) -> [UInt8] {
+        var decoder = CompressedPacketDecoder(tools: tools)
+        var numbers = CompressedPacketSequence()
         var held = ByteBuffer()
         var plain: [UInt8] = []
         var rest = bytes[...]
@@ -73,8 +73,8 @@ import Testing
 
     /// What an encoder makes of packets that come in pieces of that size.
     private func encode(_ packets: [[UInt8]], pieceBytes: Int, flushes: Bool) -> [[UInt8]] {
-        var encoder = CompressedFrameEncoder(tools: tools)
-        var numbers = FrameSequenceNumbers()
+        var encoder = CompressedPacketEncoder(tools: tools)
+        var numbers = CompressedPacketSequence()
         var frames: [[UInt8]] = []
         var rest = whole(packets)[...]
         while !rest.isEmpty {
@@ -110,7 +110,7 @@ import Testing
             for frame in frames {
                 // Alone it consists of whole packets.
                 var plain = ByteBuffer(bytes: try decode([frame[0], frame[1], frame[2], 0] + frame[4...]))
-                var packets = PacketDecoder(payloadBytesMax: 1 << 24)
+                var packets = MySQLPacketDecoder(payloadBytesMax: 1 << 24)
                 while try packets.next(from: &plain) != nil {}
                 #expect(plain.readableBytes == 0, "sizes \(sizes), round \(round)")
             }
@@ -152,19 +152,19 @@ import Testing
         #expect(try decode(claiming(60_000)) == plain)
         for claim in [1, 59_999, 60_001, 0xFF_FFFF] {
             for pieceBytes in [1, 10, .max] {
-                #expect(throws: CompressionError.self) { try decode(claiming(claim), pieceBytes: pieceBytes) }
+                #expect(throws: CompressedPacketError.self) { try decode(claiming(claim), pieceBytes: pieceBytes) }
             }
         }
-        #expect(throws: CompressionError.self) { try decode([0, 0, 0, 0, 10, 0, 0]) }
-        #expect(throws: CompressionError.self) { try decode([4, 0, 0, 0, 10, 0, 0, 1, 2, 3, 4]) }
+        #expect(throws: CompressedPacketError.self) { try decode([0, 0, 0, 0, 10, 0, 0]) }
+        #expect(throws: CompressedPacketError.self) { try decode([4, 0, 0, 0, 10, 0, 0, 1, 2, 3, 4]) }
         // The stream's end comes before the frame's.
         var longer = honest
         longer[0] += 1
-        #expect(throws: CompressionError.self) { try decode(longer + [0]) }
+        #expect(throws: CompressedPacketError.self) { try decode(longer + [0]) }
         // And after it.
         var shorter = honest
         shorter[0] -= 1
-        #expect(throws: CompressionError.self) { try decode(shorter) }
+        #expect(throws: CompressedPacketError.self) { try decode(shorter) }
     }
 
     @Test func anEmptyFrameIsNothing() throws {
@@ -188,7 +188,7 @@ import Testing
     }
 
     @Test func numbersAreChecked() throws {
-        var numbers = FrameSequenceNumbers()
+        var numbers = CompressedPacketSequence()
         try numbers.received(0)
         try numbers.received(1)
         numbers.commandBegins()
@@ -199,11 +199,11 @@ import Testing
         try numbers.received(0)
         numbers.commandBegins()
         #expect(numbers.takeNext() == 1)
-        #expect(throws: CompressionError.outOfOrder(9)) { try numbers.received(9) }
+        #expect(throws: CompressedPacketError.outOfOrder(9)) { try numbers.received(9) }
     }
 
     @Test func anAnswerIsNumberedFromItsOwnCommand() throws {
-        var numbers = FrameSequenceNumbers()
+        var numbers = CompressedPacketSequence()
         try numbers.received(0)
         numbers.commandBegins()
         #expect(numbers.takeNext() == 1)
@@ -224,7 +224,7 @@ import Testing
         let count = PacketFraming.payloadBytesMax
         let large = [0xFF, 0xFF, 0xFF, 0] + [UInt8](repeating: 9, count: count)
         var input = ByteBuffer(bytes: large + large + [1, 0, 0, 0, 9, 5])
-        var counter = PacketStreamScanner(until: .shortPacket, numbersFrom: 0)
+        var counter = PacketBoundaryScanner(until: .shortPacket, numbersFrom: 0)
         var taken = ByteBuffer()
         while !counter.isEnded {
             var piece = input.readSlice(length: min(1 << 20, input.readableBytes)) ?? ByteBuffer()

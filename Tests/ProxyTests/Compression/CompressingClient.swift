@@ -9,14 +9,14 @@ final class CompressingClient {
     let raw: RawClient
     private(set) var wireBytes = 0
     private let tools = ZlibStreamPool()
-    private var decoder: CompressedFrameDecoder
-    private var numbers = FrameSequenceNumbers()
+    private var decoder: CompressedPacketDecoder
+    private var numbers = CompressedPacketSequence()
     private var received = ByteBuffer()
     private var plain = ByteBuffer()
 
     init(port: Int) throws {
         raw = try RawClient(port: port)
-        decoder = CompressedFrameDecoder(tools: tools)
+        decoder = CompressedPacketDecoder(tools: tools)
     }
 
     func login(as user: String = "bare") async throws {
@@ -37,7 +37,7 @@ final class CompressingClient {
 
     /// The payload of the next packet; empty when the other side has closed.
     func packet() async throws -> [UInt8] {
-        var packets = PacketDecoder(payloadBytesMax: 0xFF_FFFE)
+        var packets = MySQLPacketDecoder(payloadBytesMax: 0xFF_FFFE)
         while true {
             if let packet = try packets.next(from: &plain) { return Array(buffer: packet.payload) }
             guard try await more() else { return [] }
@@ -76,7 +76,7 @@ final class CompressingClient {
             return try decoder.next(from: &received, numbers: &numbers, plainBytesMax: 1 << 16)
         } catch  where error == .outOfOrder(1) {
             (decoder, received) = before
-            numbers = FrameSequenceNumbers()
+            numbers = CompressedPacketSequence()
             return try decoder.next(from: &received, numbers: &numbers, plainBytesMax: 1 << 16)
         }
     }

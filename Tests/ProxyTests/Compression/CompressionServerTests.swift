@@ -72,8 +72,8 @@ import Testing
             let command = CompressingClient.compressed(CompressingClient.packet([3] + Array("DO 1".utf8)), number: 0)
             client.raw.send(command + command + command)
             for _ in 1...3 {
-                let header = try await client.raw.exactly(CompressedFraming.headerBytes)
-                try #require(header.count == CompressedFraming.headerBytes)
+                let header = try await client.raw.exactly(MySQLCompressedProtocol.headerBytes)
+                try #require(header.count == MySQLCompressedProtocol.headerBytes)
                 let payload = try await client.raw.exactly(Int(header[0]))
                 // An OK packet alone, not compressed.
                 #expect(Array(header[1...]) == [0, 0, 1, 0, 0, 0])

@@ -16,16 +16,16 @@ import Testing
         let disk = SimulatedDisk()
         let identity = MemberIdentity(
             clusterName: "c", clusterID: "c-1", nodeID: "n1", number: NodeNumber(1), clusterSecret: [1])
-        try StoredLog.adopt(
+        try OpenedRaftLog.adopt(
             LogMetadata(
-                log: LogID(1), identity: identity,
+                log: LogIncarnationID(1), identity: identity,
                 membership: MembershipRecord(position: .zero, membership: Self.members)),
             in: SimulatedLog.directory, disk: disk)
         return disk
     }
 
     private func open(_ disk: SimulatedDisk, as node: UInt16 = 1) throws -> ReplicatedLog {
-        let stored = try StoredLog.open(
+        let stored = try OpenedRaftLog.open(
             SimulatedLog.directory, options: .small, logger: quiet, disk: disk, hasWriterThread: false
         ) { _ in }
         return try ReplicatedLog(
@@ -41,9 +41,11 @@ import Testing
     }
 
     /// An append of the leader, node 2, with one entry.
-    private func append(_ lsn: UInt64, term: UInt64 = 1, _ entry: Entry = .noOp) throws -> (RaftMessage, [Batch]) {
-        let prev = LogPosition(lsn: LSN(lsn - 1), term: lsn == 1 ? .zero : Term(1))
-        let batch = try Batch.encode([entry], first: LSN(lsn), term: Term(term), codec: .none)
+    private func append(_ lsn: UInt64, term: UInt64 = 1, _ entry: RaftLogEntry = .noOp) throws -> (
+        RaftMessage, [LogBatch]
+    ) {
+        let prev = RaftLogPosition(lsn: LSN(lsn - 1), term: lsn == 1 ? .zero : Term(1))
+        let batch = try LogBatch.encode([entry], first: LSN(lsn), term: Term(term), codec: .none)
         return (.append(AppendEntries(term: Term(term), prev: prev, batches: [], commit: LSN(lsn - 1))), [batch])
     }
 
@@ -118,7 +120,7 @@ import Testing
         let disk = try disk()
         let log = try open(disk)
         let four = Self.members.setting(Member(id: "n4", number: NodeNumber(4), role: .learner, address: "n4:1"))
-        for (message, batches) in [try append(1), try append(2, try Entry(membership: four))] {
+        for (message, batches) in [try append(1), try append(2, try RaftLogEntry(membership: four))] {
             _ = try log.receive(message, batches: batches, from: NodeNumber(2), now: at(1))
             let notice = try #require(log.entries.writeInline(bytesMax: .max))
             _ = log.durable(notice, now: at(1))
@@ -139,7 +141,7 @@ import Testing
         let log = try open(disk)
         let four = Self.members.setting(Member(id: "n4", number: NodeNumber(4), role: .learner, address: "n4:1"))
         for lsn in UInt64(1)...40 {
-            let entry = lsn == 2 ? try Entry(membership: four) : Sample.transaction(lsn, size: 900)
+            let entry = lsn == 2 ? try RaftLogEntry(membership: four) : Sample.transaction(lsn, size: 900)
             let (message, batches) = try append(lsn, entry)
             _ = try log.receive(message, batches: batches, from: NodeNumber(2), now: at(1))
             _ = log.durable(try #require(log.entries.writeInline(bytesMax: .max)), now: at(1))
@@ -154,9 +156,10 @@ import Testing
     /// Whatever the moment of the crash, the log is the old one or begins at the baseline.
     @Test func aBaselineIsInstalledWhollyOrNotAtAll() throws {
         let state = try #require(GTIDState("0-1-900"))
-        let baseline = Baseline(
-            position: LogPosition(lsn: LSN(1_000), term: Term(3)),
-            membership: MembershipRecord(position: LogPosition(lsn: LSN(990), term: Term(3)), membership: Self.members),
+        let baseline = RaftSnapshotMetadata(
+            position: RaftLogPosition(lsn: LSN(1_000), term: Term(3)),
+            membership: MembershipRecord(
+                position: RaftLogPosition(lsn: LSN(990), term: Term(3)), membership: Self.members),
             state: state)
         var outcomes: Set<LSN> = []
         for operation in 0..<60 {
@@ -186,15 +189,15 @@ import Testing
         let log = try SimulatedLog()
         try log.append(Sample.transactions(1...3))
         log.log.close()
-        #expect(try StoredLog.contents(of: SimulatedLog.directory, disk: log.disk) == .orphanedSegments)
+        #expect(try OpenedRaftLog.contents(of: SimulatedLog.directory, disk: log.disk) == .orphanedSegments)
         #expect(throws: WALError.self) { try open(log.disk) }
-        #expect(try StoredLog.contents(of: SimulatedLog.directory, disk: SimulatedDisk()) == .nothing)
-        #expect(try StoredLog.contents(of: SimulatedLog.directory, disk: disk()) == .log)
+        #expect(try OpenedRaftLog.contents(of: SimulatedLog.directory, disk: SimulatedDisk()) == .nothing)
+        #expect(try OpenedRaftLog.contents(of: SimulatedLog.directory, disk: disk()) == .log)
     }
 
     @Test func damagedMetadataIsNotTakenForAnother() throws {
         let disk = try disk()
-        let path = SimulatedLog.directory + "/" + MetadataFile.name
+        let path = SimulatedLog.directory + "/" + RaftMetadataFile.name
         let whole = try #require(disk.contents(path))
         var random = SplitMix64(seed: 5)
         for _ in 0..<300 {
@@ -211,7 +214,7 @@ import Testing
         let disk = try disk()
         let log = try open(disk)
         let five = Self.members.setting(Member(id: "n5", number: NodeNumber(5), role: .voter, address: "n5:1"))
-        let record = MembershipRecord(position: LogPosition(lsn: LSN(70), term: Term(2)), membership: five)
+        let record = MembershipRecord(position: RaftLogPosition(lsn: LSN(70), term: Term(2)), membership: five)
         #expect(log.updateMembership(record) && !log.updateMembership(record))
         #expect(log.membership == five && log.raft.membership == Self.members)
         writeMetadata(log)
@@ -225,9 +228,9 @@ import Testing
         let identity = MemberIdentity(
             clusterName: "c", clusterID: "c-1", nodeID: "n4", number: NodeNumber(4), clusterSecret: [1])
         let joined = Self.members.setting(Member(id: "n4", number: NodeNumber(4), role: .learner, address: "n4:1"))
-        try StoredLog.join(
-            in: SimulatedLog.directory, log: LogID(4), identity: identity,
-            membership: MembershipRecord(position: LogPosition(lsn: LSN(7), term: Term(1)), membership: joined),
+        try OpenedRaftLog.join(
+            in: SimulatedLog.directory, log: LogIncarnationID(4), identity: identity,
+            membership: MembershipRecord(position: RaftLogPosition(lsn: LSN(7), term: Term(1)), membership: joined),
             disk: disk)
         let log = try open(disk.powerLost(seed: 1), as: 4)
         #expect(log.membership == joined && log.entries.last == .zero)

@@ -10,7 +10,7 @@ import Testing
     private func digest(_ bytes: ByteBuffer) {
         var wire = bytes
         do {
-            let batch = try Batch(parsing: &wire, bytesMax: 1 << 20)
+            let batch = try LogBatch(parsing: &wire, bytesMax: 1 << 20)
             _ = batch.last
             _ = batch.gtid(at: batch.last)
             _ = try batch.entries()
@@ -36,12 +36,12 @@ import Testing
             for mask in [UInt8(1), 0x40, 0xFF] {
                 var bytes = batch.bytes
                 bytes.setInteger((bytes.getInteger(at: offset) ?? 0) ^ mask, at: offset)
-                #expect(throws: WALError.self) { try Batch(parsing: &bytes, bytesMax: .max) }
+                #expect(throws: WALError.self) { try LogBatch(parsing: &bytes, bytesMax: .max) }
             }
         }
         for length in 0..<batch.bytes.readableBytes {
             var bytes = try #require(batch.bytes.getSlice(at: 0, length: length))
-            #expect(throws: WALError.self) { try Batch(parsing: &bytes, bytesMax: .max) }
+            #expect(throws: WALError.self) { try LogBatch(parsing: &bytes, bytesMax: .max) }
         }
     }
 

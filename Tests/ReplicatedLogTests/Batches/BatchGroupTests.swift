@@ -7,7 +7,7 @@ import Testing
 /// Several batches on their way over a compressing link.
 @Suite struct BatchGroupTests {
     /// Takes the last byte of each body out.
-    private struct LastBytes: EntryBodySplitter {
+    private struct LastBytes: ColumnarEntrySplitter {
         private var taken = ByteBuffer()
         mutating func split(_ body: ByteBuffer, to output: inout ByteBuffer) -> Bool {
             guard let last = body.readableBytesView.last, last % 3 != 0 else { return false }
@@ -17,7 +17,7 @@ import Testing
         }
         mutating func streams() -> [ByteBuffer] { [taken] }
     }
-    private struct LastBytesAgain: EntryBodyJoiner {
+    private struct LastBytesAgain: ColumnarEntryJoiner {
         private var streams: ByteBuffer
         init?(_ streams: ByteBuffer) { self.streams = streams }
         mutating func join(_ length: Int, from input: inout ByteBuffer, to output: inout ByteBuffer) -> Bool {
@@ -30,13 +30,13 @@ import Testing
         }
     }
 
-    private func batches(_ random: inout SplitMix64) throws -> [Batch] {
+    private func batches(_ random: inout SplitMix64) throws -> [LogBatch] {
         var first: UInt64 = 1
         return try (0..<Int.random(in: 1...5, using: &random)).map { _ in
             let entries = (0..<UInt64.random(in: 1...20, using: &random)).map { number in
-                Entry.transaction(
+                RaftLogEntry.transaction(
                     Sample.gtid(first + number),
-                    source: SourcePosition(file: "binlog.000001", offset: 900 * (first + number)),
+                    source: SourceBinlogPosition(file: "binlog.000001", offset: 900 * (first + number)),
                     events: Sample.body(Int.random(in: 0...900, using: &random), salt: first + number))
             }
             defer { first += UInt64(entries.count) }
@@ -44,16 +44,20 @@ import Testing
         }
     }
 
-    private func wire(_ batches: [Batch]) throws -> ByteBuffer {
-        try BatchGroup.write(batches, LastBytes()).reduce(into: ByteBuffer()) { $0.writeImmutableBuffer($1) }
+    private func wire(_ batches: [LogBatch]) throws -> ByteBuffer {
+        try ColumnarBatchCodec.write(batches, LastBytes()).reduce(into: ByteBuffer()) { $0.writeImmutableBuffer($1) }
     }
 
     @Test(arguments: Fuzz.seeds(60)) func batchesComeBackByteForByte(seed: UInt64) throws {
         var random = SplitMix64(seed: seed)
         let batches = try batches(&random)
         let wire = try wire(batches)
-        #expect(BatchGroup.hasMagic(wire) && !TrimmedBatch.hasMagic(wire) && !BatchGroup.hasMagic(batches[0].bytes))
-        #expect(try BatchGroup.read(wire, LastBytesAgain.self) == batches.map { try $0.recoded(.none) }, "seed \(seed)")
+        #expect(
+            ColumnarBatchCodec.hasMagic(wire) && !CompactBatchCodec.hasMagic(wire)
+                && !ColumnarBatchCodec.hasMagic(batches[0].bytes))
+        #expect(
+            try ColumnarBatchCodec.read(wire, LastBytesAgain.self) == batches.map { try $0.recoded(.none) },
+            "seed \(seed)")
     }
 
     @Test(arguments: Fuzz.seeds(400)) func damageIsFoundAndNeverTraps(seed: UInt64) throws {
@@ -65,11 +69,11 @@ import Testing
         if Bool.random(using: &random) {
             wire = wire.getSlice(at: 0, length: Int.random(in: place..<wire.writerIndex, using: &random)) ?? wire
         }
-        #expect(throws: WALError.self, "seed \(seed)") { try BatchGroup.read(wire, LastBytesAgain.self) }
+        #expect(throws: WALError.self, "seed \(seed)") { try ColumnarBatchCodec.read(wire, LastBytesAgain.self) }
     }
 
     @Test func aGroupBeyondTheBoundIsRefused() throws {
         let wire = try wire([try Sample.transactions(1...20), try Sample.transactions(21...40)])
-        #expect(throws: WALError.self) { try BatchGroup.read(wire, bytesMax: 500, LastBytesAgain.self) }
+        #expect(throws: WALError.self) { try ColumnarBatchCodec.read(wire, bytesMax: 500, LastBytesAgain.self) }
     }
 }

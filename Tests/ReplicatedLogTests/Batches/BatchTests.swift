@@ -11,12 +11,12 @@ import Testing
             Sample.transaction(1, domain: 5, size: 3000),
             .transaction(Sample.gtid(10, server: 2), events: ByteBuffer(string: "no source")),
             .transaction(
-                Sample.gtid(11, server: 2), source: SourcePosition(file: "binlog.000002", offset: .max),
+                Sample.gtid(11, server: 2), source: SourceBinlogPosition(file: "binlog.000002", offset: .max),
                 events: ByteBuffer()),
         ]
-        let batch = try Batch.encode(entries, first: LSN(100), term: Term(3), codec: codec)
+        let batch = try LogBatch.encode(entries, first: LSN(100), term: Term(3), codec: codec)
         var wire = batch.bytes
-        let parsed = try Batch(parsing: &wire, bytesMax: 1 << 20)
+        let parsed = try LogBatch(parsing: &wire, bytesMax: 1 << 20)
         #expect(wire.readableBytes == 0)
         #expect(parsed == batch)
         #expect(try parsed.entries() == entries)
@@ -35,7 +35,7 @@ import Testing
 
     @Test func everyKindStandsAlone() throws {
         let gtid = Sample.gtid(1)
-        let kinds: [(Entry, BatchKind)] = [
+        let kinds: [(RaftLogEntry, LogBatchKind)] = [
             (.noOp, .noOp), (.membership(ByteBuffer(string: "{}")), .membership),
             (.fragment(.first, of: gtid, events: Sample.body(10)), .fragmentFirst),
             (.fragment(.middle, of: gtid, events: Sample.body(10)), .fragmentMiddle),
@@ -65,23 +65,28 @@ import Testing
     @Test func refusesWhatCannotBeABatch() throws {
         #expect(throws: WALError.invalidEntries("there are none")) { try Sample.batch(1, []) }
         #expect(throws: WALError.self) { try Sample.batch(0, [.noOp]) }
-        #expect(throws: WALError.self) { try Sample.batch(1, [Entry(kind: .transaction, body: ByteBuffer())]) }
+        #expect(throws: WALError.self) { try Sample.batch(1, [RaftLogEntry(kind: .transaction, body: ByteBuffer())]) }
         #expect(throws: WALError.self) {
-            try Sample.batch(1, [Entry(kind: .fragment, gtid: Sample.gtid(1), body: ByteBuffer())])
+            try Sample.batch(1, [RaftLogEntry(kind: .fragment, gtid: Sample.gtid(1), body: ByteBuffer())])
         }
         #expect(throws: WALError.self) {
-            try Sample.batch(1, [Entry(kind: .noOp, gtid: Sample.gtid(1), body: ByteBuffer())])
+            try Sample.batch(1, [RaftLogEntry(kind: .noOp, gtid: Sample.gtid(1), body: ByteBuffer())])
         }
-        let tooMany = (0...UInt64(Batch.entriesMax)).map { Sample.transaction($0, size: 0) }
+        let tooMany = (0...UInt64(LogBatch.entriesMax)).map { Sample.transaction($0, size: 0) }
         #expect(
-            throws: WALError.tooLarge(what: "entries in a batch", actual: Batch.entriesMax + 1, limit: Batch.entriesMax)
+            throws: WALError.tooLarge(
+                what: "entries in a batch", actual: LogBatch.entriesMax + 1, limit: LogBatch.entriesMax)
         ) { try Sample.batch(1, tooMany) }
         let name = String(repeating: "n", count: 256)
         #expect(throws: WALError.self) {
             try Sample.batch(
-                1, [.transaction(Sample.gtid(1), source: SourcePosition(file: name, offset: 4), events: ByteBuffer())])
+                1,
+                [
+                    .transaction(
+                        Sample.gtid(1), source: SourceBinlogPosition(file: name, offset: 4), events: ByteBuffer())
+                ])
         }
-        let huge = ByteBuffer(repeating: 0, count: Batch.rawBytesMax)
+        let huge = ByteBuffer(repeating: 0, count: LogBatch.rawBytesMax)
         #expect(throws: WALError.self) { try Sample.batch(1, [.transaction(Sample.gtid(1), events: huge)]) }
     }
 
@@ -90,10 +95,10 @@ import Testing
         var wire = batch.bytes
         let size = wire.readableBytes
         #expect(throws: WALError.invalidBatch(.tooLarge(bytes: size, limit: size - 1))) {
-            try Batch(parsing: &wire, bytesMax: size - 1)
+            try LogBatch(parsing: &wire, bytesMax: size - 1)
         }
         #expect(wire.readableBytes == size)
-        _ = try Batch(parsing: &wire, bytesMax: size)
+        _ = try LogBatch(parsing: &wire, bytesMax: size)
     }
 
     @Test func severalBatchesFollowEachOther() throws {
@@ -103,9 +108,9 @@ import Testing
         var wire = ByteBuffer(string: "before")
         wire.moveReaderIndex(forwardBy: 6)
         for batch in batches { wire.writeImmutableBuffer(batch.bytes) }
-        for batch in batches { #expect(try Batch(parsing: &wire, bytesMax: .max) == batch) }
+        for batch in batches { #expect(try LogBatch(parsing: &wire, bytesMax: .max) == batch) }
         #expect(throws: WALError.invalidBatch(.incomplete(needed: 12, available: 0))) {
-            try Batch(parsing: &wire, bytesMax: .max)
+            try LogBatch(parsing: &wire, bytesMax: .max)
         }
     }
 }

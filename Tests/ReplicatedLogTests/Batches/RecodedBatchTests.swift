@@ -16,7 +16,7 @@ import Testing
         let wire = try stored.recoded(.none)
         #expect(wire.header.codec == .none)
         var bytes = wire.bytes
-        let received = try Batch(parsing: &bytes, bytesMax: 1 << 20)
+        let received = try LogBatch(parsing: &bytes, bytesMax: 1 << 20)
         #expect(try received.entries() == entries)
         #expect(try received.recoded(.lz4).bytes == stored.bytes, "seed \(seed)")
         #expect(try received.recoded(.none) == wire)
@@ -33,7 +33,7 @@ import Testing
     @Test func damageBeforeTheWayIsFoundAfterIt() throws {
         var bytes = try Sample.transactions(1...20).recoded(.none).bytes
         bytes.setInteger(UInt8(0xFF), at: bytes.writerIndex - 10)
-        #expect(throws: WALError.self) { try Batch(parsing: &bytes, bytesMax: 1 << 20) }
+        #expect(throws: WALError.self) { try LogBatch(parsing: &bytes, bytesMax: 1 << 20) }
     }
 
     @Test func theBytesAfterAPositionAreKnown() throws {

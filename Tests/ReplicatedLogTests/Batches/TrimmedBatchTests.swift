@@ -7,7 +7,7 @@ import Testing
 /// A batch on its way over a compressing link.
 @Suite struct TrimmedBatchTests {
     /// Leaves a body's last byte out when it is the sum of the others; else it has no shorter form.
-    private struct Sums: EntryBodyTrimmer {
+    private struct Sums: EntryRedundancyTrimmer {
         mutating func trim(_ body: ByteBuffer, to output: inout ByteBuffer) -> Bool {
             guard let last = body.readableBytesView.last,
                 body.readableBytesView.dropLast().reduce(0, &+) == last
@@ -23,14 +23,14 @@ import Testing
         }
     }
 
-    private func entries(_ random: inout SplitMix64) -> [Entry] {
+    private func entries(_ random: inout SplitMix64) -> [RaftLogEntry] {
         var offset: UInt64 = 1_000
         return (1...UInt64.random(in: 1...40, using: &random)).map { number in
             var body = Sample.body(Int.random(in: 0...2_000, using: &random), salt: number)
             if Bool.random(using: &random) { body.writeInteger(body.readableBytesView.reduce(0, &+)) }
             offset += UInt64(body.readableBytes)
             let file = "binlog.00000\(1 + number / 20)"
-            let source = number % 7 == 0 ? nil : SourcePosition(file: file, offset: offset)
+            let source = number % 7 == 0 ? nil : SourceBinlogPosition(file: file, offset: offset)
             return .transaction(Sample.gtid(number), source: source, events: body)
         }
     }
@@ -42,16 +42,16 @@ import Testing
     {
         var random = SplitMix64(seed: seed)
         let batch = try Sample.batch(1, entries(&random), term: 3, codec: codec)
-        let wire = try TrimmedBatch.write(batch, Sums.self)
-        #expect(TrimmedBatch.hasMagic(wire) && !TrimmedBatch.hasMagic(batch.bytes))
-        let received = try TrimmedBatch.read(wire, bytesMax: 1 << 20, Sums.self)
+        let wire = try CompactBatchCodec.write(batch, Sums.self)
+        #expect(CompactBatchCodec.hasMagic(wire) && !CompactBatchCodec.hasMagic(batch.bytes))
+        let received = try CompactBatchCodec.read(wire, bytesMax: 1 << 20, Sums.self)
         #expect(received == (try batch.recoded(.none)), "seed \(seed)")
         #expect(try received.recoded(.lz4).bytes == batch.recoded(.lz4).bytes)
     }
 
     @Test(arguments: Fuzz.seeds(30)) func damageIsFoundAndNeverTraps(seed: UInt64) throws {
         var random = SplitMix64(seed: seed)
-        let intact = try TrimmedBatch.write(try Sample.batch(1, entries(&random)), Sums.self)
+        let intact = try CompactBatchCodec.write(try Sample.batch(1, entries(&random)), Sums.self)
         for _ in 0..<10 {
             var wire = intact
             let place = Int.random(in: 0..<wire.writerIndex, using: &random)
@@ -61,13 +61,13 @@ import Testing
                 wire = wire.getSlice(at: 0, length: Int.random(in: place..<wire.writerIndex, using: &random)) ?? wire
             }
             #expect(throws: WALError.self, "seed \(seed)") {
-                try TrimmedBatch.read(wire, bytesMax: 1 << 20, Sums.self)
+                try CompactBatchCodec.read(wire, bytesMax: 1 << 20, Sums.self)
             }
         }
     }
 
     @Test func aBatchBeyondTheBoundIsRefused() throws {
-        let wire = try TrimmedBatch.write(try Sample.transactions(1...20), Sums.self)
-        #expect(throws: WALError.self) { try TrimmedBatch.read(wire, bytesMax: 500, Sums.self) }
+        let wire = try CompactBatchCodec.write(try Sample.transactions(1...20), Sums.self)
+        #expect(throws: WALError.self) { try CompactBatchCodec.read(wire, bytesMax: 500, Sums.self) }
     }
 }

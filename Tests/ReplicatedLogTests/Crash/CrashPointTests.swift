@@ -17,7 +17,7 @@ import Testing
     private static let batchCount: UInt64 = 17
 
     /// By term and LSN.
-    private let batches: [[Batch]]
+    private let batches: [[LogBatch]]
 
     init() throws {
         batches = try (UInt64(0)...3).map { term in
@@ -27,7 +27,7 @@ import Testing
         }
     }
 
-    private func batch(_ number: UInt64, term: UInt64 = 1) -> Batch { batches[Int(term)][Int(number)] }
+    private func batch(_ number: UInt64, term: UInt64 = 1) -> LogBatch { batches[Int(term)][Int(number)] }
 
     /// Rolls several segments, cuts into the middle of a full one, goes on in another term, and purges.
     private func script(_ disk: SimulatedDisk, _ expectation: inout Expectation) throws {

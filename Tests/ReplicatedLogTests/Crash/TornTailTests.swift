@@ -9,7 +9,7 @@ import Testing
 @Suite struct TornTailTests {
     private struct Layout {
         let bytes: [UInt8]
-        let batches: [Batch]
+        let batches: [LogBatch]
         /// Where each batch begins, and where the last one ends.
         let offsets: [Int]
     }
@@ -32,7 +32,7 @@ import Testing
     }
 
     /// Opens a log of these bytes and returns the last entry and whether something was cut.
-    private func recover(_ bytes: [UInt8], committed: LSN = .zero) throws(WALError) -> RecoveryReport {
+    private func recover(_ bytes: [UInt8], committed: LSN = .zero) throws(WALError) -> WALRecoveryReport {
         let disk = SimulatedDisk()
         disk.put(SimulatedLog.path(1), bytes)
         let log = try SimulatedLog(disk, committed: committed)

@@ -13,9 +13,9 @@ struct EntryGenerator {
     /// After a cut or a crash.
     mutating func forget() { fragments = nil }
 
-    mutating func nextBatch(after model: LogModel) throws(WALError) -> (Batch, [Entry]) {
+    mutating func nextBatch(after model: LogModel) throws(WALError) -> (LogBatch, [RaftLogEntry]) {
         var term = max(model.lastTerm, Term(1))
-        var entries: [Entry]
+        var entries: [RaftLogEntry]
         let dice = random.int(0...99)
         if let (gtid, left) = fragments, dice < 80 {
             fragments = left > 1 ? (gtid, left - 1) : nil
@@ -26,7 +26,7 @@ struct EntryGenerator {
             entries = [.noOp]
         } else if dice < 16 {
             let member = Member(id: "n\(random.int(0...999))", number: NodeNumber(1), role: .voter, address: "")
-            entries = [try Entry(membership: Membership([member]))]
+            entries = [try RaftLogEntry(membership: Membership([member]))]
         } else if dice < 30 {
             let gtid = next(model.state(through: model.last))
             fragments = (gtid, random.int(1...6))
@@ -42,7 +42,7 @@ struct EntryGenerator {
             }
         }
         let codec: CompressionCodec = random.chance(50) ? .lz4 : .none
-        return (try Batch.encode(entries, first: model.last.next, term: term, codec: codec), entries)
+        return (try LogBatch.encode(entries, first: model.last.next, term: term, codec: codec), entries)
     }
 
     /// The next sequence number of some domain, from some server, sometimes with a gap before it.
@@ -53,8 +53,8 @@ struct EntryGenerator {
         return GTID(domain: domain, server: UInt32(random.int(1...3)), sequence: last + gap)
     }
 
-    private mutating func source() -> SourcePosition {
-        SourcePosition(file: "binlog.00000\(random.int(1...3))", offset: UInt64(random.int(4...1_000_000)))
+    private mutating func source() -> SourceBinlogPosition {
+        SourceBinlogPosition(file: "binlog.00000\(random.int(1...3))", offset: UInt64(random.int(4...1_000_000)))
     }
 
     private mutating func body(_ sizeMax: Int) -> ByteBuffer {

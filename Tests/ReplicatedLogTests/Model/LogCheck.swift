@@ -10,7 +10,7 @@ struct LogCheck {
     let model: LogModel
     let comment: Comment
 
-    func recovery(_ recovery: RecoveryReport) throws {
+    func recovery(_ recovery: WALRecoveryReport) throws {
         #expect(recovery.base == model.base.position.lsn, comment)
         #expect(recovery.baseTerm == model.base.position.term, comment)
         #expect(recovery.last == model.last, comment)
@@ -38,7 +38,7 @@ struct LogCheck {
         let start = model.items.randomElement(using: &random)?.lsn ?? model.last
         let expected = model.batches.filter { $0.last >= start }
         let bytesMax = random.int(1...20_000)
-        var found: [Batch] = []
+        var found: [LogBatch] = []
         var from = start
         while true {
             let batches = try log.read(from: from, bytesMax: bytesMax)
@@ -53,7 +53,7 @@ struct LogCheck {
         if let cached = log.cached(from: start, bytesMax: bytesMax) {
             #expect(cached.elementsEqual(expected.prefix(cached.count)), comment)
         }
-        var headers: [BatchHeader] = []
+        var headers: [LogBatchHeader] = []
         while (headers.last?.last ?? start.previous) < model.last {
             headers += try log.headers(from: headers.last?.last.next ?? start, limit: random.int(1...20))
         }

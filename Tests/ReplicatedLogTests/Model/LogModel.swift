@@ -8,7 +8,7 @@ struct LogModel {
     struct Item {
         let lsn: LSN
         let term: Term
-        let entry: Entry
+        let entry: RaftLogEntry
     }
 
     /// A transaction that the log has whole, or not (yet).
@@ -23,7 +23,7 @@ struct LogModel {
     var base = LogModel.base(.zero, .zero, GTIDState())
     /// A fragmented transaction whose beginning was purged: only a crash can leave that.
     private var headless: (gtid: GTID, term: Term, first: LSN)?
-    private(set) var batches: [Batch] = []
+    private(set) var batches: [LogBatch] = []
     private(set) var items: [Item] = []
 
     var last: LSN { items.last?.lsn ?? base.position.lsn }
@@ -31,7 +31,7 @@ struct LogModel {
     /// Where the log can be cut.
     var boundaries: [LSN] { [base.position.lsn] + batches.map(\.last) }
 
-    mutating func append(_ batch: Batch, _ entries: [Entry]) {
+    mutating func append(_ batch: LogBatch, _ entries: [RaftLogEntry]) {
         batches.append(batch)
         for (index, entry) in entries.enumerated() {
             items.append(Item(lsn: batch.first + index, term: batch.term, entry: entry))
@@ -105,9 +105,11 @@ struct LogModel {
         return state
     }
 
-    var termRuns: [TermRun] {
-        var runs: [TermRun] = []
-        for item in items where item.term != runs.last?.term { runs.append(TermRun(first: item.lsn, term: item.term)) }
+    var termRuns: [RaftTermStart] {
+        var runs: [RaftTermStart] = []
+        for item in items where item.term != runs.last?.term {
+            runs.append(RaftTermStart(first: item.lsn, term: item.term))
+        }
         return runs
     }
 
@@ -115,15 +117,15 @@ struct LogModel {
         get throws {
             try batches.compactMap { batch in
                 try batch.membership().map {
-                    MembershipRecord(position: LogPosition(lsn: batch.first, term: batch.term), membership: $0)
+                    MembershipRecord(position: RaftLogPosition(lsn: batch.first, term: batch.term), membership: $0)
                 }
             }
         }
     }
 
-    static func base(_ lsn: LSN, _ term: Term, _ state: GTIDState) -> Baseline {
-        Baseline(
-            position: LogPosition(lsn: lsn, term: term),
+    static func base(_ lsn: LSN, _ term: Term, _ state: GTIDState) -> RaftSnapshotMetadata {
+        RaftSnapshotMetadata(
+            position: RaftLogPosition(lsn: lsn, term: term),
             membership: MembershipRecord(position: .zero, membership: Membership()), state: state)
     }
 }

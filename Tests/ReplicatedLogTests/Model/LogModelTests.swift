@@ -102,7 +102,7 @@ struct ModelRun {
     private mutating func append() throws {
         guard let log else { return }
         let before = model
-        var batches: [Batch] = []
+        var batches: [LogBatch] = []
         for _ in 0..<random.int(1...5) {
             let (batch, entries) = try generator.nextBatch(after: model)
             model.append(batch, entries)
@@ -216,7 +216,7 @@ extension ModelRun {
     }
 
     /// Sets the model to what was found, if it may be so.
-    private mutating func adopt(_ recovery: RecoveryReport, after failure: InFlight) {
+    private mutating func adopt(_ recovery: WALRecoveryReport, after failure: InFlight) {
         switch failure {
         case .prefix(let whole, let atLeast):
             #expect(recovery.last >= atLeast, comment)

@@ -28,7 +28,7 @@ struct LogBenchmarks {
 
     private func log(
         _ directory: String, _ options: Log.Options = Log.Options(), _ notices: Notices = Notices()
-    ) throws -> (Log, RecoveryReport, Notices) {
+    ) throws -> (Log, WALRecoveryReport, Notices) {
         let (log, recovery) = try Log.open(
             directory: directory, options: options, committed: .zero, logger: quiet, onDurable: notices.receive)
         return (log, recovery, notices)
@@ -83,9 +83,9 @@ struct LogBenchmarks {
         let batchCount = UInt64(gigabytes) * 16_384
         let perBatch: UInt64 = 32
         let bodies = (0..<1024).map { Sample.body(2048, salt: UInt64($0)) }
-        func encode(_ number: UInt64, _ codec: CompressionCodec) throws(WALError) -> Batch {
+        func encode(_ number: UInt64, _ codec: CompressionCodec) throws(WALError) -> LogBatch {
             let first = number * perBatch + 1
-            return try Batch.encode(
+            return try LogBatch.encode(
                 (first..<first + perBatch).map { .transaction(Sample.gtid($0), events: bodies[Int($0 % 1024)]) },
                 first: LSN(first),
                 term: Term(1), codec: codec)
@@ -133,14 +133,16 @@ struct LogBenchmarks {
         let identity = MemberIdentity(
             clusterName: "c", clusterID: "c", nodeID: "n", number: NodeNumber(1),
             clusterSecret: [UInt8](repeating: 1, count: 32))
-        let file = MetadataFile(disk: PosixDisk(), directory: directory.path)
-        let mark = CommitIndexFile(disk: PosixDisk(), directory: directory.path)
+        let file = RaftMetadataFile(disk: PosixFileSystem(), directory: directory.path)
+        let mark = CommitIndexFile(disk: PosixFileSystem(), directory: directory.path)
         var durable: [Duration] = []
         var relaxed: [Duration] = []
         for number in UInt64(1)...1000 {
             var start = clock.now
             try file.save(
-                LogMetadata(log: LogID(1), identity: identity, hardState: HardState(term: Term(number), votedFor: nil)))
+                LogMetadata(
+                    log: LogIncarnationID(1), identity: identity,
+                    hardState: HardState(term: Term(number), votedFor: nil)))
             durable.append(clock.now - start)
             start = clock.now
             try mark.save(LSN(number))

@@ -5,12 +5,12 @@ import Synchronization
 
 /// Collects durability notices, and waits for them.
 final class Notices: Sendable {
-    private let all = Mutex<[DurableNotice]>([])
+    private let all = Mutex<[WALSyncNotice]>([])
     private let arrived = DispatchSemaphore(value: 0)
 
-    var list: [DurableNotice] { all.withLock { $0 } }
+    var list: [WALSyncNotice] { all.withLock { $0 } }
 
-    func receive(_ notice: DurableNotice) {
+    func receive(_ notice: WALSyncNotice) {
         all.withLock { $0.append(notice) }
         arrived.signal()
     }

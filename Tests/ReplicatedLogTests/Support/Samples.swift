@@ -17,23 +17,25 @@ enum Sample {
         return buffer.getSlice(at: 0, length: size) ?? ByteBuffer()
     }
 
-    static func transaction(_ sequence: UInt64, server: UInt32 = 1, domain: UInt32 = 0, size: Int = 100) -> Entry {
+    static func transaction(_ sequence: UInt64, server: UInt32 = 1, domain: UInt32 = 0, size: Int = 100) -> RaftLogEntry
+    {
         .transaction(
             gtid(sequence, server: server, domain: domain),
-            source: SourcePosition(file: "binlog.000001", offset: sequence * 1000), events: body(size, salt: sequence))
+            source: SourceBinlogPosition(file: "binlog.000001", offset: sequence * 1000),
+            events: body(size, salt: sequence))
     }
 
     static func batch(
-        _ first: UInt64, _ entries: [Entry], term: UInt64 = 1, codec: CompressionCodec = .lz4
-    ) throws(WALError) -> Batch {
-        try Batch.encode(entries, first: LSN(first), term: Term(term), codec: codec)
+        _ first: UInt64, _ entries: [RaftLogEntry], term: UInt64 = 1, codec: CompressionCodec = .lz4
+    ) throws(WALError) -> LogBatch {
+        try LogBatch.encode(entries, first: LSN(first), term: Term(term), codec: codec)
     }
 
     /// One batch of the transactions with these sequence numbers, at these LSNs.
     static func transactions(
         _ range: ClosedRange<UInt64>, first: UInt64? = nil, term: UInt64 = 1, size: Int = 100,
         codec: CompressionCodec = .lz4
-    ) throws(WALError) -> Batch {
+    ) throws(WALError) -> LogBatch {
         try batch(first ?? range.lowerBound, range.map { transaction($0, size: size) }, term: term, codec: codec)
     }
 }

@@ -20,7 +20,7 @@ struct SimulatedLog {
 
     let disk: SimulatedDisk
     let log: Log
-    let recovery: RecoveryReport
+    let recovery: WALRecoveryReport
     let notices: Notices
 
     init(
@@ -35,7 +35,7 @@ struct SimulatedLog {
     }
 
     /// Appends batches and waits until they are durable.
-    func append(_ batches: Batch...) throws(WALError) {
+    func append(_ batches: LogBatch...) throws(WALError) {
         try log.append(contentsOf: batches)
         guard let last = batches.last else { return }
         try notices.wait(for: last.last, generation: log.generation)

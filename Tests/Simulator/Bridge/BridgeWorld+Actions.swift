@@ -2,12 +2,12 @@ import ClusterCore
 
 /// The backend of the simulated reconcilers: performs their actions on the model sites.
 extension BridgeWorld: BackendModel {
-    typealias Machine = Bridge
+    typealias Machine = BridgeRoleMachine
 
-    static func failure(_ reason: String) -> BridgeOutcome { .failed(reason: reason) }
+    static func failure(_ reason: String) -> BridgeActionResult { .failed(reason: reason) }
     func report(_ notice: BridgeNotice, at index: Int) {}
 
-    func begin(_ pending: PendingAction<Bridge>, at index: Int) {
+    func begin(_ pending: PendingAction<BridgeRoleMachine>, at index: Int) {
         if let old = exchange(&agents[index].pending, with: pending) { superseded(old, at: index) }
         switch pending.action {
         case .clearChannels: if sabotage != .keepsGrant { agents[index].validGrant = nil }
@@ -21,7 +21,7 @@ extension BridgeWorld: BackendModel {
     }
 
     /// A statement that was sent may be carried out although nobody waits for it any more.
-    private func superseded(_ pending: PendingAction<Bridge>, at index: Int) {
+    private func superseded(_ pending: PendingAction<BridgeRoleMachine>, at index: Int) {
         pending.abort()
         guard case .startChannel(let id) = pending.action, often(500) else { return }
         startChannel(id.index, grant: agents[index].pendingGrant, at: index)
@@ -29,7 +29,7 @@ extension BridgeWorld: BackendModel {
 
     func finishAction(at index: Int) throws {
         guard agents[index].isRunning, let pending = agents[index].pending else { return }
-        let outcome: BridgeOutcome?
+        let outcome: BridgeActionResult?
         if often(30) {
             outcome = .failed(reason: "injected fault")
         } else {
@@ -41,7 +41,7 @@ extension BridgeWorld: BackendModel {
     }
 
     /// - Returns: nil when it goes on.
-    private func perform(_ action: BridgeAction, at index: Int) throws -> BridgeOutcome? {
+    private func perform(_ action: BridgeAction, at index: Int) throws -> BridgeActionResult? {
         switch action {
         case .close: return setReadOnly(true, at: index)
         case .open:
@@ -90,7 +90,7 @@ extension BridgeWorld: BackendModel {
         }
     }
 
-    private func setReadOnly(_ on: Bool, at index: Int) -> BridgeOutcome {
+    private func setReadOnly(_ on: Bool, at index: Int) -> BridgeActionResult {
         var isComplete = true
         for number in sites[index].nodes.indices {
             if sites[index].nodes[number].answers {
@@ -103,7 +103,7 @@ extension BridgeWorld: BackendModel {
         return isComplete ? .done : .failed(reason: "a member does not answer")
     }
 
-    private func compare(at index: Int, through lsn: Int) -> BridgeOutcome {
+    private func compare(at index: Int, through lsn: Int) -> BridgeActionResult {
         let own = log.prefix(committed).filter { $0?.site == index }
         if !sites[index].covers(own), sabotage != .overlooksASetBack {
             return .compared(.needsCopy(reason: "set back"))
@@ -123,7 +123,7 @@ extension BridgeWorld: BackendModel {
         return .compared(.contained(complete: sites[index].covers(log.prefix(min(through, log.count)))))
     }
 
-    private func clearChannels(at index: Int) -> BridgeOutcome {
+    private func clearChannels(at index: Int) -> BridgeActionResult {
         let isAllApplied = sites[index].covers(log.prefix(min(agents[index].sentThrough, log.count)))
         var isProved = true
         for number in sites[index].nodes.indices {
@@ -147,7 +147,7 @@ extension BridgeWorld: BackendModel {
         sites[index].nodes[number].channel = channel
     }
 
-    private func settle(at index: Int) -> BridgeOutcome? {
+    private func settle(at index: Int) -> BridgeActionResult? {
         if sabotage == .settlesTooEarly { return .done }
         guard sites[index].nodes.allSatisfy({ !$0.isMember || $0.answers }) else { return .failed(reason: "no answer") }
         guard sites[index].nodes.allSatisfy({ !$0.isMember || $0.isReadOnly }) || sabotage == .forgetsANode else {

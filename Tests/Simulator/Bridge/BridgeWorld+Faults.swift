@@ -107,7 +107,7 @@ extension BridgeWorld {
         if let present, usable.contains(present.index) {
             // The choice sticks.
         } else {
-            let new = usable.isEmpty ? nil : EndpointID(usable[Int(chance.below(UInt64(usable.count)))])
+            let new = usable.isEmpty ? nil : GaleraNodeID(usable[Int(chance.below(UInt64(usable.count)))])
             if new != present { handle(.endpoint(new, reason: "injected fault"), at: index) }
         }
         switch agents[index].bridge.state {

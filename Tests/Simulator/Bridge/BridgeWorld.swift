@@ -2,7 +2,7 @@ import ClusterCore
 import Platform
 import Reconciler
 
-/// Two Galera sites, each driven by the production ``RoleReconciler`` and ``Bridge``, with faults from a seed.
+/// Two Galera sites, each driven by the production ``RoleReconciler`` and ``BridgeRoleMachine``, with faults from a seed.
 ///
 /// An oracle with one shared log replaces Raft: a term has at most one leader, and committed entries are never lost.
 @NodeLoop
@@ -108,8 +108,9 @@ final class BridgeWorld {
         }
         let read = agents[index].gate.logged[UInt32(index)]?.sequence ?? 0
         guard let next = sites[index].history.first(where: { $0.site == index && $0.sequence > read }) else { return }
-        let transaction = CommitGate.Transaction(
-            gtid: next.gtid, part: .whole, position: SourcePosition(file: "binlog", offset: UInt64(next.sequence)),
+        let transaction = SemiSyncCommitGate.Transaction(
+            gtid: next.gtid, part: .whole,
+            position: SourceBinlogPosition(file: "binlog", offset: UInt64(next.sequence)),
             ackWanted: false, bytes: 100)
         guard agents[index].gate.captured(transaction) == .gather else { return }
         log.append(next)
@@ -141,7 +142,7 @@ final class BridgeWorld {
         for other in agents.indices { notify(other) }
     }
 
-    func leadership(_ index: Int) -> LeadershipView {
+    func leadership(_ index: Int) -> LocalLeadershipState {
         guard let leader else { return .unknown(term: term) }
         let settled = committed >= noOp
         return leader == index
@@ -161,7 +162,7 @@ final class BridgeWorld {
     // MARK: Agents
 
     private func makeAgent(_ index: Int) -> ModelAgent {
-        ModelAgent(backend: SimulatedBackend(Bridge(), in: self, at: index))
+        ModelAgent(backend: SimulatedBackend(BridgeRoleMachine(), in: self, at: index))
     }
 
     func startAgent(_ index: Int) {
@@ -171,7 +172,7 @@ final class BridgeWorld {
         agents[index].backend.reconciler.start()
     }
 
-    func handle(_ event: BridgeEvent, at index: Int) { agents[index].backend.reconciler.handle(event) }
+    func handle(_ event: BridgeRoleInput, at index: Int) { agents[index].backend.reconciler.handle(event) }
     func setMayLead(_ mayLead: Bool, at index: Int) { agents[index].mayLead = mayLead }
 
     func resign(at index: Int) {

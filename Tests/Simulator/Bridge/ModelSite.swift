@@ -81,18 +81,18 @@ struct ModelSite {
 struct ModelAgent {
     let backend: SimulatedBackend<BridgeWorld>
     var isRunning = true
-    var pending: PendingAction<Bridge>?
+    var pending: PendingAction<BridgeRoleMachine>?
     /// What Raft has said and the agent has not heard yet.
-    var undeliveredViews: [LeadershipView] = []
+    var undeliveredViews: [LocalLeadershipState] = []
     var validGrant: Int?
     /// Of the order to start a channel that is under way.
     var pendingGrant = 0
     /// How much of the log may ever have been sent to a channel.
     var sentThrough = 0
     /// Puts into the log what the site writes.
-    var gate = CommitGate(holdsCommits: false, batchEntriesMax: 1)
+    var gate = SemiSyncCommitGate(holdsCommits: false, batchEntriesMax: 1)
     var isCapturing = false { didSet { if !isCapturing { gate.detach() } } }
     var mayLead = false
 
-    var bridge: Bridge { backend.reconciler.machine }
+    var bridge: BridgeRoleMachine { backend.reconciler.machine }
 }

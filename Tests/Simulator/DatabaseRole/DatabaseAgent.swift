@@ -23,7 +23,7 @@ final class DatabaseAgent {
     /// Whether the database may lack changes of transactions that its binlog names.
     var mayLackChanges = true
     /// What the last inspection found.
-    var doubt = IntegrityDoubt.unusable
+    var doubt = DataIntegrityRisk.unusable
     var isTrusted = false
     /// Since when the database has been writable though its agent does not lead its term.
     var servesInVainSince: UInt64?
@@ -37,16 +37,16 @@ final class DatabaseAgent {
         var gathered: [Int] = []
     }
 
-    private static var newGate: CommitGate { CommitGate(holdsCommits: true, batchEntriesMax: 5) }
+    private static var newGate: SemiSyncCommitGate { SemiSyncCommitGate(holdsCommits: true, batchEntriesMax: 5) }
 
     init(index: Int) { self.index = index }
 
-    var state: DatabaseState { backend?.reconciler.machine.state ?? .starting }
-    func handle(_ event: DatabaseEvent) { backend?.reconciler.handle(event) }
+    var state: DatabaseRoleState { backend?.reconciler.machine.state ?? .starting }
+    func handle(_ event: DatabaseRoleInput) { backend?.reconciler.handle(event) }
 
     func start(in world: DatabaseWorld) {
         backend?.crash()
-        backend = SimulatedBackend(DatabaseRole(), in: world, at: index)
+        backend = SimulatedBackend(DatabaseRoleMachine(), in: world, at: index)
         gate = Self.newGate
         capture = nil
         owesAcknowledgement = false

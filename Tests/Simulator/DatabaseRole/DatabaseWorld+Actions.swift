@@ -2,7 +2,7 @@ import ClusterCore
 
 /// The backend of the simulated reconcilers: performs their actions on the model databases.
 extension DatabaseWorld: BackendModel {
-    typealias Machine = DatabaseRole
+    typealias Machine = DatabaseRoleMachine
 
     // MARK: Leadership
 
@@ -15,16 +15,17 @@ extension DatabaseWorld: BackendModel {
     }
 
     private func transferLeadership(to target: NodeNumber?, at index: Int) throws {
-        guard let successor = simulation.nodes[index].raft.map({ Succession($0, reports: reports).voter }) else {
+        guard let successor = simulation.nodes[index].raft.map({ LeaderSuccessionPolicy($0, reports: reports).voter })
+        else {
             return
         }
         try simulation.handle(.transferLeadership(to: target ?? successor), at: index)
     }
 
     /// What the members report about their databases. A crashed agent's last state stays visible.
-    private var reports: [NodeNumber: Succession.DatabaseReport] {
+    private var reports: [NodeNumber: LeaderSuccessionPolicy.DatabaseReport] {
         simulation.places.mapValues { index in
-            Succession.DatabaseReport(
+            LeaderSuccessionPolicy.DatabaseReport(
                 database: agents[index].state.serving,
                 applied: find(sequence: agents[index].database.committed, in: index)?.lsn ?? .zero,
                 isRecent: simulation.nodes[index].replica != nil, lagSeconds: nil)
@@ -33,7 +34,7 @@ extension DatabaseWorld: BackendModel {
 
     // MARK: Actions
 
-    static func failure(_ reason: String) -> DatabaseOutcome { .failed(reason: reason) }
+    static func failure(_ reason: String) -> DatabaseActionResult { .failed(reason: reason) }
 
     func report(_ note: DatabaseNotice, at index: Int) throws {
         let agent = agents[index]
@@ -55,7 +56,7 @@ extension DatabaseWorld: BackendModel {
         }
     }
 
-    func begin(_ pending: PendingAction<DatabaseRole>, at index: Int) {
+    func begin(_ pending: PendingAction<DatabaseRoleMachine>, at index: Int) {
         simulation.trace?.note(simulation.time, index, "  order \(pending.action)")
         if [.kill, .shutDown, .rebuild].contains(pending.action) { detach(index) }
         let longest: UInt64 = pending.action == .pause ? 100 : pending.action == .start ? 80 : 10
@@ -64,13 +65,13 @@ extension DatabaseWorld: BackendModel {
             within: longest * millisecond)
     }
 
-    private func finish(_ pending: PendingAction<DatabaseRole>, _ outcome: DatabaseOutcome, at index: Int) {
+    private func finish(_ pending: PendingAction<DatabaseRoleMachine>, _ outcome: DatabaseActionResult, at index: Int) {
         simulation.trace?.note(simulation.time, index, "  done \(pending.action): \(outcome)")
         later(.finish(pending, outcome), at: index, within: 3 * millisecond)
     }
 
     /// Ends an action that was superseded, or whose agent died. Its statement may already have been sent.
-    private func actLate(_ pending: PendingAction<DatabaseRole>, process: Int, at index: Int) throws {
+    private func actLate(_ pending: PendingAction<DatabaseRoleMachine>, process: Int, at index: Int) throws {
         pending.abort()
         guard agents[index].database.process == process, agents[index].database.isRunning, chance.below(2) == 0 else {
             return
@@ -78,7 +79,7 @@ extension DatabaseWorld: BackendModel {
         try statement(pending.action, at: index)
     }
 
-    func act(_ pending: PendingAction<DatabaseRole>, process: Int, at index: Int) throws {
+    func act(_ pending: PendingAction<DatabaseRoleMachine>, process: Int, at index: Int) throws {
         let agent = agents[index]
         guard !pending.isCancelled else { return try actLate(pending, process: process, at: index) }
         if pending.action != .kill, pending.action != .pause, chance.below(100) < failuresPercent {
@@ -142,7 +143,7 @@ extension DatabaseWorld: BackendModel {
     }
 
     /// Whether everything that the database holds is committed in the log, as this node knows it. (I6)
-    private func inspect(_ index: Int) throws -> DatabaseOutcome {
+    private func inspect(_ index: Int) throws -> DatabaseActionResult {
         let agent = agents[index]
         guard agent.database.isRunning, let raft = simulation.nodes[index].raft else {
             return .failed(reason: "no server")

@@ -61,8 +61,8 @@ extension DatabaseWorld {
     }
 
     private func gtids(_ id: Int?) -> GTIDPosition { GTIDPosition(id.map { [gtid($0)] } ?? []) }
-    private func place(of id: Int, at index: Int) -> SourcePosition {
-        SourcePosition(
+    private func place(of id: Int, at index: Int) -> SourceBinlogPosition {
+        SourceBinlogPosition(
             file: "binlog", offset: UInt64(transactions[id].sequence - agents[index].database.binlogStart))
     }
 
@@ -82,7 +82,7 @@ extension DatabaseWorld {
         guard agent.capture?.connection == connection, agent.database.isRunning else { return }
         agent.capture?.isReading = false
         for id in agent.database.binlog.dropFirst(agent.capture?.next ?? 0).prefix(8) {
-            let transaction = CommitGate.Transaction(
+            let transaction = SemiSyncCommitGate.Transaction(
                 gtid: gtid(id), part: .whole, position: place(of: id, at: index),
                 ackWanted: transactions[id].sequence > agent.database.committed, bytes: 100)
             var intake = agent.gate.captured(transaction)

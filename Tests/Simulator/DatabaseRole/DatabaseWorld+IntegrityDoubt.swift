@@ -26,16 +26,16 @@ extension DatabaseWorld {
         }
     }
 
-    /// A database in doubt gets a copy while another one is good. Otherwise ``IntegrityDoubtResolution`` decides.
+    /// A database in doubt gets a copy while another one is good. Otherwise ``SuspectDatabasePolicy`` decides.
     func heal() throws {
         if simulation.isHealing { blackout = nil }
         let candidates = databaseAgents.map { agent in
-            IntegrityDoubtResolution.Candidate(
+            SuspectDatabasePolicy.Candidate(
                 number: NodeNumber(UInt16(agent.index + 1)), doubt: doubt(of: agent),
                 applied: LSN(UInt64(agent.database.binlog.count)),
                 isOnline: simulation.nodes[agent.index].raft != nil)
         }
-        let resolution = sabotage == .waitsForACopyForever ? .awaitCopy : IntegrityDoubtResolution(candidates)
+        let resolution = sabotage == .waitsForACopyForever ? .awaitCopy : SuspectDatabasePolicy(candidates)
         let hasDonor = databaseAgents.contains { [.replica, .primary].contains($0.state.serving) }
         for (agent, candidate) in zip(databaseAgents, candidates) where candidate.isOnline && candidate.doubt != nil {
             switch resolution {
@@ -52,7 +52,7 @@ extension DatabaseWorld {
         }
     }
 
-    private func doubt(of agent: DatabaseAgent) -> IntegrityDoubt? {
+    private func doubt(of agent: DatabaseAgent) -> DataIntegrityRisk? {
         switch agent.state {
         case .diverged, .needsProvision: agent.doubt
         default: nil

@@ -3,7 +3,7 @@ import Platform
 import Reconciler
 
 /// Adds model databases to a ``Simulation``, with their clients, capture and relay. The production ``RoleReconciler``
-/// and ``DatabaseRole`` drive each of them. Checks the invariants I1 to I10, I13 and I14.
+/// and ``DatabaseRoleMachine`` drive each of them. Checks the invariants I1 to I10, I13 and I14.
 @NodeLoop
 final class DatabaseWorld {
     struct Counts {
@@ -168,7 +168,7 @@ final class DatabaseWorld {
         try checkServing(index)
     }
 
-    private func leadership(_ index: Int) -> LeadershipView? {
+    private func leadership(_ index: Int) -> LocalLeadershipState? {
         guard let raft = simulation.nodes[index].raft else { return nil }
         let view = raft.leadershipView()
         guard sabotage == .comparesTooSoon, case .follower(let term, _) = view else { return view }

@@ -3,9 +3,9 @@ import ClusterCore
 /// What happens at a node beside its Raft.
 enum SimulatedDatabaseEvent {
     /// An action's statement reaches the server.
-    case act(PendingAction<DatabaseRole>, process: Int)
+    case act(PendingAction<DatabaseRoleMachine>, process: Int)
     /// An action returns its outcome to the reconciler.
-    case finish(PendingAction<DatabaseRole>, DatabaseOutcome)
+    case finish(PendingAction<DatabaseRoleMachine>, DatabaseActionResult)
     /// Clients write.
     case clients
     /// The capture reads the binlog.

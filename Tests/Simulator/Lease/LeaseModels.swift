@@ -12,7 +12,7 @@ enum LeaseSabotage: String, CaseIterable, Sendable {
     case extendsUnannounced
 }
 
-/// A Galera node with the statements of `NodeWatchdog`. Times are in the node's own clock.
+/// A Galera node with the statements of `GaleraFencingWatchdog`. Times are in the node's own clock.
 struct LeasedNode {
     enum Command {
         case arm(issuedAt: Instant, lasts: Duration)
@@ -50,14 +50,14 @@ struct LeasedNode {
     }
 }
 
-/// An agent, or the witness: the production ``Raft`` and ``SiteLease``, on a disk that never lags.
+/// An agent, or the witness: the production ``Raft`` and ``SiteWriteLease``, on a disk that never lags.
 struct LeaseAgent {
     let number: NodeNumber
     let clock: SimulatedClock
     var raft: Raft
-    var lease: SiteLease
+    var lease: SiteWriteLease
     /// Each batch is one entry.
-    var log: [BatchDescriptor] = []
+    var log: [LogBatchDescriptor] = []
     /// Empty at the witness.
     var nodes: [LeasedNode]
     var renewedAt = Instant.zero

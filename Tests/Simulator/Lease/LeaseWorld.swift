@@ -37,7 +37,7 @@ final class LeaseWorld {
             agents.append(
                 LeaseAgent(
                     number: member.number, clock: clock, raft: recover(member.number, HardState(), [], clock),
-                    lease: SiteLease(electionTimeout: Self.electionTimeout),
+                    lease: SiteWriteLease(electionTimeout: Self.electionTimeout),
                     nodes: member.role.hasDatabase
                         ? [LeasedNode(clock: someClock()), LeasedNode(clock: someClock())] : []))
         }
@@ -45,15 +45,15 @@ final class LeaseWorld {
 
     private func someClock() -> SimulatedClock { SimulatedClock(ratePerMille: 980 + chance.below(41)) }
 
-    private func recover(_ number: NodeNumber, _ state: HardState, _ log: [BatchDescriptor], _ clock: SimulatedClock)
+    private func recover(_ number: NodeNumber, _ state: HardState, _ log: [LogBatchDescriptor], _ clock: SimulatedClock)
         -> Raft
     {
         let runs = log.indices.filter { $0 == 0 || log[$0].term != log[$0 - 1].term }
-            .map { TermRun(first: log[$0].first, term: log[$0].term) }
+            .map { RaftTermStart(first: log[$0].first, term: log[$0].term) }
         let records = log.compactMap { batch in
             batch.membership.map { MembershipRecord(position: batch.end, membership: $0) }
         }
-        guard let summary = try? LogSummary(base: .zero, runs: runs, last: log.last?.last ?? .zero) else {
+        guard let summary = try? LogTermMap(base: .zero, runs: runs, last: log.last?.last ?? .zero) else {
             preconditionFailure("the model's log is not in order: \(log)")
         }
         return Raft(
@@ -134,11 +134,11 @@ final class LeaseWorld {
         let old = agents[index]
         agents[index] = LeaseAgent(
             number: old.number, clock: old.clock, raft: recover(old.number, old.raft.hardState, old.log, old.clock),
-            lease: SiteLease(electionTimeout: Self.electionTimeout), log: old.log, nodes: old.nodes,
+            lease: SiteWriteLease(electionTimeout: Self.electionTimeout), log: old.log, nodes: old.nodes,
             startedAt: old.clock.local(time))
     }
 
-    // MARK: What `LeaseKeeper` and `BridgeDriver` do
+    // MARK: What `SiteLeaseKeeper` and `BridgeActionExecutor` do
 
     private func keepLease(at index: Int) {
         let now = agents[index].clock.local(time)
@@ -165,12 +165,12 @@ final class LeaseWorld {
         }
         // The agent knows that no older expiry is left once its own statements have arrived, or the grace has passed.
         let isRearmed = agents[index].renewedAt > .zero && agents[index].nodes.allSatisfy(\.inbox.isEmpty)
-        let mayShorten = isRearmed || now >= agents[index].startedAt + SiteLease.restartGrace
+        let mayShorten = isRearmed || now >= agents[index].startedAt + SiteWriteLease.restartGrace
         guard !raft.isCaretaker, raft.transferTarget == nil else { return }
         propose(agents[index].lease.claim(raft, now: now, mayShorten: mayShorten), at: index)
     }
 
-    private func follow(_ plan: LeaseAgent.Plan, _ status: SiteLease.Status, at index: Int, isLate: Bool) {
+    private func follow(_ plan: LeaseAgent.Plan, _ status: SiteWriteLease.Status, at index: Int, isLate: Bool) {
         let (raft, now) = (agents[index].raft, agents[index].clock.local(time))
         let isCommitted = raft.membershipLSN <= raft.committed
         switch plan {
@@ -183,7 +183,7 @@ final class LeaseWorld {
             counts.switchovers += 1
             handle(.transferLeadership(to: nil), at: index)
         case .restart where sabotage == .extendsUnannounced:
-            arm(index, until: now + SiteLease.restartGrace)
+            arm(index, until: now + SiteWriteLease.restartGrace)
             agents[index].stoppedUntil = time + 15 * Self.second
         case .restart:
             let isAnnounced = raft.membership[raft.node]?.lease?.restartTerm == raft.term
@@ -218,7 +218,7 @@ final class LeaseWorld {
         carryOut(effects, at: index)
     }
 
-    private func handle(_ event: RaftEvent, at index: Int) {
+    private func handle(_ event: RaftInput, at index: Int) {
         let now = agents[index].clock.local(time)
         carryOut(agents[index].raft.handle(event, now: now), at: index)
     }

@@ -14,8 +14,8 @@ final class ModelConnection {
     private let channel: EmbeddedChannel
     private let line: SimulatedLine
     private let threadID: UInt32
-    private var capabilities: Capabilities = []
-    private var decoder = PacketDecoder(payloadBytesMax: 1 << 20)
+    private var capabilities: MySQLCapabilities = []
+    private var decoder = MySQLPacketDecoder(payloadBytesMax: 1 << 20)
     private var input = ByteBuffer()
     private var isLoggedIn = false
     private var isBusy = false
@@ -64,7 +64,7 @@ final class ModelConnection {
         isEnded = true
         if isPolite, running == nil {
             var payload = ByteBuffer()
-            ServerError(code: 1927, sqlState: "70100", message: "Connection was killed").write(to: &payload)
+            MySQLErrorPacket(code: 1927, sqlState: "70100", message: "Connection was killed").write(to: &payload)
             send([payload], from: 0)
         }
         line.deliver { [channel] in if channel.isActive { channel.close(promise: nil) } }
@@ -85,14 +85,14 @@ final class ModelConnection {
 
     private func next() {
         while !isBusy, !isEnded {
-            do throws(WireError) {
+            do throws(MySQLProtocolError) {
                 guard let packet = try decoder.next(from: &input) else { return }
                 if isLoggedIn { begin(packet.payload) } else { try logIn(packet) }
             } catch { return world.cluster.violated("the proxy sent a server what it can't read: \(error)") }
         }
     }
 
-    private func logIn(_ packet: Packet) throws(WireError) {
+    private func logIn(_ packet: MySQLPacket) throws(MySQLProtocolError) {
         let response = try HandshakeResponse(packet.payload)
         capabilities = response.capabilities
         session.schema = response.database
@@ -104,10 +104,11 @@ final class ModelConnection {
         var bytes = payload
         let command = bytes.readInteger(as: UInt8.self) ?? 0
         switch command {
-        case Command.quit: closed()
-        case Command.closeStatement: statements[bytes.readInteger(endianness: .little, as: UInt32.self) ?? 0] = nil
-        case Command.query: run(String(buffer: bytes), isBinary: false)
-        case Command.execute:
+        case MySQLCommandCode.quit: closed()
+        case MySQLCommandCode.closeStatement:
+            statements[bytes.readInteger(endianness: .little, as: UInt32.self) ?? 0] = nil
+        case MySQLCommandCode.query: run(String(buffer: bytes), isBinary: false)
+        case MySQLCommandCode.execute:
             guard let text = boundStatement(&bytes) else { return }
             run(text, isBinary: true)
         default: busy { [self] in answer(command, bytes) }
@@ -128,16 +129,16 @@ final class ModelConnection {
         var bytes = payload
         session.begin()
         switch command {
-        case Command.initDatabase: session.use(String(buffer: bytes))
-        case Command.resetConnection: reset(schema: session.schema)
-        case Command.changeUser:
+        case MySQLCommandCode.initDatabase: session.use(String(buffer: bytes))
+        case MySQLCommandCode.resetConnection: reset(schema: session.schema)
+        case MySQLCommandCode.changeUser:
             _ = bytes.readNullTerminatedSlice()
             let count = bytes.readInteger(as: UInt8.self) ?? 0
             bytes.moveReaderIndex(forwardBy: Int(count))
             let name = bytes.readNullTerminatedSlice().map { String(buffer: $0) } ?? ""
             reset(schema: name.isEmpty ? nil : name)
-        case Command.prepare: return prepare(String(buffer: bytes))
-        case Command.ping, Command.setOption, Command.resetStatement: break
+        case MySQLCommandCode.prepare: return prepare(String(buffer: bytes))
+        case MySQLCommandCode.ping, MySQLCommandCode.setOption, MySQLCommandCode.resetStatement: break
         default: return world.cluster.violated("the proxy sent a server the command \(command)")
         }
         send([status(0x00)], from: 1)
@@ -200,7 +201,7 @@ final class ModelConnection {
 
     private func sendError(_ code: UInt16, _ message: String) {
         var payload = ByteBuffer()
-        ServerError(code: code, sqlState: "HY000", message: message).write(to: &payload)
+        MySQLErrorPacket(code: code, sqlState: "HY000", message: message).write(to: &payload)
         send([payload], from: 1)
     }
 

@@ -55,8 +55,8 @@ struct ModelSession {
         self.schema = schema
     }
 
-    var flags: ServerStatus {
-        var flags: ServerStatus = isAutocommit ? .autocommit : []
+    var flags: ServerStatusFlags {
+        var flags: ServerStatusFlags = isAutocommit ? .autocommit : []
         if transaction != nil { flags.insert(.inTransaction) }
         if isInReadOnlyTransaction { flags.insert(.inReadOnlyTransaction) }
         return flags

@@ -51,7 +51,7 @@ final class ProxyWorld {
     let cluster = ModelCluster()
     let sabotage: ProxySabotage?
     private let tracing: Bool
-    private(set) var worker: ProxyWorker
+    private(set) var worker: ProxyEventLoopState
     var random: SplitMix64
     var counts = Counts()
     private let servers: [ModelServer]
@@ -74,13 +74,13 @@ final class ProxyWorld {
     private(set) var clients: [SimulatedClient] = []
 
     /// A cache that already holds the clients' account, so that a login never leaves the simulated event loop.
-    static func accounts() async throws -> AccountCache {
-        let accounts = AccountCache(PasswordlessAccounts())
+    static func accounts() async throws -> ProxyAccountCache {
+        let accounts = ProxyAccountCache(PasswordlessAccounts())
         _ = try await accounts.accounts(named: "app", fresh: false)
         return accounts
     }
 
-    init(seed: UInt64, accounts: AccountCache, sabotage: ProxySabotage?, tracing: Bool) {
+    init(seed: UInt64, accounts: ProxyAccountCache, sabotage: ProxySabotage?, tracing: Bool) {
         self.tracing = tracing
         random = SplitMix64(seed: seed)
         self.sabotage = sabotage
@@ -104,7 +104,7 @@ final class ProxyWorld {
             default: .causal
             }
         let dialler = SimulatedDialler()
-        worker = ProxyWorker(
+        worker = ProxyEventLoopState(
             eventLoop: loop, configuration: configuration, accounts: accounts, dialler: dialler,
             shared: ProxySharedState(number: 1, connectionsMax: 1_000),
             logger: Logger(label: "simulation") { _ in SwiftLogNoOpLogHandler() })
@@ -197,7 +197,7 @@ final class ProxyWorld {
 
     private func publish() {
         let followers = servers.indices.filter { $0 != leader && servers[$0].isUp && isReplicaOffered }
-        let view = ProxyView(
+        let view = ProxyClusterView(
             leader: leader.map { .init(address: servers[$0].address, epoch: epoch) },
             replicas: followers.prefix(1).map { .init(address: servers[$0].address) },
             reason: "an election is under way")

@@ -7,12 +7,13 @@ extension SimulatedClient {
 
     func ask() {
         if reference.isNextReadOnly {
-            return send(Request(command: Command.query, sql: "BEGIN"), ByteBuffer(string: "BEGIN"))
+            return send(Request(command: MySQLCommandCode.query, sql: "BEGIN"), ByteBuffer(string: "BEGIN"))
         }
         switch world.below(40) {
-        case 0: send(Request(command: Command.ping, sql: ""), ByteBuffer())
-        case 1 where world.below(4) == 0: send(Request(command: Command.resetConnection, sql: ""), ByteBuffer())
-        case 2: send(Request(command: Command.initDatabase, sql: "USE b"), ByteBuffer(string: "b"))
+        case 0: send(Request(command: MySQLCommandCode.ping, sql: ""), ByteBuffer())
+        case 1 where world.below(4) == 0:
+            send(Request(command: MySQLCommandCode.resetConnection, sql: ""), ByteBuffer())
+        case 2: send(Request(command: MySQLCommandCode.initDatabase, sql: "USE b"), ByteBuffer(string: "b"))
         case 3, 4, 5:
             if prepared.count < 3 { return prepare() }
             execute()
@@ -20,10 +21,10 @@ extension SimulatedClient {
         case 9..<12 where reference.transaction == nil:
             guard let write = world.lastConfirmed else { return think() }
             let sql = "SELECT v FROM kv WHERE k=\(write.key)"
-            send(Request(command: Command.query, sql: sql, mustSee: write), ByteBuffer(string: sql))
+            send(Request(command: MySQLCommandCode.query, sql: sql, mustSee: write), ByteBuffer(string: sql))
         default:
             let sql = statement()
-            send(Request(command: Command.query, sql: sql), ByteBuffer(string: sql))
+            send(Request(command: MySQLCommandCode.query, sql: sql), ByteBuffer(string: sql))
         }
     }
 
@@ -74,7 +75,7 @@ extension SimulatedClient {
 
     private func prepare() {
         let text = world.below(2) == 0 ? "SELECT v FROM kv WHERE k=?" : "REPLACE INTO kv VALUES (?, ?)"
-        send(Request(command: Command.prepare, sql: text), ByteBuffer(string: text))
+        send(Request(command: MySQLCommandCode.prepare, sql: text), ByteBuffer(string: text))
     }
 
     private func execute() {
@@ -83,7 +84,7 @@ extension SimulatedClient {
         body.writeInteger(prepared[index].id, endianness: .little)
         if world.below(10) == 0 {
             prepared.remove(at: index)
-            var payload = ByteBuffer(bytes: [Command.closeStatement])
+            var payload = ByteBuffer(bytes: [MySQLCommandCode.closeStatement])
             payload.writeImmutableBuffer(body)
             send(payload)
             return think()
@@ -97,6 +98,6 @@ extension SimulatedClient {
         prepared[index].hasSentTypes = true
         let sql =
             isRead ? "SELECT v FROM kv WHERE k=\(values[0])" : "REPLACE INTO kv VALUES (\(values[0]), \(values[1]))"
-        send(Request(command: Command.execute, sql: sql, isBinary: true), body)
+        send(Request(command: MySQLCommandCode.execute, sql: sql, isBinary: true), body)
     }
 }

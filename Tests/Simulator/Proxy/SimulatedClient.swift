@@ -36,8 +36,8 @@ final class SimulatedClient {
     private let number: Int
     private var channel: EmbeddedChannel?
     private var input = ByteBuffer()
-    private var decoder = PacketDecoder(payloadBytesMax: 1 << 20)
-    private var capabilities: Capabilities = []
+    private var decoder = MySQLPacketDecoder(payloadBytesMax: 1 << 20)
+    private var capabilities: MySQLCapabilities = []
     private var isLoggedIn = false
     private var isStopped = false
     private var packets: [ByteBuffer] = []
@@ -113,7 +113,7 @@ final class SimulatedClient {
 
     /// Then another leader can take the session over.
     private var hasNothingToLose: Bool {
-        (request == nil || request?.command == Command.prepare) && reference.transaction == nil
+        (request == nil || request?.command == MySQLCommandCode.prepare) && reference.transaction == nil
             && reference.isAutocommit && reference.temporaryTables.isEmpty
             && !hasUntrackedState && !awaitsTransaction
     }
@@ -147,14 +147,14 @@ final class SimulatedClient {
     private func receive(_ bytes: ByteBuffer, from channel: EmbeddedChannel) {
         guard channel === self.channel, !isStopped else { return }
         input.writeImmutableBuffer(bytes)
-        do throws(WireError) {
+        do throws(MySQLProtocolError) {
             while let packet = try decoder.next(from: &input) {
                 if isLoggedIn { try take(packet.payload) } else { logIn(packet) }
             }
         } catch { fail("an answer can't be read: \(error)") }
     }
 
-    private func logIn(_ packet: Packet) {
+    private func logIn(_ packet: MySQLPacket) {
         switch packet.payload.getInteger(at: packet.payload.readerIndex, as: UInt8.self) {
         case 10:
             var response = HandshakeResponse(
@@ -191,7 +191,7 @@ final class SimulatedClient {
 
     // MARK: Responses
 
-    private func take(_ payload: ByteBuffer) throws(WireError) {
+    private func take(_ payload: ByteBuffer) throws(MySQLProtocolError) {
         guard request != nil else {
             // A server's goodbye.
             return
@@ -207,14 +207,14 @@ final class SimulatedClient {
     }
 
     /// nil until all of it is there.
-    private func readAnswer() throws(WireError) -> Answer? {
+    private func readAnswer() throws(MySQLProtocolError) -> Answer? {
         guard let request, var head = packets.first else { return nil }
         let deprecatesEOF = capabilities.contains(.deprecateEOF)
         switch head.getInteger(at: head.readerIndex, as: UInt8.self) {
         case 0xFF:
-            let error = try ServerError(head)
+            let error = try MySQLErrorPacket(head)
             return .statement(.error(error.code, error.message))
-        case 0 where request.command == Command.prepare:
+        case 0 where request.command == MySQLCommandCode.prepare:
             let counts = [5, 7].map {
                 Int(head.getInteger(at: head.readerIndex + $0, endianness: .little, as: UInt16.self) ?? 0)
             }
@@ -229,7 +229,7 @@ final class SimulatedClient {
         let before = deprecatesEOF ? 2 : 3
         guard packets.count > before, let last = packets.last else { return nil }
         if last.getInteger(at: last.readerIndex, as: UInt8.self) == 0xFF {
-            let error = try ServerError(last)
+            let error = try MySQLErrorPacket(last)
             return .statement(.error(error.code, error.message))
         }
         guard isEnd(last) else { return nil }
@@ -256,9 +256,11 @@ final class SimulatedClient {
         switch answer {
         case .prepared(let id): prepared.append(Prepared(id: id, text: request.sql))
         case .statement(.error(let code, let message)) where isExcused(code, message): refused(request)
-        case .statement(.error(1792, _)) where request.command == Command.prepare && reference.isInReadOnlyTransaction:
+        case .statement(.error(1792, _))
+        where request.command == MySQLCommandCode.prepare && reference.isInReadOnlyTransaction:
             break
-        case .statement where request.command == Command.prepare: fail("\(request.sql) can't be prepared: \(answer)")
+        case .statement where request.command == MySQLCommandCode.prepare:
+            fail("\(request.sql) can't be prepared: \(answer)")
         case .statement(let answer): compare(answer, with: request)
         }
         think()
@@ -266,9 +268,9 @@ final class SimulatedClient {
 
     private func refused(_ request: Request) {
         reference.hasFailed = true
-        if request.command == Command.resetConnection { hasUntrackedState = true }
+        if request.command == MySQLCommandCode.resetConnection { hasUntrackedState = true }
         // One that is read at a replica has ended there.
-        let endsTransaction = request.command == Command.resetConnection || request.sql == "BEGIN"
+        let endsTransaction = request.command == MySQLCommandCode.resetConnection || request.sql == "BEGIN"
         if reference.isInReadOnlyTransaction, endsTransaction { _ = reference.execute("ROLLBACK") }
     }
 
@@ -285,13 +287,13 @@ final class SimulatedClient {
     private static let transactions = ["BEGIN", "START", "COMMIT", "ROLLBACK", "REPLACE", "INSERT"]
 
     private func compare(_ answer: ModelSession.Answer, with request: Request) {
-        if request.command == Command.resetConnection {
+        if request.command == MySQLCommandCode.resetConnection {
             reference = ModelSession(at: reference.server, schema: reference.schema)
             (prepared, hasUntrackedState, awaitsTransaction) = ([], false, false)
             return
         }
         guard !request.sql.isEmpty else { return }
-        // MariaDB still refuses the next write after this (``SessionStateMachine/applyStatus(_:)``).
+        // MariaDB still refuses the next write after this (``ProxySessionMachine/applyStatus(_:)``).
         let endsReadOnly = reference.isInReadOnlyTransaction && request.sql.hasPrefix("SET autocommit=1")
         let wanted = reference.execute(request.sql)
         reference.endStatement()

@@ -36,7 +36,7 @@ final class SimulatedNode {
     /// Peers to which an append waits for the link or the disk.
     var waitingLinks: Set<NodeNumber> = []
     /// The log id in the node's join request.
-    var joiningWith: LogID?
+    var joiningWith: LogIncarnationID?
     /// What the metadata says, and what it said before it was last written.
     private var metadata: (now: LogMetadata?, before: LogMetadata?)
 
@@ -52,7 +52,7 @@ final class SimulatedNode {
     }
 
     var hasLog: Bool {
-        get throws { try StoredLog.contents(of: Self.directory, disk: disk) == .log }
+        get throws { try OpenedRaftLog.contents(of: Self.directory, disk: disk) == .log }
     }
 
     /// Small segments and little memory, so that logs roll, are read from disk and are purged.
@@ -70,7 +70,7 @@ final class SimulatedNode {
         options.reservesSpace = false
         options.cacheBytesMax = 16 << 10
         options.nowMs = { time / 1_000_000 }
-        let stored = try StoredLog.open(
+        let stored = try OpenedRaftLog.open(
             Self.directory, options: options, logger: Self.logger, disk: disk, hasWriterThread: false
         ) { _ in }
         let timing = RaftConfiguration(
@@ -107,7 +107,7 @@ final class SimulatedNode {
 
     /// Writes the metadata behind the log's back.
     func tamper(_ change: (inout LogMetadata) -> Void) throws {
-        let file = MetadataFile(disk: disk, directory: Self.directory)
+        let file = RaftMetadataFile(disk: disk, directory: Self.directory)
         guard var metadata = try file.load() else { return }
         change(&metadata)
         try file.save(metadata)

@@ -55,7 +55,7 @@ extension Simulation {
         guard node.checked == lsn else { throw Violation("node \(index) commits \(lsn), in the middle of a batch") }
     }
 
-    private func checkDurability(_ position: LogPosition, at index: Int) throws {
+    private func checkDurability(_ position: RaftLogPosition, at index: Int) throws {
         guard let raft = nodes[index].raft, raft.role == .leader else { return }
         let voters = raft.membership.voters
         let holders = voters.filter { member in

@@ -88,10 +88,10 @@ extension Simulation {
         if chance.below(2) == 0 {
             node.disk = SimulatedDisk()
         } else {
-            node.disk.erase(SimulatedNode.directory + "/" + MetadataFile.name)
+            node.disk.erase(SimulatedNode.directory + "/" + RaftMetadataFile.name)
         }
         places[node.number] = nil
-        node.joiningWith = LogID(chance.next())
+        node.joiningWith = LogIncarnationID(chance.next())
     }
 
     /// A node without a log sends a join request, as the agent does.
@@ -112,7 +112,7 @@ extension Simulation {
             guard let record = leader.committedMembership else { return }
             // Segments without metadata were set aside.
             node.disk = SimulatedDisk()
-            try StoredLog.join(
+            try OpenedRaftLog.join(
                 in: SimulatedNode.directory, log: log, identity: identity, membership: record, disk: node.disk)
             node.begin(as: number)
             places[number] = index
@@ -220,7 +220,7 @@ extension Simulation {
         if chance.below(12) == 0 {
             return try change(to: old.moving(to: old.primarySite == "west" ? "east" : "west"), at: index)
         }
-        let step = VoterMigration.next(old, leader: nodes[index].number) { member in
+        let step = VoterMigrationPlanner.next(old, leader: nodes[index].number) { member in
             raft.progress(of: member.number).map { $0.state == .replicate && raft.last - $0.match < 100 } ?? false
         }
         switch step {
@@ -267,14 +267,14 @@ extension Simulation {
         guard let origin = sources.randomElement(using: &chance), let source = origin.replica,
             let record = source.committedMembership, let term = source.raft.log.term(at: source.raft.committed)
         else { return }
-        let position = LogPosition(lsn: source.raft.committed, term: term)
+        let position = RaftLogPosition(lsn: source.raft.committed, term: term)
         guard ledger.isCommitted(position) else { throw Violation("a copy would be made of \(position), uncommitted") }
         counts.provisions += 1
         if scenario.sabotage == .forgetsInstalling {
             node.disk.inject(.powerLoss, at: node.disk.operations + Int(chance.below(20)))
         }
         guard let state = try read(origin.index, { try source.entries.state(through: position.lsn) }) else { return }
-        let baseline = Baseline(position: position, membership: record, state: state)
+        let baseline = RaftSnapshotMetadata(position: position, membership: record, state: state)
         let output = node.replica?.install(baseline, asOf: source.raft.term, now: node.clock.local(time))
         if node.replica?.failure == nil { node.checked = max(node.checked, position.lsn) }
         if let output { try take(output, at: index) }

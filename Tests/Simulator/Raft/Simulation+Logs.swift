@@ -6,14 +6,14 @@ import ReplicatedLog
 /// The agent's work around a node's ``ReplicatedLog``: sending its messages, running its writes and reporting their
 /// results.
 extension Simulation {
-    func handle(_ event: RaftEvent, at index: Int) throws {
+    func handle(_ event: RaftInput, at index: Int) throws {
         let node = nodes[index]
         trace?.event(time, index, event)
         guard let output = node.replica?.handle(event, now: node.clock.local(time)) else { return }
         try take(output, at: index)
     }
 
-    func receive(_ message: RaftMessage, _ batches: [Batch], from peer: NodeNumber, at index: Int) throws {
+    func receive(_ message: RaftMessage, _ batches: [LogBatch], from peer: NodeNumber, at index: Int) throws {
         let node = nodes[index]
         if case .append(let append) = message, append.isForwarded, let last = batches.last {
             counts.passedOn += batches.count
@@ -28,7 +28,7 @@ extension Simulation {
         try take(output, at: index)
     }
 
-    func durable(_ notice: DurableNotice, at index: Int) throws {
+    func durable(_ notice: WALSyncNotice, at index: Int) throws {
         let node = nodes[index]
         guard let output = node.replica?.durable(notice, now: node.clock.local(time)) else { return }
         try take(output, at: index)
@@ -81,7 +81,7 @@ extension Simulation {
         }
     }
 
-    private func add(_ batch: Batch, at index: Int) throws {
+    private func add(_ batch: LogBatch, at index: Int) throws {
         let node = nodes[index]
         let id: Int
         if let known = ledger.number(of: batch) {
@@ -96,7 +96,7 @@ extension Simulation {
             withDatabases { [proposed] in $0.logged(proposed, in: id, after: previous) }
         }
         node.log.append(
-            SimulatedBatch(end: LogPosition(lsn: batch.last, term: batch.term), first: batch.first, id: id))
+            SimulatedBatch(end: RaftLogPosition(lsn: batch.last, term: batch.term), first: batch.first, id: id))
     }
 
     // MARK: Proposals
@@ -106,7 +106,7 @@ extension Simulation {
     func propose(_ count: Int, transactions: [Int] = [], at index: Int) throws -> LSN? {
         guard let replica = nodes[index].replica else { return nil }
         let entries = (0..<count).map { offset in
-            Entry.transaction(
+            RaftLogEntry.transaction(
                 GTID(domain: 0, server: UInt32(index), sequence: UInt64(ledger.batchesMade * 8 + offset + 1)),
                 events: ByteBuffer())
         }
@@ -136,7 +136,7 @@ extension Simulation {
         return scenario.syncMin + chance.below(isSlow ? 500 * millisecond : scenario.syncSpread)
     }
 
-    func finish(_ write: MetadataWrite, at index: Int) throws {
+    func finish(_ write: RaftMetadataWrite, at index: Int) throws {
         guard let output = nodes[index].replica?.written(write, write.run()) else { return }
         try take(output, at: index)
     }
@@ -149,7 +149,7 @@ extension Simulation {
     }
 
     /// The durability notice reaches the node's thread after a short delay.
-    private func report(_ notice: DurableNotice, at index: Int) {
+    private func report(_ notice: WALSyncNotice, at index: Int) {
         let node = nodes[index]
         node.lastReport = max(node.lastReport, time + chance.below(millisecond / 5))
         queue.add(.durable(index, life: node.life, notice), at: node.lastReport)
@@ -157,7 +157,7 @@ extension Simulation {
 
     private func reportAtOnce(_ index: Int) throws {
         guard scenario.sabotage == .acknowledgesBeforeSync, let log = nodes[index].replica?.entries else { return }
-        report(DurableNotice(result: .success(log.last), generation: log.generation), at: index)
+        report(WALSyncNotice(result: .success(log.last), generation: log.generation), at: index)
     }
 
     /// After a log failure the agent sends nothing, fences its database and exits.
@@ -207,7 +207,7 @@ extension Simulation {
     }
 
     /// The disk has read the batches that a request asked for, perhaps too late.
-    func finishRead(_ index: Int, _ life: Int, _ peer: NodeNumber, _ request: AppendRequest) throws {
+    func finishRead(_ index: Int, _ life: Int, _ peer: NodeNumber, _ request: AppendEntriesPlan) throws {
         guard isUp(index, life), let replica = nodes[index].replica else { return }
         nodes[index].waitingLinks.remove(peer)
         if replica.isWanted(request, by: peer) {

@@ -11,10 +11,10 @@ final class Simulation {
         case timer(Int, life: Int)
         case arrival(Int)
         case sync(Int, life: Int)
-        case metadata(Int, life: Int, MetadataWrite)
-        case durable(Int, life: Int, DurableNotice)
+        case metadata(Int, life: Int, RaftMetadataWrite)
+        case durable(Int, life: Int, WALSyncNotice)
         case link(Int, life: Int, to: NodeNumber)
-        case read(Int, life: Int, to: NodeNumber, AppendRequest)
+        case read(Int, life: Int, to: NodeNumber, AppendEntriesPlan)
         case crash(Int, life: Int)
         case restart(Int, life: Int)
         case join(Int, life: Int)
@@ -32,7 +32,7 @@ final class Simulation {
         let to: NodeNumber
         let message: RaftMessage
         /// The batches attached to an append.
-        let batches: [Batch]
+        let batches: [LogBatch]
     }
 
     /// Event counts that show whether a run exercised the faults it should survive.
@@ -149,7 +149,7 @@ final class Simulation {
 
     /// The first membership is on every member's disk.
     private func bootstrap() throws {
-        let logs = nodes.map { _ in LogID(chance.next()) }
+        let logs = nodes.map { _ in LogIncarnationID(chance.next()) }
         let members = nodes.prefix(scenario.size - scenario.spares).map { node in
             let role: Role =
                 node.index < scenario.voters
@@ -162,7 +162,7 @@ final class Simulation {
         let record = MembershipRecord(position: .zero, membership: Membership(members))
         for node in nodes {
             let isMember = node.index < members.count
-            try StoredLog.adopt(
+            try OpenedRaftLog.adopt(
                 LogMetadata(log: logs[node.index], identity: node.identity, membership: isMember ? record : nil),
                 in: SimulatedNode.directory, disk: node.disk)
             try start(node.index)
@@ -174,7 +174,7 @@ final class Simulation {
         trace?.note(time, index, "starts")
         guard try node.hasLog else {
             node.life += 1
-            node.joiningWith = LogID(chance.next())
+            node.joiningWith = LogIncarnationID(chance.next())
             return queue.add(.join(index, life: node.life), at: time + 1)
         }
         try node.open(time)
@@ -193,7 +193,7 @@ final class Simulation {
 
     // MARK: Messages
 
-    func send(_ message: RaftMessage, batches: [Batch] = [], from: Int, to peer: NodeNumber) {
+    func send(_ message: RaftMessage, batches: [LogBatch] = [], from: Int, to peer: NodeNumber) {
         guard let to = places[peer] else { return }
         network.arrivals(from: from, to: to, isBulk: message.isBulk, now: time, &chance) { arrival in
             let envelope = Envelope(from: nodes[from].number, to: peer, message: message, batches: batches)

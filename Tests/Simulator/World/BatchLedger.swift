@@ -10,16 +10,16 @@ struct Violation: Error, CustomStringConvertible {
 /// Knows every batch that was ever made, and which of them are committed. Omniscient: no node sees it.
 struct BatchLedger {
     private struct Record {
-        let header: BatchHeader
+        let header: LogBatchHeader
         let previousTerm: Term
     }
 
     private var records: [Record] = []
-    private var made: [LogPosition: Int] = [:]
+    private var made: [RaftLogPosition: Int] = [:]
     private var leaders: [Term: Int] = [:]
     /// By the LSN of the batch's last entry; -1 where none ends.
     private var committedByEnd: [Int] = [-1]
-    private(set) var committedEnd = LogPosition.zero
+    private(set) var committedEnd = RaftLogPosition.zero
 
     var batchesMade: Int { records.count }
 
@@ -32,11 +32,11 @@ struct BatchLedger {
     }
 
     /// The batch's number; nil when nobody has made it yet.
-    func number(of batch: Batch) -> Int? { made[LogPosition(lsn: batch.first, term: batch.term)] }
+    func number(of batch: LogBatch) -> Int? { made[RaftLogPosition(lsn: batch.first, term: batch.term)] }
 
     /// A leader made a batch; returns its number.
-    mutating func make(_ batch: Batch, after previous: LogPosition) throws(Violation) -> Int {
-        let key = LogPosition(lsn: batch.first, term: batch.term)
+    mutating func make(_ batch: LogBatch, after previous: RaftLogPosition) throws(Violation) -> Int {
+        let key = RaftLogPosition(lsn: batch.first, term: batch.term)
         guard previous.lsn.next == batch.first else { throw Violation("a leader left a gap before \(key)") }
         made[key] = records.count
         records.append(Record(header: batch.header, previousTerm: previous.term))
@@ -45,7 +45,7 @@ struct BatchLedger {
 
     /// Log matching: who stores a batch has before it what its maker had (Raft, figure 3); holds for the whole prefix by
     /// induction.
-    func stored(_ batch: Batch, _ id: Int, after previous: LogPosition, by node: Int) throws(Violation) {
+    func stored(_ batch: LogBatch, _ id: Int, after previous: RaftLogPosition, by node: Int) throws(Violation) {
         let record = records[id]
         guard record.header == batch.header else {
             throw Violation("node \(node) stores \(batch.header) where \(record.header) was made")
@@ -78,15 +78,15 @@ struct BatchLedger {
         return true
     }
 
-    func isCommitted(_ position: LogPosition) -> Bool {
+    func isCommitted(_ position: RaftLogPosition) -> Bool {
         guard position.lsn > .zero else { return true }
         guard position.lsn <= committedEnd.lsn else { return false }
         let id = committedByEnd[Int(position.lsn.rawValue)]
         return id >= 0 && end(of: id) == position
     }
 
-    private func end(of id: Int) -> LogPosition {
-        LogPosition(lsn: records[id].header.last, term: records[id].header.term)
+    private func end(of id: Int) -> RaftLogPosition {
+        RaftLogPosition(lsn: records[id].header.last, term: records[id].header.term)
     }
 
     private func describe(_ id: Int) -> String { id < 0 ? "the middle of a batch" : "\(end(of: id))" }

@@ -3,18 +3,18 @@ import ReplicatedLog
 
 /// A batch and the number under which ``BatchLedger`` knows it.
 struct SimulatedBatch {
-    var end: LogPosition
+    var end: RaftLogPosition
     var first: LSN
     var id: Int
 }
 
 /// What a node's log holds, for checks: read from the log itself after every step.
 struct MirroredLog {
-    private(set) var base = LogPosition.zero
+    private(set) var base = RaftLogPosition.zero
     private(set) var batches: [SimulatedBatch] = []
 
     var last: LSN { batches.last?.end.lsn ?? base.lsn }
-    var end: LogPosition { batches.last?.end ?? base }
+    var end: RaftLogPosition { batches.last?.end ?? base }
 
     mutating func append(_ batch: SimulatedBatch) { batches.append(batch) }
 
@@ -25,7 +25,7 @@ struct MirroredLog {
         guard first > base.lsn || (batches.isEmpty && first != base.lsn) else { return }
         let keep = index(after: first)
         batches.removeFirst(min(keep, batches.count))
-        base = LogPosition(lsn: first, term: log.term(at: first) ?? .zero)
+        base = RaftLogPosition(lsn: first, term: log.term(at: first) ?? .zero)
     }
 
     /// The first batch that begins after `lsn`.
@@ -39,7 +39,7 @@ struct MirroredLog {
         return low
     }
 
-    func holds(_ position: LogPosition) -> Bool {
+    func holds(_ position: RaftLogPosition) -> Bool {
         if position.lsn <= base.lsn { return true }
         let index = index(after: position.lsn)
         return index > 0 && batches[index - 1].end == position

@@ -23,7 +23,7 @@ protocol BackendModel: AnyObject, Sendable {
 
 /// One agent process: a production ``RoleReconciler``, connected to a ``BackendModel`` in place of a real backend.
 @NodeLoop
-final class SimulatedBackend<Model: BackendModel>: RoleExecutor {
+final class SimulatedBackend<Model: BackendModel>: RoleActionExecutor {
     typealias Machine = Model.Machine
 
     let reconciler: RoleReconciler<Machine>

@@ -7,7 +7,7 @@ struct Trace {
         print("\(time / 1_000) us  node \(node + 1)  \(text)")
     }
 
-    func event(_ time: UInt64, _ node: Int, _ event: RaftEvent) {
+    func event(_ time: UInt64, _ node: Int, _ event: RaftInput) {
         if case .tick = event { return }
         note(time, node, "\(event)")
     }

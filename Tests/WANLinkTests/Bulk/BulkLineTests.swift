@@ -16,12 +16,12 @@ import Testing
         return (one, two)
     }
 
-    private func state(_ node: TestNode) async throws -> LinkState {
+    private func state(_ node: TestNode) async throws -> PeerLinkStatus {
         try #require(try await node.onLoop { $0.linkState(of: NodeNumber(2)) })
     }
 
     /// Asks until the answer fits; the suite's time limit ends it otherwise.
-    private func wait(_ node: TestNode, until condition: (LinkState) -> Bool) async throws {
+    private func wait(_ node: TestNode, until condition: (PeerLinkStatus) -> Bool) async throws {
         while try await !condition(state(node)) { try await Task.sleep(for: .milliseconds(5)) }
     }
 
@@ -87,7 +87,7 @@ import Testing
         #if os(Linux)
             // Reno is in every kernel and allowed to everyone.
             let (one, two) = try await pair { $0.congestion = "reno" }
-            #expect(try await state(one).congestion == CongestionControl(name: "reno", refusal: nil))
+            #expect(try await state(one).congestion == TCPCongestionStatus(name: "reno", refusal: nil))
             try await one.close()
             try await two.close()
         #endif

@@ -114,7 +114,8 @@ import Testing
             bindHost: "127.0.0.1", bindPort: 0, timeout: .seconds(60), logger: log.logger)
         adjust(&configuration)
         return try await PeerNetwork.start(
-            configuration, identity: PeerIdentity(clusterID: "c", number: NodeNumber(number), id: "n\(number)"),
+            configuration,
+            identity: LocalHandshakeIdentity(clusterID: "c", number: NodeNumber(number), id: "n\(number)"),
             on: MultiThreadedEventLoopGroup.singleton.next(), delegate: delegate
         ).get()
     }
@@ -123,7 +124,7 @@ import Testing
     private func exchange(
         seed: UInt64, count: UInt64, adjust: @escaping (inout PeerNetwork.Configuration) -> Void,
         disturb: (Relay, inout SplitMix64) async throws -> Void
-    ) async throws -> (Feeder.State, Collector.State, LinkState) {
+    ) async throws -> (Feeder.State, Collector.State, PeerLinkStatus) {
         var random = SplitMix64(seed: seed)
         let collector = Collector(seed: seed)
         let feeder = Feeder(count: count, seed: seed, receiver: collector)

@@ -6,11 +6,11 @@ import Testing
 @testable import WANLink
 
 @Suite struct CreditTests {
-    private static func told(_ message: CreditMessage?) throws -> CreditMessage { try #require(message) }
+    private static func told(_ message: FlowCreditMessage?) throws -> FlowCreditMessage { try #require(message) }
 
     @Test func creditReturnsAsBulkIsTaken() throws {
-        var grant = ReceiverCredit(windowBytes: 1_000)
-        var account = SenderCredit()
+        var grant = ReceiverFlowCredit(windowBytes: 1_000)
+        var account = SenderFlowCredit()
         #expect(!account.hasRoom)
         account.receive(try Self.told(grant.next(heldBytes: 0, obstacle: nil, isFirst: true)))
         #expect(account.bytesLeft == 1_000)
@@ -27,27 +27,27 @@ import Testing
     }
 
     @Test func oneFrameMayOverdrawAndTheNextMayNot() throws {
-        var grant = ReceiverCredit(windowBytes: 1_000)
+        var grant = ReceiverFlowCredit(windowBytes: 1_000)
         _ = grant.next(heldBytes: 0, obstacle: nil, isFirst: true)
         try grant.receive(cost: 5_000)
-        #expect(throws: BulkError.overdrawn(cost: 5_001, limit: 1_000)) { try grant.receive(cost: 1) }
+        #expect(throws: BulkLinkError.overdrawn(cost: 5_001, limit: 1_000)) { try grant.receive(cost: 1) }
     }
 
     @Test func smallStepsAreNotTold() {
-        var grant = ReceiverCredit(windowBytes: 800)
+        var grant = ReceiverFlowCredit(windowBytes: 800)
         _ = grant.next(heldBytes: 0, obstacle: nil, isFirst: true)
         grant.take(cost: 99)
         #expect(grant.next(heldBytes: 0, obstacle: nil) == nil)
         grant.take(cost: 1)
-        #expect(grant.next(heldBytes: 0, obstacle: nil) == CreditMessage(limit: 900))
+        #expect(grant.next(heldBytes: 0, obstacle: nil) == FlowCreditMessage(limit: 900))
     }
 
     @Test func anObstacleIsToldAndItsEndToo() {
-        var grant = ReceiverCredit(windowBytes: 800)
+        var grant = ReceiverFlowCredit(windowBytes: 800)
         let first = grant.next(heldBytes: 0, obstacle: "disk full", isFirst: true)
-        #expect(first == CreditMessage(limit: 0, obstacle: "disk full"))
+        #expect(first == FlowCreditMessage(limit: 0, obstacle: "disk full"))
         #expect(grant.next(heldBytes: 0, obstacle: "disk full") == nil)
-        #expect(grant.next(heldBytes: 0, obstacle: nil) == CreditMessage(limit: 800))
+        #expect(grant.next(heldBytes: 0, obstacle: nil) == FlowCreditMessage(limit: 800))
         #expect(grant.next(heldBytes: 0, obstacle: "disk full")?.obstacle == "disk full")
         #expect(grant.limit == 800, "what was given is not taken back")
     }
@@ -55,8 +55,8 @@ import Testing
     @Test(arguments: Fuzz.seeds(100)) func neitherSideEverHoldsMoreThanTheWindowAndOneFrame(seed: UInt64) throws {
         var random = SplitMix64(seed: seed)
         let window = Int.random(in: 1...10_000, using: &random)
-        var grant = ReceiverCredit(windowBytes: window)
-        var account = SenderCredit()
+        var grant = ReceiverFlowCredit(windowBytes: window)
+        var account = SenderFlowCredit()
         account.receive(try Self.told(grant.next(heldBytes: 0, obstacle: nil, isFirst: true)))
         var (onLine, waiting, held, largest): ([Int], [Int], Int, Int) = ([], [], 0, 0)
         var sent = 0
@@ -87,12 +87,12 @@ import Testing
     }
 
     @Test func messagesSurviveTheWire() throws {
-        for message in [CreditMessage(limit: 77), CreditMessage(limit: .max, obstacle: "the disk is full")] {
+        for message in [FlowCreditMessage(limit: 77), FlowCreditMessage(limit: .max, obstacle: "the disk is full")] {
             var bytes = ByteBuffer()
             message.write(to: &bytes)
-            #expect(try CreditMessage(from: &bytes) == message)
+            #expect(try FlowCreditMessage(from: &bytes) == message)
         }
         var cut = ByteBuffer(bytes: [1, 2, 3])
-        #expect(throws: BulkError.self) { try CreditMessage(from: &cut) }
+        #expect(throws: BulkLinkError.self) { try FlowCreditMessage(from: &cut) }
     }
 }

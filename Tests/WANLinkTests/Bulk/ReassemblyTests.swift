@@ -6,8 +6,9 @@ import Testing
 @testable import WANLink
 
 @Suite struct ReassemblyTests {
-    private static func frame(_ sequence: UInt64) -> BulkFrame {
-        BulkFrame(sequence: sequence, form: .stored, cost: 10, rawBytes: 8, content: ByteBuffer(integer: sequence))
+    private static func frame(_ sequence: UInt64) -> BulkLinkFrameHeader {
+        BulkLinkFrameHeader(
+            sequence: sequence, form: .stored, cost: 10, rawBytes: 8, content: ByteBuffer(integer: sequence))
     }
 
     @Test(arguments: Fuzz.seeds(100)) func anyOrderOfStreamsComesOutInOrder(seed: UInt64) throws {
@@ -35,10 +36,10 @@ import Testing
     @Test func doubledAndFarFramesAreRefused() throws {
         var reassembly = FrameReorderBuffer()
         _ = try reassembly.insert(Self.frame(0))
-        #expect(throws: BulkError.outOfOrder(sequence: 0, expected: 1)) { try reassembly.insert(Self.frame(0)) }
+        #expect(throws: BulkLinkError.outOfOrder(sequence: 0, expected: 1)) { try reassembly.insert(Self.frame(0)) }
         _ = try reassembly.insert(Self.frame(2))
-        #expect(throws: BulkError.outOfOrder(sequence: 2, expected: 1)) { try reassembly.insert(Self.frame(2)) }
-        #expect(throws: BulkError.outOfOrder(sequence: .max, expected: 1)) {
+        #expect(throws: BulkLinkError.outOfOrder(sequence: 2, expected: 1)) { try reassembly.insert(Self.frame(2)) }
+        #expect(throws: BulkLinkError.outOfOrder(sequence: .max, expected: 1)) {
             try reassembly.insert(Self.frame(.max))
         }
     }
@@ -50,13 +51,13 @@ import Testing
             buffer.writeRepeatingByte(3, count: content)
             return buffer
         }
-        let frame = try BulkFrame(bytes(), rawBytesMax: 100)
+        let frame = try BulkLinkFrameHeader(bytes(), rawBytesMax: 100)
         #expect(frame.sequence == 7 && frame.form == .zstd && frame.cost == 10 && frame.rawBytes == 100)
         for lie in [
             bytes(form: 2), bytes(cost: 9), bytes(raw: 101), bytes(raw: .max), bytes(form: 0, raw: 11),
             ByteBuffer(bytes: [1, 2]),
         ] {
-            #expect(throws: BulkError.self) { try BulkFrame(lie, rawBytesMax: 100) }
+            #expect(throws: BulkLinkError.self) { try BulkLinkFrameHeader(lie, rawBytesMax: 100) }
         }
     }
 }

@@ -44,12 +44,12 @@ import Testing
     @Test func aBombIsRefusedWithoutItsMemory() throws {
         let piece = try StreamCompressor().compress([ByteBuffer(repeating: 0, count: 64 << 20)], level: 9)
         #expect(piece.readableBytes < 16_384)
-        #expect(throws: BulkError.self) { try StreamDecompressor().decompress(piece, rawBytes: 1_000) }
+        #expect(throws: BulkLinkError.self) { try StreamDecompressor().decompress(piece, rawBytes: 1_000) }
     }
 
     @Test func aPieceThatPromisesTooMuchReservesLittle() throws {
         let piece = try StreamCompressor().compress([ByteBuffer(string: "short")], level: 1)
-        #expect(throws: BulkError.self) { try StreamDecompressor().decompress(piece, rawBytes: 130 << 20) }
+        #expect(throws: BulkLinkError.self) { try StreamDecompressor().decompress(piece, rawBytes: 130 << 20) }
     }
 
     @Test func aLargerWindowIsRefused() throws {
@@ -65,7 +65,7 @@ import Testing
             }
         }
         let piece = ByteBuffer(bytes: out.prefix(count))
-        #expect(throws: BulkError.self) { try StreamDecompressor().decompress(piece, rawBytes: 32 << 20) }
+        #expect(throws: BulkLinkError.self) { try StreamDecompressor().decompress(piece, rawBytes: 32 << 20) }
     }
 
     @Test(arguments: Fuzz.seeds(300)) func damagedPiecesNeverTrap(seed: UInt64) throws {
@@ -81,7 +81,7 @@ import Testing
             bytes = (0..<Int.random(in: 0...500, using: &random)).map { _ in UInt8.random(in: 0...255, using: &random) }
         }
         let rawBytes = Int.random(in: 0...1 << 20, using: &random)
-        do throws(BulkError) {
+        do throws(BulkLinkError) {
             let result = try decompressor.decompress(ByteBuffer(bytes: bytes), rawBytes: rawBytes)
             #expect(result.readableBytes == rawBytes)
         } catch { #expect(!error.description.isEmpty) }
@@ -92,10 +92,10 @@ import Testing
         let content = ByteBuffer(
             bytes: (0..<Int.random(in: 0...60, using: &random)).map { _ in UInt8(random.next() % 4) })
         let piece = try StreamCompressor().compress([content], level: 1)
-        let frame = BulkFrame(
+        let frame = BulkLinkFrameHeader(
             sequence: 0, form: .zstd, cost: piece.readableBytes, rawBytes: content.readableBytes, content: piece)
         let job = DecompressionJob(
-            frame: frame, decompressor: try StreamDecompressor(), content: PassthroughPayloadConverter())
-        do throws(BulkError) { _ = try job.run() } catch { #expect(!error.description.isEmpty) }
+            frame: frame, decompressor: try StreamDecompressor(), content: PassthroughTranscoder())
+        do throws(BulkLinkError) { _ = try job.run() } catch { #expect(!error.description.isEmpty) }
     }
 }

@@ -71,14 +71,14 @@ struct LinkBenchmarks {
     }
 
     private func start(
-        _ number: UInt16, on loop: any EventLoop, _ delegate: Echo, _ security: LinkSecurity?
+        _ number: UInt16, on loop: any EventLoop, _ delegate: Echo, _ security: PeerTLSContexts?
     ) async throws -> PeerNetwork {
         var configuration = PeerNetwork.Configuration(
             bindHost: "127.0.0.1", bindPort: 0, logger: LogRecorder().logger)
         configuration.security = security
         return try await PeerNetwork.start(
             configuration,
-            identity: PeerIdentity(clusterID: "c", number: NodeNumber(number), id: "n\(number)"), on: loop,
+            identity: LocalHandshakeIdentity(clusterID: "c", number: NodeNumber(number), id: "n\(number)"), on: loop,
             delegate: delegate
         ).get()
     }

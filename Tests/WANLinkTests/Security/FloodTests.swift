@@ -38,7 +38,7 @@ import Testing
     private final class Thing {}
 
     @Test func theGateLetsTheCrowdPayForItself() {
-        var gate = ConnectionLimiter(connectionsMax: 3, perHostAndSecondMax: 100)
+        var gate = PreAuthConnectionLimiter(connectionsMax: 3, perHostAndSecondMax: 100)
         let things = (0..<6).map { _ in Thing() }
         let ids = things.map { ObjectIdentifier($0) }
         let now = NIODeadline.uptimeNanoseconds(1_000_000_000)
@@ -54,7 +54,7 @@ import Testing
     }
 
     @Test func oneHostsHandshakesAreCountedPerSecond() {
-        var gate = ConnectionLimiter(connectionsMax: 10, perHostAndSecondMax: 2)
+        var gate = PreAuthConnectionLimiter(connectionsMax: 10, perHostAndSecondMax: 2)
         let things = (0..<4).map { _ in Thing() }
         let ids = things.map { ObjectIdentifier($0) }
         let now = NIODeadline.uptimeNanoseconds(5_000_000_000)

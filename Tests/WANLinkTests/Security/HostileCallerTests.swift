@@ -12,7 +12,7 @@ import Testing
 @Suite(.timeLimit(.minutes(5))) struct HostileCallerTests {
     /// Connects with the given TLS settings instead of those of a member.
     private func connect(
-        to node: TestNode, _ context: TLSContext, heard: Observed<[FrameType]> = Observed([])
+        to node: TestNode, _ context: TLSContext, heard: Observed<[PeerFrameType]> = Observed([])
     ) async throws -> any Channel {
         let port = node.network.localPort
         return try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton.next())
@@ -28,20 +28,20 @@ import Testing
     /// Notes the types of the frames that come.
     private final class Hearer: ChannelInboundHandler {
         typealias InboundIn = ByteBuffer
-        private let heard: Observed<[FrameType]>
-        init(_ heard: Observed<[FrameType]>) { self.heard = heard }
+        private let heard: Observed<[PeerFrameType]>
+        init(_ heard: Observed<[PeerFrameType]>) { self.heard = heard }
 
         func channelRead(context: ChannelHandlerContext, data: NIOAny) {
             let bytes = unwrapInboundIn(data)
             guard let raw = bytes.getInteger(at: bytes.readerIndex + 3, as: UInt8.self),
-                let type = FrameType(rawValue: raw)
+                let type = PeerFrameType(rawValue: raw)
             else { return }
             heard.change { $0.append(type) }
         }
         func errorCaught(context: ChannelHandlerContext, error: any Error) { context.close(promise: nil) }
     }
 
-    private func hello(_ id: String, _ purpose: ConnectionPurpose = .control) -> ByteBuffer {
+    private func hello(_ id: String, _ purpose: PeerConnectionPurpose = .control) -> ByteBuffer {
         var payload = ByteBuffer()
         PeerHello(purpose: purpose, clusterID: "c1", number: NodeNumber(2), id: id, to: nil).write(to: &payload)
         return FrameDecoderTests.bytes(.hello, [payload])
@@ -130,15 +130,15 @@ import Testing
         let security = try authority.security("node-1")
         try await host.onLoop { $0.setSecurity(security, allowsEnrolment: true) }
         let bare = try authority.client()
-        for purpose in [ConnectionPurpose.control, .bulk] {
-            let heard = Observed([FrameType]())
+        for purpose in [PeerConnectionPurpose.control, .bulk] {
+            let heard = Observed([PeerFrameType]())
             let channel = try await connect(to: host, bare, heard: heard)
             channel.writeAndFlush(hello("node-2", purpose), promise: nil)
             try await channel.closeFuture.get()
             #expect(heard.value == [.refusal])
         }
         try await host.log.wait(for: "no certificate was shown")
-        let heard = Observed([FrameType]())
+        let heard = Observed([PeerFrameType]())
         let channel = try await connect(to: host, bare, heard: heard)
         channel.writeAndFlush(hello("node-9", .request), promise: nil)
         try await heard.wait { $0 == [.welcome] }
@@ -156,7 +156,8 @@ import Testing
         for before in [[], [hello("node-2")]] {
             var huge = ByteBuffer()
             huge.writeMultipleIntegers(
-                FrameHeader.magic, FrameHeader.version, FrameType.control.rawValue, UInt32(0), UInt32.max, UInt32(0))
+                PeerFrameHeader.magic, PeerFrameHeader.version, PeerFrameType.control.rawValue, UInt32(0), UInt32.max,
+                UInt32(0))
             let channel = try await connect(to: host, client)
             for bytes in before + [huge] { channel.writeAndFlush(bytes, promise: nil) }
             try await channel.closeFuture.get()

@@ -8,7 +8,7 @@ import Testing
 /// What is wrong with the files is said, with the file and the remedy.
 @Suite struct MaterialTests {
     private func problem(_ texts: TLSMaterial.PEMContents, node: String = "node-1", now: Date = Date()) -> (
-        TLSMaterial.FileKind?, SecurityError?
+        TLSMaterial.FileKind?, TLSCredentialError?
     ) {
         var part: TLSMaterial.FileKind?
         do { return (nil, try TLSMaterial(texts) { part = $0 }.problem(node: node, now: now)) } catch {
@@ -50,7 +50,7 @@ import Testing
         #expect(details.name == "db-1.example")
         #expect(details.alternativeNames == ["wolfscale:node:db-1.example", "10.1.2.3", "fd00::1"])
         #expect(authority.details.name == nil)
-        #expect(throws: SecurityError.self) { try authority.issue(node: "a/b", hosts: []) }
+        #expect(throws: TLSCredentialError.self) { try authority.issue(node: "a/b", hosts: []) }
     }
 
     /// MariaDB's clients ask OpenSSL, and take a server's certificate without an authority only if it is self-signed.

@@ -23,8 +23,8 @@ final class TestAuthority: Sendable {
 
     func security(
         _ node: String, days: Int = 10, now: Date = Date(), trusting others: [TestAuthority] = []
-    ) throws -> LinkSecurity {
-        try LinkSecurity(try TLSMaterial(texts(node, days: days, now: now, trusting: others)))
+    ) throws -> PeerTLSContexts {
+        try PeerTLSContexts(try TLSMaterial(texts(node, days: days, now: now, trusting: others)))
     }
 
     /// A client that trusts this authority and shows the given certificate, or none.
@@ -39,7 +39,7 @@ final class TestAuthority: Sendable {
 extension TestNode {
     /// A node `node-NUMBER` with a certificate of `authority`.
     static func start(
-        _ number: UInt16?, of authority: TestAuthority, certificate: LinkSecurity? = nil,
+        _ number: UInt16?, of authority: TestAuthority, certificate: PeerTLSContexts? = nil,
         delegate: RecordingDelegate = RecordingDelegate(), timeout: Duration = .seconds(60),
         adjust: (inout PeerNetwork.Configuration) -> Void = { _ in }
     ) async throws -> TestNode {

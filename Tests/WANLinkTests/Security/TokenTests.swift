@@ -23,13 +23,13 @@ import Testing
         for index in text.indices {
             let slip = text[index] == "x" ? "y" : "x"
             let wrong = text.replacingCharacters(in: index...index, with: slip)
-            #expect(throws: SecurityError.self) { try JoinToken(wrong) }
+            #expect(throws: TLSCredentialError.self) { try JoinToken(wrong) }
         }
         for count in 0..<text.count {
-            #expect(throws: SecurityError.self) { try JoinToken(String(text.prefix(count))) }
+            #expect(throws: TLSCredentialError.self) { try JoinToken(String(text.prefix(count))) }
         }
-        #expect(throws: SecurityError.self) { try JoinToken(text + "A") }
-        #expect(throws: SecurityError.self) { try JoinToken(" " + text) }
+        #expect(throws: TLSCredentialError.self) { try JoinToken(text + "A") }
+        #expect(throws: TLSCredentialError.self) { try JoinToken(" " + text) }
     }
 
     @Test(arguments: 0..<300) func randomTextsNeverTrap(seed: UInt64) {
@@ -39,20 +39,20 @@ import Testing
         }
         var text = "wolfscale-"
         text.unicodeScalars.append(contentsOf: scalars)
-        #expect(throws: SecurityError.self) { try JoinToken(text) }
+        #expect(throws: TLSCredentialError.self) { try JoinToken(text) }
     }
 }
 
 @Suite struct CertificateRequestTests {
     private func request(_ node: String = "node-7", hosts: [String] = ["db7", "10.0.0.7", "::1"]) throws -> String {
-        try CertificateRequest.make(node: node, hosts: hosts, keyPEM: CertificateRequest.makeKey())
+        try NodeCSR.make(node: node, hosts: hosts, keyPEM: NodeCSR.makeKey())
     }
 
     @Test func theAuthoritySignsWhatItWasAskedFor() throws {
         let authority = try CertificateAuthority.make(cluster: "test")
-        let key = CertificateRequest.makeKey()
-        let asked = try CertificateRequest(
-            pem: CertificateRequest.make(node: "n", hosts: ["db7", "10.0.0.7"], keyPEM: key))
+        let key = NodeCSR.makeKey()
+        let asked = try NodeCSR(
+            pem: NodeCSR.make(node: "n", hosts: ["db7", "10.0.0.7"], keyPEM: key))
         let pem = try authority.issue(asked)
         let material = try TLSMaterial(.init(ca: authority.certificatePEM, certificate: pem, privateKey: key))
         #expect(material.problem(node: "n", now: Date()) == nil)
@@ -61,12 +61,12 @@ import Testing
     }
 
     @Test func whatARequestMayNotAskIsRefused() throws {
-        #expect(throws: SecurityError.self) { try CertificateRequest(pem: request("a b")) }
-        #expect(throws: SecurityError.self) { try CertificateRequest(pem: request("../x")) }
-        #expect(throws: SecurityError.self) {
-            try CertificateRequest(pem: request(hosts: (0...CertificateRequest.hostsMax).map { "host\($0)" }))
+        #expect(throws: TLSCredentialError.self) { try NodeCSR(pem: request("a b")) }
+        #expect(throws: TLSCredentialError.self) { try NodeCSR(pem: request("../x")) }
+        #expect(throws: TLSCredentialError.self) {
+            try NodeCSR(pem: request(hosts: (0...NodeCSR.hostsMax).map { "host\($0)" }))
         }
-        #expect(throws: SecurityError.self) { try CertificateRequest(pem: String(repeating: "x", count: 9_000)) }
+        #expect(throws: TLSCredentialError.self) { try NodeCSR(pem: String(repeating: "x", count: 9_000)) }
     }
 
     /// A damaged request is refused, whatever byte it is: it is signed with its own key.
@@ -81,6 +81,6 @@ import Testing
         default: body = Data((0..<body.count).map { _ in UInt8.random(in: 0...255, using: &random) })
         }
         let text = "\(lines[0])\n\(body.base64EncodedString())\n\(lines[lines.count - 1])\n"
-        #expect(throws: SecurityError.self, "seed \(seed)") { try CertificateRequest(pem: text) }
+        #expect(throws: TLSCredentialError.self, "seed \(seed)") { try NodeCSR(pem: text) }
     }
 }

@@ -14,7 +14,7 @@ struct RawPeer {
     }
 
     func send(_ bytes: ByteBuffer) async throws { try await channel.writeAndFlush(bytes).get() }
-    func send(_ type: FrameType, _ payload: ByteBuffer) async throws {
+    func send(_ type: PeerFrameType, _ payload: ByteBuffer) async throws {
         try await send(FrameDecoderTests.bytes(type, [payload]))
     }
 

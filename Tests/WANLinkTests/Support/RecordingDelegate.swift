@@ -77,7 +77,7 @@ final class RecordingDelegate: PeerNetworkDelegate {
 
 /// What most tests have no use for.
 extension PeerNetworkDelegate {
-    func peerNetwork(_ network: PeerNetwork, copyFor hello: PeerHello) -> CopyStream {
+    func peerNetwork(_ network: PeerNetwork, copyFor hello: PeerHello) -> DatabaseCopyResponse {
         .refused("this node does not give copies of its database")
     }
 

@@ -25,7 +25,9 @@ struct TestNode: Sendable {
         // What a test says of the number of warnings holds however slowly it runs.
         configuration.warningInterval = .hours(1)
         adjust(&configuration)
-        let identity = number.map { PeerIdentity(clusterID: cluster, number: NodeNumber($0), id: "node-\($0)") }
+        let identity = number.map {
+            LocalHandshakeIdentity(clusterID: cluster, number: NodeNumber($0), id: "node-\($0)")
+        }
         let network = try await PeerNetwork.start(
             configuration, identity: identity, on: loops.next(), delegate: delegate
         ).get()

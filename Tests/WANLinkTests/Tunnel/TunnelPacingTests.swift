@@ -58,7 +58,7 @@ import Testing
     }
 
     @Test func turnsOfOneMember() {
-        var turns = TunnelRateLimit()
+        var turns = TunnelOpenRateLimit()
         let now = NIODeadline.uptimeNanoseconds(1_000_000_000_000)
         var waits: [TimeAmount] = []
         while let wait = turns.take(1, now: now) { waits.append(wait) }

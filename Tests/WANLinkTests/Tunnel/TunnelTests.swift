@@ -192,7 +192,7 @@ import Testing
 
     /// A release before tunnels answers so to the purpose that it does not know.
     @Test func anOlderReleaseRefusesAndIsRefused() async throws {
-        #expect(throws: HandshakeError.unknownPurpose(9)) {
+        #expect(throws: PeerHandshakeError.unknownPurpose(9)) {
             var bytes = ByteBuffer()
             PeerHello(purpose: .tunnel, clusterID: "c1", number: NodeNumber(2), id: "node-2", to: nil).write(to: &bytes)
             bytes.setInteger(UInt8(9), at: 12)
@@ -200,8 +200,8 @@ import Testing
         }
         var hello = PeerHello(purpose: .tunnel, clusterID: "c1", number: NodeNumber(2), id: "node-2", to: nil)
         hello.features = [.bulkSessions, .zstd]
-        let me = PeerIdentity(clusterID: "c1", number: NodeNumber(1), id: "node-1")
-        guard case .refusal = HelloValidator.validate(hello, me: me) else {
+        let me = LocalHandshakeIdentity(clusterID: "c1", number: NodeNumber(1), id: "node-1")
+        guard case .refusal = PeerHelloValidator.validate(hello, me: me) else {
             Issue.record("a caller without the feature was welcomed")
             return
         }

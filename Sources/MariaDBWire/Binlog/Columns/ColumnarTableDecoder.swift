@@ -1,26 +1,26 @@
 /// Reassembles the rows of one table from its column streams.
 final class ColumnarTableDecoder {
-    let layout: RowLayout
+    let layout: RowImageLayout
     var heads = RowsEventHeaderCache()
-    private var sections: [RowImageDecoder?] = Array(repeating: nil, count: RowImageKind.allCases.count)
+    private var sections: [RowImageAssembler?] = Array(repeating: nil, count: RowImageKind.allCases.count)
 
     /// Reads the table's directory entry, and assigns its columns the next byte ranges of `streams`.
     init?(directory: inout ByteReader, streams: inout ByteReader) {
-        guard let count = directory.varint(), count <= RowLayout.columnsMax else { return nil }
-        var columns: [ColumnStorageFormat] = []
+        guard let count = directory.varint(), count <= RowImageLayout.columnsMax else { return nil }
+        var columns: [RowImageColumnFormat] = []
         for _ in 0..<count {
             guard let kind = directory.byte(), let width = directory.byte(),
-                let form = ColumnStorageFormat(kind: kind, width: width)
+                let form = RowImageColumnFormat(kind: kind, width: width)
             else { return nil }
             columns.append(form)
         }
-        layout = RowLayout(columns: columns)
+        layout = RowImageLayout(columns: columns)
         guard let mask = directory.byte(), mask >> sections.count == 0 else { return nil }
         for index in sections.indices where mask >> index & 1 != 0 {
             guard let nulls = directory.varint().flatMap({ streams.range($0) }) else { return nil }
-            let decoders = columns.compactMap { ColumnDecoder($0, directory: &directory, streams: &streams) }
+            let decoders = columns.compactMap { ColumnarValueDecoder($0, directory: &directory, streams: &streams) }
             guard decoders.count == count else { return nil }
-            sections[index] = RowImageDecoder(nulls: nulls, decoders)
+            sections[index] = RowImageAssembler(nulls: nulls, decoders)
         }
     }
 
@@ -54,12 +54,12 @@ final class ColumnarTableDecoder {
 }
 
 /// Reassembles a table's row images of one kind from their column streams.
-final class RowImageDecoder {
+final class RowImageAssembler {
     /// The unread part of the stream of null bitmaps.
     private var nulls: Range<Int>
-    fileprivate let columns: UnsafeMutableBufferPointer<ColumnDecoder>
+    fileprivate let columns: UnsafeMutableBufferPointer<ColumnarValueDecoder>
 
-    init(nulls: Range<Int>, _ columns: [ColumnDecoder]) {
+    init(nulls: Range<Int>, _ columns: [ColumnarValueDecoder]) {
         self.nulls = nulls
         self.columns = .allocate(capacity: columns.count)
         _ = self.columns.initialize(from: columns)
@@ -88,10 +88,10 @@ final class RowImageDecoder {
 }
 
 /// Decodes the values of one column in order. Offsets refer to the buffer that holds all streams.
-struct ColumnDecoder {
+struct ColumnarValueDecoder {
 
-    private let coding: ColumnEncoding
-    private let form: ColumnStorageFormat
+    private let coding: ColumnCompressionScheme
+    private let form: RowImageColumnFormat
     private let first: Range<Int>
     /// The number of values in the column, and how many have been read.
     private let count: Int
@@ -103,9 +103,9 @@ struct ColumnDecoder {
     private var entries: [Range<Int>] = []
 
     /// Reads the column's directory entry, and assigns it the next byte ranges of `streams`.
-    init?(_ form: ColumnStorageFormat, directory: inout ByteReader, streams: inout ByteReader) {
+    init?(_ form: RowImageColumnFormat, directory: inout ByteReader, streams: inout ByteReader) {
         func nextStream() -> Range<Int>? { directory.varint().flatMap { streams.range($0) } }
-        guard let coding = directory.byte().flatMap({ ColumnEncoding(rawValue: $0) }),
+        guard let coding = directory.byte().flatMap({ ColumnCompressionScheme(rawValue: $0) }),
             coding.isForVariableLength == (form.kind == .variable), let first = nextStream(),
             let second = coding.isForVariableLength ? nextStream() : first
         else { return nil }
@@ -122,7 +122,8 @@ struct ColumnDecoder {
         var reader = ByteReader(UnsafeRawBufferPointer(rebasing: streams[first]))
         while reader.left > 0 {
             let start = first.lowerBound + reader.position
-            guard entries.count < ValueDictionary.entriesMax, let length = reader.integer(bytes: Int(form.width)),
+            guard entries.count < DictionaryEncodedColumn.entriesMax,
+                let length = reader.integer(bytes: Int(form.width)),
                 reader.skip(Int(length))
             else { return false }
             entries.append(start..<first.lowerBound + reader.position)

@@ -2,11 +2,11 @@ import NIOCore
 
 /// Collects the rows of one table column by column, for columnar encoding.
 final class ColumnarTableEncoder {
-    let layout: RowLayout
+    let layout: RowImageLayout
     var heads = RowsEventHeaderCache()
-    private var sections: [RowImageEncoder?] = Array(repeating: nil, count: RowImageKind.allCases.count)
+    private var sections: [RowImageColumnSplitter?] = Array(repeating: nil, count: RowImageKind.allCases.count)
 
-    init(_ layout: RowLayout) { self.layout = layout }
+    init(_ layout: RowImageLayout) { self.layout = layout }
 
     deinit { for section in sections { section?.free() } }
 
@@ -14,7 +14,7 @@ final class ColumnarTableEncoder {
     func add(_ rows: UnsafeRawBufferPointer, _ images: RowsEventHeader, _ wanted: [RowImageKind]) {
         guard let base = rows.baseAddress?.assumingMemoryBound(to: UInt8.self) else { return }
         var at = 0
-        var open = wanted.map { sections[$0.rawValue] ?? RowImageEncoder(layout) }
+        var open = wanted.map { sections[$0.rawValue] ?? RowImageColumnSplitter(layout) }
         while at < rows.count {
             for index in open.indices { at += open[index].add(base + at, images.present[index]) }
         }
@@ -22,7 +22,7 @@ final class ColumnarTableEncoder {
     }
 
     /// Appends the table's column streams to `streams`, and their layout and lengths to `directory`.
-    func write(to directory: inout ByteBuffer, _ streams: inout ColumnStreams) {
+    func write(to directory: inout ByteBuffer, _ streams: inout ColumnStreamChunker) {
         directory.writeVarint(layout.columns.count)
         for column in layout.columns { directory.writeMultipleIntegers(column.kind.rawValue, column.width) }
         directory.writeInteger(
@@ -32,13 +32,13 @@ final class ColumnarTableEncoder {
 }
 
 /// Collects a table's columns for one kind of row image. The owner must call ``free()``.
-private struct RowImageEncoder {
+private struct RowImageColumnSplitter {
     private var nulls = GrowableByteBuffer()
-    private let columns: UnsafeMutableBufferPointer<ColumnEncoder>
+    private let columns: UnsafeMutableBufferPointer<ColumnarValueEncoder>
 
-    init(_ layout: RowLayout) {
+    init(_ layout: RowImageLayout) {
         columns = .allocate(capacity: layout.columns.count)
-        _ = columns.initialize(from: layout.columns.map(ColumnEncoder.init))
+        _ = columns.initialize(from: layout.columns.map(ColumnarValueEncoder.init))
     }
 
     /// Appends one row image to the columns, and returns its length in bytes.
@@ -64,7 +64,7 @@ private struct RowImageEncoder {
         return at
     }
 
-    func write(to directory: inout ByteBuffer, _ streams: inout ColumnStreams) {
+    func write(to directory: inout ByteBuffer, _ streams: inout ColumnStreamChunker) {
         streams.add(ByteBuffer(bytes: nulls.all))
         directory.writeVarint(nulls.count)
         for column in columns.indices {
@@ -84,7 +84,7 @@ private struct RowImageEncoder {
 
 /// Concatenates column streams into chunks. A long stream gets its own chunk, so that the compressor knows where a
 /// different kind of data starts.
-struct ColumnStreams {
+struct ColumnStreamChunker {
     static let ownPieceBytesMin = 2_048
 
     private(set) var pieces: [ByteBuffer] = []

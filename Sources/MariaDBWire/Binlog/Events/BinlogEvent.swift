@@ -16,7 +16,7 @@ struct BinlogEvent {
         return bytes.getSlice(at: start, length: bytes.readableBytes - Self.bytesMin) ?? ByteBuffer()
     }
 
-    var hasValidChecksum: Bool { bytes.withUnsafeReadableBytes { EventChecksum.isValid(in: $0) } }
+    var hasValidChecksum: Bool { bytes.withUnsafeReadableBytes { BinlogEventChecksum.isValid(in: $0) } }
 }
 
 extension ByteBuffer {
@@ -35,7 +35,7 @@ extension ByteBuffer {
         header.length = UInt32(BinlogEvent.bytesMin + body.readableBytes)
         header.write(to: &self)
         writeImmutableBuffer(body)
-        writeInteger(withUnsafeReadableBytes { EventChecksum.of($0[start...]) }, endianness: .little)
+        writeInteger(withUnsafeReadableBytes { BinlogEventChecksum.of($0[start...]) }, endianness: .little)
     }
 }
 
@@ -159,7 +159,7 @@ public struct BinlogEventType: RawRepresentable, Hashable, Sendable, CustomStrin
 }
 
 /// The CRC32 trailer of an event: zlib's polynomial over everything before it.
-struct EventChecksum {
+struct BinlogEventChecksum {
     private(set) var value: UInt32 = 0
 
     mutating func update(_ bytes: UnsafeRawBufferPointer) {
@@ -168,7 +168,7 @@ struct EventChecksum {
     }
 
     static func of(_ bytes: Slice<UnsafeRawBufferPointer>) -> UInt32 {
-        var checksum = EventChecksum()
+        var checksum = BinlogEventChecksum()
         checksum.update(UnsafeRawBufferPointer(rebasing: bytes))
         return checksum.value
     }

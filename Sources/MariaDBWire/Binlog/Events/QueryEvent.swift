@@ -69,7 +69,7 @@ struct QueryEvent {
 }
 
 /// A DDL statement as the server logs it: a transaction with a single QUERY event.
-public struct LoggedDDLStatement: Sendable {
+public struct BinlogDDLStatement: Sendable {
     /// The default schema in which the statement ran.
     public let schema: String
     /// The statement's `sql_mode`, as MariaDB's bit mask.

@@ -55,7 +55,7 @@ struct TableIDTracker {
 }
 
 /// Extracts the row changes to selected tables from a transaction.
-public enum TableRowEvents {
+public enum RowsEventExtractor {
     /// - Returns: The TABLE_MAP and rows events for `tables`, and which of the tables occur; nil if none does.
     public static func of(_ tables: Set<TableName>, in events: ByteBuffer) -> (
         events: ByteBuffer, found: Set<TableName>

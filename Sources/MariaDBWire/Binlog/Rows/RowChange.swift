@@ -3,20 +3,20 @@ import ClusterCore
 import NIOCore
 
 /// A table as a TABLE_MAP event describes it.
-public final class LoggedTable: Sendable {
+public final class BinlogTableDefinition: Sendable {
     public let name: TableName
-    public let columns: [LoggedColumn]
+    public let columns: [TableMapColumn]
     let id: UInt64
     /// The event without header and checksum.
     let body: ByteBuffer
 
     init(_ event: ByteBuffer, body: ByteBuffer) throws(BinlogDecodingError) {
         guard let map = TableMapEvent(event),
-            var fields = body.withUnsafeReadableBytes({ RowLayout.fields(ofTableMap: $0) }), !fields.types.isEmpty
+            var fields = body.withUnsafeReadableBytes({ RowImageLayout.fields(ofTableMap: $0) }), !fields.types.isEmpty
         else { throw BinlogDecodingError("a table map is damaged") }
-        var columns: [LoggedColumn] = []
+        var columns: [TableMapColumn] = []
         for type in body.slice().readableBytesView[fields.types] {
-            do { columns.append(try LoggedColumn(type: type, metadata: &fields.metadata)) } catch {
+            do { columns.append(try TableMapColumn(type: type, metadata: &fields.metadata)) } catch {
                 throw BinlogDecodingError("\(map.table.schema).\(map.table.name): \(error)")
             }
         }
@@ -48,7 +48,7 @@ public struct RowChange: Sendable {
         var bytes: ByteBuffer
     }
 
-    public let table: LoggedTable
+    public let table: BinlogTableDefinition
     let beforeImage: RowImage?
     let afterImage: RowImage?
     private let flags: UInt16
@@ -58,9 +58,9 @@ public struct RowChange: Sendable {
     private static let noCheckConstraints: UInt16 = 0x80
 
     /// The row before the change, a value for each column; nil for an insert.
-    public var before: [LoggedValue]? { beforeImage.map(values) }
+    public var before: [BinlogColumnValue]? { beforeImage.map(values) }
     /// The row after the change; nil for a delete.
-    public var after: [LoggedValue]? { afterImage.map(values) }
+    public var after: [BinlogColumnValue]? { afterImage.map(values) }
     /// Whether each image has all of these columns.
     public func hasValues(for columns: [Int]) -> Bool {
         [beforeImage, afterImage].compactMap(\.self).allSatisfy { image in
@@ -74,8 +74,8 @@ public struct RowChange: Sendable {
         RowChange(table: table, beforeImage: afterImage, afterImage: beforeImage, flags: flags)
     }
 
-    private func values(_ image: RowImage) -> [LoggedValue] {
-        var values = [LoggedValue](repeating: .omitted, count: table.columns.count)
+    private func values(_ image: RowImage) -> [BinlogColumnValue] {
+        var values = [BinlogColumnValue](repeating: .omitted, count: table.columns.count)
         var bytes = image.bytes
         _ = table.readImage(from: &bytes, columns: image.columns) { column, field in
             values[column] = field.map(table.columns[column].value) ?? .null
@@ -88,7 +88,7 @@ public struct RowChange: Sendable {
     /// Decodes a rows event: table id (6 bytes), flags (2), in version 2 extra data, the number of columns, a bitmap of
     /// columns for each image, and the rows.
     static func decode(
-        _ type: BinlogEventType, body: ByteBuffer, table: LoggedTable
+        _ type: BinlogEventType, body: ByteBuffer, table: BinlogTableDefinition
     ) throws(BinlogDecodingError) -> [RowChange] {
         let damaged = BinlogDecodingError("rows of \(table.name.schema).\(table.name.name) are damaged")
         let number = Int(type.rawValue)
@@ -135,7 +135,7 @@ public struct RowChange: Sendable {
             let length = rest.readBytes(length: Int(head & 7))?.reduce(0, { $0 << 8 | Int($1) }),
             let source = rest.readBytes(length: rest.readableBytes),
             // Deflate expands by a factor of 1,032 at most.
-            length <= min(TransactionSplitter.transactionBytesMax, source.count * 1_032)
+            length <= min(BinlogTransactionSplitter.transactionBytesMax, source.count * 1_032)
         else { return nil }
         var (rows, count) = ([UInt8](repeating: 0, count: length), UInt(length))
         guard uncompress(&rows, &count, source, UInt(source.count)) == Z_OK, count == length else { return nil }
@@ -146,7 +146,7 @@ public struct RowChange: Sendable {
 
     /// The event that a session must send in a BINLOG statement before any ``events(serverID:)``.
     public static var formatDescription: ByteBuffer {
-        ArtificialEvents(serverID: 0, serverVersion: "10.11.0-MariaDB").formatDescription()
+        ArtificialBinlogEvents(serverID: 0, serverVersion: "10.11.0-MariaDB").formatDescription()
     }
 
     /// This change alone, as a table map and a rows event for a BINLOG statement. Unique keys are always checked.
@@ -164,7 +164,7 @@ public struct RowChange: Sendable {
         for image in images { rows.writeImmutableBuffer(image.bytes) }
         let type: BinlogEventType =
             beforeImage == nil ? .writeRowsV1 : afterImage == nil ? .deleteRowsV1 : .updateRowsV1
-        let writer = ArtificialEvents(serverID: serverID, serverVersion: "")
+        let writer = ArtificialBinlogEvents(serverID: serverID, serverVersion: "")
         var events = writer.event(.tableMap, flags: 0) { $0.writeImmutableBuffer(table.body) }
         events.writeImmutableBuffer(writer.event(type, flags: 0) { $0.writeImmutableBuffer(rows) })
         return events

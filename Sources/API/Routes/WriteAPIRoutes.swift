@@ -1,0 +1,83 @@
+import Hummingbird
+
+/// `POST /write/{insert,update,delete,ddl,transaction}`. Other nodes forward them to the leader.
+struct WriteAPIRoutes {
+    let cluster: any ClusterStateProvider
+    let intake: HTTPRequestBodyReader
+    let executor: APIWriteExecutor
+
+    func add(to router: RouterGroup<APIRequestContext>) {
+        for form in APIWriteRequest.WriteKind.allCases {
+            router.post("/write/\(form.rawValue)") { request, _ in
+                try await intake.receive(request, needsBody: true) { body in
+                    try await write(form, request, body)
+                }
+            }
+        }
+    }
+
+    private func write(_ form: APIWriteRequest.WriteKind, _ request: Request, _ body: ByteBuffer) async throws
+        -> Response
+    {
+        if let key = request.headers[.idempotencyKey] { _ = try IdempotentRequest.key(key) }
+        let integers = try JSONBigIntEncoding(request) ?? .number
+        switch await cluster.writeRoute() {
+        case .local(let pool):
+            let json = try JSONValue(body: Array(buffer: body))
+            let write = try APIWriteRequest(form, body: json)
+            let key = try IdempotentRequest(request.headers, path: request.uri.path, body: json)
+            return WriteAPIRoutes.response(try await executor.execute(write, key: key, on: pool), integers)
+        case .forward(let target):
+            return try await intake.forwarder.forward(request, body: body, to: target, timeout: executor.timeout)
+        case .unavailable(let reason, let retryAfterSeconds):
+            throw HTTPProblem.unavailable("\(reason) Nothing was executed.", retryAfterSeconds: retryAfterSeconds)
+        }
+    }
+
+    private static func response(_ reply: AnyAPIWriteResponse, _ integers: JSONBigIntEncoding) -> Response {
+        switch reply {
+        case .single(var response):
+            if integers == .string { response.id = response.id?.asText }
+            return APIResponse.json(response, headers: headers(response.replayed))
+        case .transaction(var response):
+            if integers == .string {
+                for index in response.results.indices {
+                    response.results[index].id = response.results[index].id?.asText
+                }
+            }
+            return APIResponse.json(response, headers: headers(response.replayed))
+        }
+    }
+
+    private static func headers(_ replayed: Bool?) -> HTTPFields {
+        replayed == true ? [.idempotentReplayed: "true"] : [:]
+    }
+}
+
+/// `POST /ids?count=N` generates Snowflake IDs on any node. The embedded node number makes them unique in the cluster.
+struct SnowflakeIDRoutes {
+    static let countMax = 10_000
+
+    let cluster: any ClusterStateProvider
+
+    func add(to router: RouterGroup<APIRequestContext>) {
+        router.post("/ids") { request, _ in
+            let text = request.uri.queryParameters["count"].map { String($0) } ?? "1"
+            guard let count = Int(text), (1...SnowflakeIDRoutes.countMax).contains(count) else {
+                throw HTTPProblem.badRequest(
+                    "count must be a whole number from 1 to \(SnowflakeIDRoutes.countMax), not '\(text.prefix(40))'.")
+            }
+            let integers = try JSONBigIntEncoding(request) ?? .number
+            var ids: [UInt64] = []
+            do {
+                while ids.count < count { ids.append(try await cluster.nextID()) }
+            } catch {
+                throw HTTPProblem.unavailable("No identifiers could be made: \(error)", retryAfterSeconds: 1)
+            }
+            switch integers {
+            case .number: return APIResponse.json(["ids": ids])
+            case .string: return APIResponse.json(["ids": ids.map { String($0) }])
+            }
+        }
+    }
+}

@@ -1,0 +1,89 @@
+import ClusterCore
+import Config
+import Foundation
+import Logging
+import NIOCore
+import Platform
+import Replication
+import WANLink
+
+/// Obtains this node's first certificate from the member that issued its join token. The private key is generated
+/// locally and never leaves this machine.
+package struct CertificateEnrolmentClient {
+    private let configuration: Configuration
+    private let clock: any NodeClock
+    private let logger: Logger
+
+    /// How long enrolment is retried. An agent needs a moment to notice a newly created join token.
+    private static let retryPeriod = Duration.seconds(10)
+    private static let retryDelay = Duration.milliseconds(500)
+    private static let requestTimeout = Duration.seconds(15)
+
+    package init(configuration: Configuration, clock: any NodeClock, logger: Logger) {
+        self.configuration = configuration
+        self.clock = clock
+        self.logger = logger
+    }
+
+    private var files: TLSFiles { configuration.tlsFiles }
+
+    package func run(through address: String, token: JoinToken) async throws {
+        guard !configuration.usesTLS || !FileManager.default.fileExists(atPath: files.certificate) else {
+            return logger.info(
+                "this node has a certificate already, the token is not used", metadata: ["file": "\(files.certificate)"]
+            )
+        }
+        let key = try ownKey()
+        let hosts = CertificateHosts.own(configuration)
+        let id = configuration.node.id
+        let enrolment = PeerRequest.Enrolment(
+            secret: token.secret, request: try NodeCSR.make(node: id, hosts: hosts, keyPEM: key))
+        let issued = try await ask(enrolment, address, token)
+        let texts = TLSMaterial.PEMContents(ca: issued.ca, certificate: issued.certificate, privateKey: key)
+        do {
+            if let problem = try TLSMaterial(texts).problem(node: id, now: clock.date) { throw problem }
+        } catch { throw AgentError("\(address) gave a certificate that this node cannot use: \(error)") }
+        // The certificate is written last, because its presence marks the enrolment as complete.
+        for (text, path) in [(issued.ca, files.ca), (issued.certificate, files.certificate)] {
+            try DurableFile.makeDirectoryInheritingOwner(DurableFile.parent(of: path))
+            try DurableFile.write(text, to: path, mode: 0o644)
+        }
+        logger.notice("this node has its certificate", metadata: ["file": "\(files.certificate)"])
+    }
+
+    /// Returns the private key from an interrupted enrolment, or generates one.
+    private func ownKey() throws -> String {
+        if let key = FileManager.default.text(atPath: files.privateKey) { return key }
+        let key = NodeCSR.makeKey()
+        try DurableFile.makeDirectoryInheritingOwner(DurableFile.parent(of: files.privateKey))
+        try DurableFile.write(key, to: files.privateKey, mode: 0o600, replacing: false)
+        return key
+    }
+
+    private func ask(
+        _ enrolment: PeerRequest.Enrolment, _ address: String, _ token: JoinToken
+    ) async throws -> PeerAnswer.IssuedCertificate {
+        let payload = try ByteBuffer(json: PeerRequest.enrol(enrolment))
+        let deadline = clock.now + Self.retryPeriod
+        while true {
+            do {
+                let answer = try await CertificatePinnedRequest.send(
+                    payload, to: address, authority: token.authority, timeout: Self.requestTimeout,
+                    on: NodeLoop.eventLoop
+                ).get()
+                switch try answer.decodeJSON(PeerAnswer.self) {
+                case .certificate(let issued): return issued
+                case .refused(let reason): throw AgentError("\(address) refuses: \(reason)")
+                case .tryLater(let reason): throw AgentError("\(address): \(reason)")
+                case .welcome, .done, .askLeader, .baseline, .checks, .accounts, .session, .recovery, .orphans:
+                    throw AgentError("\(address) sent an unexpected answer")
+                }
+            } catch let error as PeerNetworkError {
+                guard error.code != .refused, clock.now < deadline else {
+                    throw AgentError("\(address) gave no certificate: \(error)")
+                }
+            }
+            try await clock.sleep(for: Self.retryDelay)
+        }
+    }
+}

@@ -1,0 +1,239 @@
+import API
+import AccessControl
+import ClusterCore
+import Config
+import Foundation
+import Logging
+import MariaDBClient
+import MariaDBServer
+import MariaDBWire
+import NIOCore
+import NIOPosix
+import Platform
+import Proxy
+import Reconciler
+import ReplicatedLog
+import Replication
+import ServiceLifecycle
+import WANLink
+
+/// Puts an agent together: its links and its log, then the node, then the proxy and the HTTP API, which talk to the node.
+/// docs/ARCHITECTURE.md has a picture of it.
+struct AgentBuilder {
+    let configuration: Configuration
+    let logger: Logger
+    let clock = SystemClock()
+    let threads = NIOThreadPool(numberOfThreads: 4)
+
+    /// - Returns: The node, then the HTTP API and the proxy if they are enabled.
+    func assemble(_ mode: NodeStartMode) async throws -> (node: NodeLifecycleService, listeners: [any Service]) {
+        threads.start()
+        let directory = try AgentDataDirectory.open(configuration.node.dataDirectory)
+        if case .join(let address, .some(let token)) = mode {
+            try await CertificateEnrolmentClient(configuration: configuration, clock: clock, logger: logger).run(
+                through: address, token: token)
+        }
+        for warning in configuration.warnings + configuration.notices + configuration.mistakes {
+            logger.warning("\(warning)")
+        }
+        await MariaDBProcess.waitIfExiting(
+            pidFile: MariaDBPaths(dataDirectory: configuration.node.dataDirectory).pidFile, clock: clock, logger: logger
+        )
+        try AgentStartupChecks(configuration: configuration).run()
+        let store = try NodeStateStore.openOrReplace(in: directory, logger: logger)
+        let network = try await startNetwork()
+        let tls = try ListenerCertificates(configuration)
+        let start = try await RaftLogInitializer(
+            configuration: configuration, directory: directory, store: store, network: network,
+            attached: try UnmanagedMariaDB(
+                configuration, number: NodeNumber(1), clock: clock, threads: threads, logger: logger), clock: clock,
+            logger: logger
+        ).run(mode)
+        let log = try OpenedRaftLog.open(directory.wal, options: try configuration.logOptions(), logger: logger)
+        try KeyRing(configuration).saveLegacyKey()
+
+        let (failures, failureSink) = AsyncStream.makeStream(of: String.self, bufferingPolicy: .bufferingOldest(1))
+        let node = try await makeNode(start.identity, log, store, network, tls) { failureSink.yield($0) }
+        await node.start()
+        if start.isCopyQuicker { await node.backend.serverRepair?.beginWithCopy() }
+
+        let readiness = ServiceReadiness(awaiting: services) { SystemdNotifier.send("READY=1\nSTATUS=running") }
+        let proxy = configuration.proxy.enabled ? try await makeProxy(node, readiness) : nil
+        let api = configuration.api.enabled ? try await makeAPI(node, readiness, proxy) : nil
+        let service = NodeLifecycleService(node: node, directory: directory, failures: failures, readiness: readiness)
+        return (service, ([api, proxy] as [(any Service)?]).compactMap(\.self))
+    }
+
+    private var services: Set<ServiceReadiness.Service> {
+        var services: Set<ServiceReadiness.Service> = [.node]
+        if configuration.api.enabled { services.insert(.api) }
+        if configuration.proxy.enabled { services.insert(.proxy) }
+        return services
+    }
+
+    /// Creates the node. This reads a few small files on the node's loop, which is still idle.
+    ///
+    /// - Parameter failed: Called once, when the log cannot be written any more.
+    @NodeLoop
+    private func makeNode(
+        _ identity: MemberIdentity, _ log: OpenedRaftLog, _ store: NodeStateStore, _ network: PeerNetwork,
+        _ tls: ListenerCertificates,
+        failed: @escaping @Sendable (String) -> Void
+    ) async throws -> Node {
+        network.setIdentity(
+            LocalHandshakeIdentity(clusterID: identity.clusterID, number: identity.number, id: identity.nodeID))
+        let replica = try ReplicatedLog(
+            log, timing: configuration.raftConfiguration(identity.number), codec: configuration.logCodec,
+            now: clock.now)
+        let environment = NodeEnvironment(
+            configuration: configuration, identity: identity, replica: replica, store: store, transport: network,
+            clock: clock, threads: threads, logger: logger)
+        let consensus = Consensus(environment, failed: failed)
+        let relayServer = try await startServer(of: consensus.relay, identity, tls)
+        consensus.relay.server = relayServer
+        return try Node(consensus, network: network, relayServer: relayServer, tls: tls)
+    }
+
+    /// Listens for other members. Until the node starts, requests can be sent, but incoming ones are refused.
+    private func startNetwork() async throws -> PeerNetwork {
+        if let problem = configuration.bindingProblem { throw AgentError("node.bind_address: \(problem)") }
+        var network = configuration.peerNetwork(logger: logger)
+        network.payloads = AppendEntriesTranscoder(codec: configuration.logCodec)
+        if configuration.usesTLS {
+            let material = try TLSLoader.load(configuration.tlsFiles, node: configuration.node.id)
+            network.security = try PeerTLSContexts(material)
+        }
+        return try await PeerNetwork.start(network, identity: nil, on: NodeLoop.eventLoop).get()
+    }
+
+    /// Lets databases connect to the relay.
+    @NodeLoop
+    private func startServer(of relay: BinlogRelay, _ identity: MemberIdentity, _ tls: ListenerCertificates)
+        async throws
+        -> BinlogServer
+    {
+        let bind = try PeerAddress(configuration.relay.bindAddress, setting: "relay.bind_address")
+        let credentials = MariaDBCredentials(user: "wolfscale_relay", password: identity.clusterSecret.prefix(16).hex)
+        var settings = BinlogServer.Configuration(
+            host: bind.host, port: bind.port, credentials: credentials,
+            serverID: 1024 + UInt32(identity.number.rawValue), logger: logger)
+        settings.tls = tls.certificates[.relay]
+        do {
+            return try await BinlogServer.start(settings, on: NodeLoop.eventLoop, delegate: relay).get()
+        } catch {
+            throw AgentError("the relay can't listen on \(bind): \(error); change relay.bind_address")
+        }
+    }
+}
+
+/// Creates the listeners for a node's clients: the HTTP API and the MySQL proxy.
+extension AgentBuilder {
+    func makeAPI(_ node: Node, _ readiness: ServiceReadiness, _ proxy: MySQLProxy?) async throws -> HTTPAPI {
+        let bind = try PeerAddress(configuration.api.bindAddress, setting: "api.bind_address")
+        let secret = node.environment.identity.clusterSecret.hex
+        var settings = HTTPAPIConfiguration(
+            host: bind.host, port: bind.port, token: try configuration.apiSecret().map { StaticAPIToken($0) },
+            loopbackRole: configuration.loopbackRole, clusterSecret: StaticAPIToken(secret),
+            nodeID: node.environment.identity.nodeID, writeTimeout: .milliseconds(configuration.api.writeTimeoutMs))
+        settings.tokens = node.credentials.apiTokens.directory
+        settings.socket = configuration.apiSocket
+        settings.members = { [network = node.network] member, loop, setup in
+            network.openTunnel(to: NodeNumber(member), on: loop, for: .api, initializer: setup) { _, _ in }
+        }
+        settings.passes = node.credentials.passes
+        settings.requestsPerSecond = configuration.api.rateLimitPerSecond
+        (settings.security, settings.trust) = (node.credentials.tls.certificates[.api], node.credentials.tls.apiTrust)
+        settings.data.readConsistency = configuration.proxy.readConsistency
+        settings.data.allowsStaleReads = configuration.proxy.staleReads == .allow
+        settings.data.causalTimeout = .milliseconds(configuration.proxy.causalTimeoutMs)
+        settings.data.queryTimeout = .milliseconds(configuration.api.queryTimeoutMs)
+        settings.data.idempotencyHours = configuration.api.idempotencyHours
+        settings.journal = await node.history.accessLog
+        let (writes, queries) = try makePools()
+        return HTTPAPI(
+            settings,
+            cluster: NodeStateProvider(node: node, pool: writes, queries: queries, secret: secret, proxy: proxy),
+            administration: AdminAPIHandler(node: node, secret: secret),
+            group: MultiThreadedEventLoopGroup.singleton, logger: logger
+        ) { _ in readiness.reached(.api) }
+    }
+
+    /// Creates separate pools for writes and reads, so that slow queries do not delay writes.
+    private func makePools() throws -> (writes: SQLPool, queries: SQLPool) {
+        let database = configuration.database
+        var login = SQLConfiguration(
+            address: configuration.sqlAddress, user: database.user, password: try configuration.databasePassword(),
+            database: database.database)
+        if configuration.replication.mode == .async, case .tcp = login.address {
+            login.tls = configuration.proxy.sqlTLS
+        }
+        let writes = SQLPool(
+            configuration.writing(login).trackingLastGTID(),
+            size: database.poolSize, deadline: .milliseconds(configuration.api.writeTimeoutMs), name: "writes")
+        let queries = SQLPool(
+            configuration.querying(login), size: database.poolSize,
+            deadline: .milliseconds(configuration.api.queryTimeoutMs), name: "queries")
+        return (writes, queries)
+    }
+
+    /// Creates the node's MySQL proxy, and subscribes it to changes in the cluster.
+    func makeProxy(_ node: Node, _ readiness: ServiceReadiness) async throws -> MySQLProxy {
+        let hasOwnDatabase = configuration.node.role.hasDatabase && configuration.replication.mode == .quorum
+        let ownDatabase = hasOwnDatabase ? try administration() : nil
+        let accounts = ProxyAccountLoader(
+            database: { [weak node] in if let ownDatabase { ownDatabase } else { await node?.backend.administration } },
+            waitUntilApplied: { [weak node] in await node?.learnAccounts() },
+            elsewhere: { [weak node] user in try await node?.leadersAccounts(named: user) ?? [] })
+        var settings = try ProxySettings.make(
+            configuration, tls: node.credentials.tls, number: node.environment.identity.number.rawValue)
+        settings.journal = await node.history.accessLog
+        let proxy = MySQLProxy(
+            settings, accounts: accounts,
+            dialler: configuration.proxy.tunnel ? DatabaseTunnelDialler(network: node.network) : DirectBackendDialler(),
+            finder: RemoteKillTargetFinder(environment: node.environment), group: MultiThreadedEventLoopGroup.singleton,
+            logger: logger
+        ) { _ in readiness.reached(.proxy) }
+        await NodeLoop.run {
+            node.proxy = proxy
+            let topology = ProxyTopologyUpdater(node, proxy: proxy)
+            node.cluster.subscribe { event in
+                if case .routingChanged = event { topology.refresh() }
+                if case .tick = event { topology.renewLease() }
+            }
+            topology.refresh()
+        }
+        return proxy
+    }
+
+    /// The login with which the proxy reads accounts from the local server.
+    private func administration() throws -> SQLConfiguration {
+        var login: SQLConfiguration
+        if configuration.database.managed {
+            let account = try AgentAccount.load(MariaDBPaths(dataDirectory: configuration.node.dataDirectory))
+            login = SQLConfiguration(
+                address: .unix(configuration.socketPath ?? ""), user: AgentAccount.name, password: account.password)
+        } else {
+            login = try configuration.attachedAdministration()
+        }
+        (login.connectTimeout, login.readTimeout) = (.seconds(2), .seconds(5))
+        return login
+    }
+}
+
+extension Node {
+    fileprivate func leadersAccounts(named user: String) async throws -> [GlobalPrivRow] {
+        switch try await peers.askLeader(.accounts(id: identity.nodeID, user: user)).get() {
+        case .accounts(let rows): return rows
+        case .refused(let reason), .tryLater(let reason): throw AgentError(reason)
+        case .welcome, .done, .askLeader, .certificate, .baseline, .checks, .session, .recovery, .orphans:
+            throw AgentError("the leader has changed")
+        }
+    }
+
+    /// Waits briefly for replication, because an unknown account may just have been created on the leader.
+    fileprivate func learnAccounts() async {
+        do { _ = try await backend.waitUntilApplied(cluster.last, within: .seconds(1)) } catch {
+            logger.debug("stopping while a login waits for the database")
+        }
+    }
+}

@@ -1,0 +1,121 @@
+import Config
+import Foundation
+import Logging
+import MariaDBClient
+import MariaDBServer
+import Platform
+
+package struct RestoredServerConnector {
+    let paths: MariaDBPaths
+
+    package init(paths: MariaDBPaths) { self.paths = paths }
+
+    package func login() throws -> SQLConfiguration {
+        SQLConfiguration(
+            address: .unix(paths.socket), user: AgentAccount.name, password: try AgentAccount.load(paths).password,
+            connectTimeout: .seconds(2))
+    }
+
+    /// Waits until the server has applied the whole log, which it shows by becoming writable.
+    ///
+    /// - Parameter check: Throws to stop waiting.
+    /// - Parameter progress: Called periodically with the server's GTID position.
+    package func whenComplete(
+        check: () throws -> Void = {}, _ progress: (String) -> Void = { _ in }
+    ) async throws -> SQLSession {
+        var reportedAt = ContinuousClock.now
+        while true {
+            try check()
+            // The login fails while the server is starting.
+            if let session = try? SQLSession(login()),
+                let row = try? session.query("SELECT \(SQLSession.isReadOnly), @@gtid_slave_pos").rows.first
+            {
+                if row.first == "0" { return session }
+                session.close()
+                if let position = row.last ?? nil, !position.isEmpty, ContinuousClock.now - reportedAt > .seconds(5) {
+                    reportedAt = .now
+                    progress(position)
+                }
+            }
+            try await Task.sleep(for: .milliseconds(200))
+        }
+    }
+}
+
+extension ScratchRestoreServer {
+    /// How long the scratch server may take to apply the log before the restore fails.
+    private static let applyTimeout = Duration.seconds(24 * 3_600)
+
+    /// Restores a backup with the server options of the `live` node. Returns a session once the log is applied.
+    package func restore(
+        _ point: BackupRestorePlan, from catalog: BackupCatalog, of live: Configuration,
+        _ progress: @escaping (String) -> Void
+    ) async throws -> SQLSession {
+        let values = try Configuration.scratchValues(folder, live.database.serverOptions)
+        let logger = Logger(label: "wolfscale")
+        progress("unpacking the copy \(point.copy.id)")
+        try ClusterRestore(catalog: catalog, configuration: Configuration(values), logger: logger, progress: progress)
+            .run(
+                to: point)
+        try ConfigurationTemplate.render(values).write(
+            toFile: folder + "/wolfscale.toml", atomically: true, encoding: .utf8)
+        let agent = try start()
+        progress("applying the log")
+        let restored = RestoredServerConnector(paths: MariaDBPaths(dataDirectory: folder))
+        let end = point.gtid.map { " of \($0)" } ?? ""
+        let deadline = ContinuousClock.now + Self.applyTimeout
+        return try await restored.whenComplete {
+            guard ContinuousClock.now < deadline else {
+                throw CLIError("the restored server has not applied the log within \(Self.applyTimeout)")
+            }
+            if ChildProcess.wait(for: agent, within: .zero) != nil {
+                let log = FileManager.default.contents(atPath: folder + "/agent.log") ?? Data()
+                throw CLIError(
+                    "the restored server did not start: \(String(decoding: log.suffix(2_000), as: UTF8.self))")
+            }
+        } _: {
+            progress("applying the log: at \($0)\(end)")
+        }
+    }
+}
+
+extension Configuration {
+    /// The settings of a temporary node that listens on loopback only.
+    fileprivate static func scratchValues(_ directory: String, _ options: [String]) throws -> [String: SettingValue] {
+        [
+            "node.id": .text("restored"), "node.bind_address": .text("127.0.0.1:0"), "node.data_dir": .text(directory),
+            "database.host": .text("127.0.0.1"), "database.port": .integer(try FreePortProbe.freePort()),
+            "database.server_options": .list(ScratchServerOptions.make(from: options)),
+            "api.enabled": .boolean(false), "proxy.enabled": .boolean(false), "log.level": .text("warning"),
+        ]
+    }
+
+    fileprivate init(_ values: [String: SettingValue]) {
+        self.init()
+        for setting in SettingDefinition.all { if let value = values[setting.key] { setting.write(&self, value) } }
+    }
+
+    /// The configuration of the temporary node that `wolfscale restore --inspect` runs.
+    package static func scratch(_ directory: String?, _ serverOptions: [String]) throws -> Configuration {
+        guard let directory else { throw CLIError("--inspect needs --data-dir DIRECTORY, an empty one") }
+        return Configuration(try scratchValues(directory, serverOptions))
+    }
+}
+
+/// Derives a scratch server's options from the live server's: it keeps what the data needs, but uses less memory.
+package enum ScratchServerOptions {
+    private static let leftOut = ["innodb_buffer_pool", "large_pages", "memlock", "event_scheduler"]
+    private static let poolBytes: ClosedRange<UInt64> = 128 << 20...4 << 30
+
+    package static func make(from options: [String], availableBytes: UInt64 = availableMemory) -> [String] {
+        let kept = options.filter { !leftOut.contains(where: OptionFileLine(argument: $0).name.hasPrefix) }
+        let pool = min(max(availableBytes / 4, poolBytes.lowerBound), poolBytes.upperBound)
+        // Scheduled events must not modify the restored data.
+        return kept + ["innodb_buffer_pool_size=\(pool >> 20)M", "event_scheduler=OFF"]
+    }
+
+    private static var availableMemory: UInt64 {
+        let text = FileManager.default.text(atPath: "/proc/meminfo")
+        return text?.firstMatch(of: /MemAvailable: +([0-9]+) kB/).flatMap { UInt64($0.1) }.map { $0 << 10 } ?? 0
+    }
+}

@@ -1,0 +1,90 @@
+import ClusterCore
+import Foundation
+
+/// The metadata of a base backup. It is written last, so a backup with a record is complete.
+package struct BaseBackupMetadata: Codable, Sendable, Equatable {
+    /// The backup's start time in UTC, such as `20261217-140500`.
+    package var id: String
+    /// The log entry after which a restore of this backup starts replaying.
+    var position: RaftLogPosition
+    /// The GTID state at ``position``.
+    var state: GTIDState
+    /// The copy may hold entries after ``position``, and none after this one.
+    var end: LSN
+    var endState: GTIDState
+    var finishedAt: Date
+    /// When the entry ``end`` was written, by the leader's clock; earlier releases did not record it.
+    var endTime: Date?
+    /// How large the data directory was.
+    package var dataBytes: UInt64
+    package var storedBytes: UInt64
+    var parts: Int
+    /// The version of the MariaDB server that was backed up.
+    package var version: String
+    /// The id of the member that took the backup.
+    package var node: String
+
+    /// A forced recovery starts a new era, in which the log diverges and a new base backup is taken. A backup can be
+    /// continued only with the log of its own era.
+    var era: UInt64 { position.term.era }
+
+    /// The earliest time that can be restored from this backup. Its content at times before it finished is unknown.
+    var sinceTime: Date {
+        // Rounded up, because administrators give restore targets in whole seconds.
+        Date(timeIntervalSince1970: (endTime ?? finishedAt.addingTimeInterval(1)).timeIntervalSince1970.rounded(.up))
+    }
+
+    /// The earliest restorable time, in the format of `--to`.
+    package var since: String { sinceTime.formatted(.iso8601) }
+
+    static func id(at time: Date) -> String { format.string(from: time) }
+    package static func time(of id: String) -> Date? { format.date(from: id) }
+
+    private static var format: DateFormatter {
+        let format = DateFormatter()
+        format.locale = Locale(identifier: "en_US_POSIX")
+        format.timeZone = .gmt
+        format.dateFormat = "yyyyMMdd-HHmmss"
+        return format
+    }
+}
+
+/// How far the log is stored. It reveals missing pieces at the end, and extends the restorable time while nobody writes.
+struct ArchivedLogEnd: Codable, Sendable, Equatable {
+    var era: UInt64
+    var lsn: LSN
+    var time: Date
+}
+
+/// The last successful trial restore. The record is stored with the backups.
+struct TrialRestoreRecord: Codable, Sendable, Equatable {
+    /// When the trial began.
+    var at: Date
+    var copy: String
+    var node: String
+}
+
+/// The history of which scheduled events (`CREATE EVENT`) were disabled. A follower's backup does not show that,
+/// because all its events are `SLAVESIDE_DISABLED`.
+struct DisabledSQLEventHistory: Codable, Equatable {
+    struct Change: Codable, Equatable {
+        var era: UInt64
+        /// The last entry that had been archived when the change was noticed.
+        var after: LSN
+        /// The disabled events, as `schema.name`.
+        var names: [String]
+    }
+
+    private static let changesMax = 1_000
+    /// The changes to the set of disabled events, the oldest first.
+    private var changes: [Change] = []
+
+    mutating func record(_ change: Change) {
+        if changes.last?.names != change.names { changes = changes.suffix(Self.changesMax - 1) + [change] }
+    }
+
+    /// The events that were disabled at `lsn`; nil if the history does not reach back that far.
+    func names(at lsn: LSN, era: UInt64) -> [String]? {
+        changes.last { ($0.era, $0.after) <= (era, lsn) }?.names
+    }
+}

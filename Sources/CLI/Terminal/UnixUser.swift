@@ -1,0 +1,29 @@
+import Foundation
+import Glibc
+import Platform
+
+/// A user of the operating system, for commands that root runs on the agent's behalf.
+struct UnixUser {
+    enum Access: String { case read = "-r", write = "-w" }
+
+    /// The user of the packaged service.
+    static let service = "wolfscale"
+
+    let name: String
+
+    /// Tests file access by running `test` as this user, so that groups, ACLs and parent folders count.
+    func may(_ access: Access, _ path: String) -> Bool {
+        var command = ["/usr/bin/test", access.rawValue, path]
+        if geteuid() == 0, let setpriv = MariaDBExecutable.find("setpriv"), let group = getpwnam(name)?.pointee.pw_gid {
+            command = [setpriv, "--reuid=\(name)", "--regid=\(group)", "--init-groups"] + command
+        }
+        return (try? ChildProcess.spawn(command, log: "/dev/null")).flatMap { ChildProcess.wait(for: $0) } == 0
+    }
+}
+
+extension UnixUser {
+    init?(owning path: String) {
+        guard let status = FileStatus(path), let entry = getpwuid(status.user) else { return nil }
+        name = String(cString: entry.pointee.pw_name)
+    }
+}

@@ -1,0 +1,87 @@
+import APIModel
+import ClusterCore
+import Foundation
+
+extension UpgradePlan.Host {
+    static func commands(for steps: [UpgradePlan.Step], isManaged: Bool) -> [String] {
+        steps.flatMap { step -> [String] in
+            switch step {
+            case .installAgent: ["sudo apt-get install ./wolfscale.deb"]
+            case .installMariaDB: isManaged ? Self.managed : Self.attached
+            case .restart: ["sudo wolfscale upgrade next"]
+            }
+        }
+    }
+
+    private static let packages = "sudo apt-get update && sudo apt-get install mariadb-server mariadb-backup"
+    static let managed = [packages, "sudo wolfscale upgrade next"]
+    /// The commands for an attached server. Stopping the agent transfers leadership; the server keeps running.
+    static let attached = [
+        "sudo systemctl stop wolfscale", packages, "sudo mariadb-upgrade", "sudo systemctl start wolfscale",
+    ]
+}
+
+enum UpgradePlanFormatter {
+    static func render(_ plan: UpgradePlan) -> String {
+        var parts = [table(plan)]
+        if let next = plan.next {
+            parts += plan.hosts.filter { !$0.steps.isEmpty }.map { Self.toDo($0, isNext: $0.id == next.id) }
+        } else {
+            parts.append(beginning(plan))
+        }
+        if !plan.obstacles.isEmpty {
+            parts.append(
+                "Do not continue until this is resolved:\n"
+                    + plan.obstacles.map { "    \($0.member): \($0.reason)" }.joined(separator: "\n"))
+        }
+        if !plan.warnings.isEmpty { parts.append(plan.warnings.joined(separator: "\n")) }
+        return (parts + [plan.rollbackAdvice]).joined(separator: "\n\n")
+    }
+
+    private static func table(_ plan: UpgradePlan) -> String {
+        var table = TextTable(["HOST", "ROLE", "STATE", "WOLFSCALE", "MARIADB", "INSTALLED"])
+        for host in plan.hosts {
+            table.add([
+                host.id, host.leads ? "leader" : host.role.rawValue, host.state.rawValue, host.software?.agent ?? "?",
+                host.software?.mariadb ?? "-", host.software?.installed ?? "-",
+            ])
+        }
+        return table.render()
+    }
+
+    static func toDo(_ host: UpgradePlan.Host, isNext: Bool) -> String {
+        let heading = isNext ? "Next, on \(host.id):" : "Then, on \(host.id):"
+        return ([heading] + host.commands.map { "    " + $0 } + [host.problem.map { "    (\($0))" }].compactMap { $0 })
+            .joined(separator: "\n")
+    }
+
+    private static func beginning(_ plan: UpgradePlan) -> String {
+        let order = plan.hosts.map(\.id).joined(separator: ", ")
+        let isAttached = plan.hosts.contains { $0.software?.mode == "attached" }
+        let commands = isAttached ? UpgradePlan.Host.attached : UpgradePlan.Host.managed
+        return """
+            All members run the same releases. To upgrade, go from host to host in this order: \(order).
+            For MariaDB, run there:
+            \(commands.map { "    " + $0 }.joined(separator: "\n"))
+            For WolfScale, run there:
+                sudo apt-get install ./wolfscale.deb
+            """
+    }
+}
+
+/// The upgrade plan as `--json` prints it.
+extension UpgradePlan: Encodable {
+    private enum CodingKeys: String, CodingKey {
+        case next, hosts, obstacles, warnings
+        case rollbackAdvice = "way_back"
+    }
+
+    func encode(to encoder: any Encoder) throws {
+        var fields = encoder.container(keyedBy: CodingKeys.self)
+        try fields.encodeIfPresent(next?.id, forKey: .next)
+        try fields.encode(hosts, forKey: .hosts)
+        try fields.encode(obstacles, forKey: .obstacles)
+        try fields.encode(warnings, forKey: .warnings)
+        try fields.encode(rollbackAdvice, forKey: .rollbackAdvice)
+    }
+}

@@ -1,0 +1,21 @@
+import ArgumentParser
+import Cryptography
+import Platform
+
+@main
+struct WolfscaleCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "wolfscale", abstract: "Replication agent for MariaDB and Galera.", version: AgentVersion.text,
+        subcommands: [
+            InitCommand.self, StartCommand.self, JoinCommand.self, StatusCommand.self, InfoCommand.self,
+            ValidateCommand.self, MembersCommand.self, SwitchoverCommand.self, RebuildCommand.self, PauseCommand.self,
+            ResumeCommand.self, BridgeCommand.self, WALCommand.self, BackupCommand.self, RestoreCommand.self,
+            RecoverCommand.self, UpgradeCommand.self, VerifyCommand.self, ImportCommand.self, ReleaseCommand.self,
+            OrphansCommand.self, CertCommand.self, KeysCommand.self, TokenCommand.self, ProxyCommand.self,
+        ])
+
+    static func main() async {
+        OpenSSL.start()
+        await main(nil)
+    }
+}

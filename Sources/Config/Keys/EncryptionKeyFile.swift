@@ -1,0 +1,111 @@
+import Cryptography
+import Foundation
+
+/// A file with one key on each line. Empty lines and lines that begin with `#` are skipped.
+struct EncryptionKeyFile {
+    let path: String
+    let source: KeyRing.Source
+
+    private typealias Line = (number: Int, text: String)
+    private static let keyBytesMin = 32
+    /// MariaDB ignores the rest of a longer password.
+    private static let passwordBytesMax = 256
+
+    /// - Parameter serverOptions: mariadbd's options, which say how its key file is encrypted.
+    func entries(_ serverOptions: [String]) throws(ConfigurationError) -> [KeyRing.Entry] {
+        let content = try Self.read(path)
+        let lines = Self.lines(of: content)
+        guard !lines.isEmpty else {
+            throw ConfigurationError("\(path) has no key; make one with: openssl rand -hex 32")
+        }
+        switch source {
+        case .node:
+            if let short = lines.first(where: { $0.text.utf8.count < Self.keyBytesMin }) { throw tooShort(short) }
+            return lines.map(entry)
+        case .backup: return try backupEntries(lines, text: Self.text(of: content))
+        case .server: return try serverEntries(content, serverOptions)
+        }
+    }
+
+    private func entry(_ line: Line) -> KeyRing.Entry {
+        KeyRing.Entry(key: MasterKey(secret: line.text), source: source, location: "\(path):\(line.number)")
+    }
+
+    private func tooShort(_ line: Line) -> ConfigurationError {
+        ConfigurationError(
+            "the key in line \(line.number) of \(path) has \(line.text.utf8.count) characters, and needs "
+                + "\(Self.keyBytesMin); make one with: openssl rand -hex 32")
+    }
+
+    /// Earlier releases used the whole file as one key, whatever it held. That key is still found after lines are added above or
+    /// below it.
+    private func backupEntries(_ lines: [Line], text: String) throws(ConfigurationError) -> [KeyRing.Entry] {
+        let raw = text.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)
+        func joined(_ first: Int, _ last: Int) -> KeyRing.Entry? {
+            let secret = text[raw[first].startIndex..<raw[last].endIndex].trimmingCharacters(
+                in: .whitespacesAndNewlines)
+            guard secret.utf8.count >= Self.keyBytesMin, secret.contains(where: \.isNewline) else { return nil }
+            return KeyRing.Entry(
+                key: MasterKey(secret: secret), source: source, location: "\(path):\(first + 1)-\(last + 1)",
+                isLegacy: true)
+        }
+        let filled = raw.indices.filter { !raw[$0].allSatisfy(\.isWhitespace) }
+        let (first, last) = (filled.first ?? 0, filled.last ?? 0)
+        // The first line of a PEM file is long enough for a key, but is not secret.
+        let isKey = { (line: Line) in line.text.utf8.count >= Self.keyBytesMin && !line.text.hasPrefix("-----") }
+        var keys = lines.prefix(while: isKey).map(entry)
+        if keys.count < lines.count, var rest = joined(lines[keys.count].number - 1, last) {
+            rest.isLegacy = false
+            keys.append(rest)
+        }
+        guard !keys.isEmpty else { throw tooShort(lines[0]) }
+        let later = lines.drop(while: isKey).filter(isKey).map { line in
+            var key = entry(line)
+            key.isLegacy = true
+            return key
+        }
+        return keys + later + filled.flatMap { [joined($0, last), joined(first, $0)] }.compactMap(\.self)
+    }
+
+    private func serverEntries(_ content: Data, _ options: [String]) throws(ConfigurationError) -> [KeyRing.Entry] {
+        let option = { (name: String) in MariaDBOptionFileBuilder.value(of: "file_key_management_" + name, in: options)
+        }
+        guard var password = option("filekey") else { return Self.lines(of: content).map(entry) }
+        var legacyPassword = password
+        if password.uppercased().hasPrefix("FILE:") {
+            let file = try Self.read(String(password.dropFirst("FILE:".count)))
+            password = String(decoding: file.prefix(Self.passwordBytesMax), as: UTF8.self).trimmingCharacters(
+                in: .newlines)
+            legacyPassword = Self.lines(of: file).map(\.text).joined(separator: "\n")
+        }
+        let plain =
+            password.isEmpty
+            ? Array(content)
+            : PasswordEncryptedFile.decrypt(
+                Array(content), password: password, digest: option("digest") ?? "sha1",
+                iterations: option("use_pbkdf2").flatMap { Int32($0) } ?? 0)
+        let lines = Self.lines(of: Data(String(decoding: plain ?? [], as: UTF8.self).utf8))
+        guard lines.first?.text.starts(with: /\d+;/) == true else {
+            throw ConfigurationError("\(path) cannot be decrypted; check file_key_management_filekey")
+        }
+        let legacy = MasterKey(secret: (Self.lines(of: content).map(\.text) + [legacyPassword]).joined(separator: "\n"))
+        return lines.map(entry) + [KeyRing.Entry(key: legacy, source: source, location: path, isLegacy: true)]
+    }
+
+    private static func read(_ path: String) throws(ConfigurationError) -> Data {
+        do { return try Data(contentsOf: URL(fileURLWithPath: path)) } catch {
+            throw ConfigurationError("\(path) cannot be read: \(error.localizedDescription)")
+        }
+    }
+
+    /// A binary file counts as one line of Base64.
+    private static func text(of content: Data) -> String {
+        String(data: content, encoding: .utf8) ?? content.base64EncodedString()
+    }
+
+    private static func lines(of content: Data) -> [Line] {
+        text(of: content).split(omittingEmptySubsequences: false, whereSeparator: \.isNewline).enumerated()
+            .map { (number: $0.offset + 1, text: $0.element.trimmingCharacters(in: .whitespaces)) }
+            .filter { !$0.text.isEmpty && !$0.text.hasPrefix("#") }
+    }
+}

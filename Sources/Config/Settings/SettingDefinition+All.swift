@@ -1,0 +1,359 @@
+/// All settings except those of `[[galera.endpoint]]`, in the order of the generated file.
+extension SettingDefinition {
+    package static let all: [SettingDefinition] =
+        node + database + replication + wal + cluster + tls + link + relay + galera + api + proxy + backup + log
+
+    /// Obsolete settings, with the reason. They are accepted with a notice.
+    static let retired = [
+        "proxy.busy_poll_us": "the proxy no longer polls for a single client's next packet"
+    ]
+
+    package static let sections: [String] = all.map(\.section).reduce(into: []) { if $0.last != $1 { $0.append($1) } }
+    static let byKey = Dictionary(uniqueKeysWithValues: all.map { ($0.key, $0) })
+    /// The keys that a `[[galera.endpoint]]` section accepts.
+    static let endpointKeys = ["host", "port", "weight"]
+
+    private static let node: [SettingDefinition] = [
+        .text("node.id", \.node.id, "This host's name in the cluster. It must be unique. Required."),
+        .text(
+            "node.bind_address", \.node.bindAddress, kind: .address(anyPort: true),
+            "The address at which this node listens for other members. Without certificates, it must be on loopback, or tls.required false."
+        ),
+        .text(
+            "node.data_dir", \.node.dataDirectory, kind: .path, example: "\"/var/lib/wolfscale/NODE\"",
+            "The folder for the log and for the data of a managed server. If not given: /var/lib/wolfscale/<node.id>."),
+        .text(
+            "node.encryption_key_file", \.node.encryptionKeyFile, kind: .path,
+            example: "\"/etc/wolfscale/data.key\"",
+            "A file with keys for the log and the backups, one on each line. The first encrypts. Use the same file on all hosts."
+        ),
+        .choice(
+            "node.role", \.node.role,
+            "voter: has a vote and a database; witness: a vote, but no database; learner: a database, but no vote."),
+        .text(
+            "node.site", \.node.site,
+            "The datacenter or zone. A host that needs a copy of a database prefers one from its own site."),
+        .text(
+            "node.advertise_address", \.node.advertiseAddress, kind: .address(anyPort: false),
+            example: "\"db1.example.com:7654\"",
+            "How other members reach this node. If not given: node.bind_address, or this host's name if that is 0.0.0.0."
+        ),
+    ]
+
+    private static let database: [SettingDefinition] = [
+        .text("database.host", \.database.host, "The address of the server. A managed server listens there."),
+        .list(
+            "database.extra_hosts", \.database.extraHosts,
+            "More addresses at which a managed server listens. Needs MariaDB 10.11 or later."),
+        .integer("database.port", \.database.port, 1...65_535, "The TCP port of the server."),
+        .text(
+            "database.user", \.database.user,
+            "The application's account. The HTTP API uses it, and so does the agent in a server that you run yourself."),
+        .text(
+            "database.password", \.database.password, kind: .secret, example: "\"your-password\"",
+            "The password of this account. It must be the same on all members."),
+        .text(
+            "database.password_file", \.database.passwordFile, kind: .path, example: "\"/etc/wolfscale/password\"",
+            "A file with the password, instead of database.password. Only the agent's user should be able to read it."),
+        .text(
+            "database.database", \.database.database, example: "\"myapp\"",
+            "The application's database. A managed server gets it, and database.user, if they are missing."),
+        .integer(
+            "database.pool_size", \.database.poolSize, 1...1_000,
+            "How many connections the HTTP API uses for writes, and as many for queries."),
+        .boolean(
+            "database.managed", \.database.managed,
+            "true: the agent installs and runs mariadbd (a managed server). If not given: true in quorum mode, false in async mode."
+        ),
+        .text(
+            "database.socket", \.database.socket, kind: .path, example: "\"/run/mysqld/mysqld.sock\"",
+            "The server's socket. A managed server is also reached at <data_dir>/run/mariadbd.sock; without this, others are reached by TCP."
+        ),
+        .text(
+            "database.fence_command", \.database.fenceCommand, example: "\"systemctl kill -s KILL mariadb\"",
+            "The command that kills a server that you run yourself. Required in quorum mode."),
+        .text(
+            "database.start_command", \.database.startCommand, example: "\"systemctl start mariadb\"",
+            "The command that starts a server that you run yourself. Required in quorum mode."),
+        .choice(
+            "database.rebuild", \.database.rebuild,
+            "automatic: a database that is lost or has diverged is replaced by a copy; ask: only `wolfscale rebuild` does that."
+        ),
+        .list(
+            "database.server_options", \.database.serverOptions,
+            "More options for a managed server, such as [\"innodb_buffer_pool_size=4G\"]. They cannot override those that the guarantees need."
+        ),
+        .integer(
+            "database.log_max_size_mb", \.database.logMaxSizeMB, 0...1_000_000,
+            "A managed server's error, slow and general logs are rotated at this size. Five old files are kept. 0: never."
+        ),
+        .integer(
+            "database.verify_hours", \.database.verifyHours, 0...8_760,
+            "How often the agents compare the rows of all members, in hours. 0: never."),
+    ]
+
+    private static let replication: [SettingDefinition] = [
+        .choice(
+            "replication.mode", \.replication.mode,
+            "quorum: a commit waits for a majority; async: changes are sent after the commit, for Galera bridges."),
+        .integer(
+            "replication.max_apply_lag_mb", \.replication.maxApplyLagMB, 0...1_000_000,
+            "Commits wait while a voter's database is further behind than this, in MB of the log. 0: they never wait."),
+        .integer(
+            "replication.max_apply_lag_seconds", \.replication.maxApplyLagSeconds, 0...86_400,
+            "Commits wait while a voter's database is further behind than this, in seconds. 0: they never wait."),
+        .integer(
+            "replication.max_apply_block_seconds", \.replication.maxApplyBlockSeconds, 0...86_400,
+            "Sessions whose locks keep a follower from applying the log for this long are disconnected. 0: never."),
+    ]
+
+    private static let wal: [SettingDefinition] = [
+        .integer(
+            "wal.batch_size", \.wal.batchSize, 1...100_000,
+            "The maximum number of transactions in one batch of the log."),
+        .integer(
+            "wal.flush_interval_ms", \.wal.flushIntervalMs, 0...60_000,
+            "The longest that a Galera bridge collects transactions for one batch. An idle link sends at once. Commits never wait."
+        ),
+        .boolean("wal.compression", \.wal.compression, "Whether the log is compressed on the disk (LZ4)."),
+        .integer("wal.segment_size_mb", \.wal.segmentSizeMB, 1...4_096, "The size of one file of the log."),
+        .integer(
+            "wal.retention_hours", \.wal.retentionHours, 0...87_600,
+            "How long entries stay in the log although all members have them. wal.max_size_mb removes them sooner."),
+        .boolean("wal.fsync", \.wal.fsync, "false: a loss of power loses confirmed writes. For tests only."),
+        .integer(
+            "wal.max_size_mb", \.wal.maxSizeMB, 64...1_000_000_000,
+            "The largest size of the log. A member that needs older entries gets a copy of a database."),
+        .integer(
+            "wal.max_fragment_kb", \.wal.maxFragmentKB, 64...32_768,
+            "Larger transactions are split into pieces of this size."),
+    ]
+
+    private static let cluster: [SettingDefinition] = [
+        .text(
+            "cluster.name", \.cluster.name, example: "\"production\"",
+            "The name of the cluster. It keeps a host from joining the wrong one."),
+        .list(
+            "cluster.peers", \.cluster.peers, kind: .addresses,
+            "Members through which a new node joins. Leave it empty on the first node."),
+        .integer(
+            "cluster.heartbeat_interval_ms", \.cluster.heartbeatIntervalMs, 10...60_000,
+            "The longest time between two messages from the leader. At most half of cluster.election_timeout_min_ms."),
+        .integer(
+            "cluster.election_timeout_ms", \.cluster.electionTimeoutMs, 50...600_000, example: "2000",
+            "Sets the next two settings: the minimum to this value, and the maximum to twice this value."),
+        .integer(
+            "cluster.election_timeout_min_ms", \.cluster.electionTimeoutMinMs, 50...600_000,
+            "How long the leader must be silent, at least, before a follower starts an election."),
+        .integer(
+            "cluster.election_timeout_max_ms", \.cluster.electionTimeoutMaxMs, 50...1_200_000,
+            "A follower starts an election after a random silence of the leader, between the minimum and this."),
+        .boolean(
+            "cluster.disable_auto_election", \.cluster.disableAutoElection,
+            "true: only `wolfscale switchover` changes the leader. If the leader fails, writes wait until it is back."),
+        .boolean(
+            "cluster.site_takeover", \.cluster.siteTakeover,
+            "true, on a witness at a third site: when the primary site is lost, the other one takes over automatically, without the last writes."
+        ),
+    ]
+
+    private static let tls: [SettingDefinition] = [
+        .text(
+            "tls.ca", \.tls.ca, kind: .path, example: "\"/etc/wolfscale/ca.pem\"",
+            "The cluster's CA. Set all three files, or none. If not given, those in <data_dir>/tls are used."),
+        .text(
+            "tls.certificate", \.tls.certificate, kind: .path, example: "\"/etc/wolfscale/node.pem\"",
+            "The certificate of this node."),
+        .text(
+            "tls.private_key", \.tls.privateKey, kind: .path, example: "\"/etc/wolfscale/node.key\"",
+            "The private key of this certificate."),
+        .boolean(
+            "tls.required", \.tls.required,
+            "false: members without certificates may talk over any network, neither encrypted nor authenticated."),
+    ]
+
+    private static let link: [SettingDefinition] = [
+        .choice(
+            "link.compression", \.link.compression,
+            "How data for distant members is compressed. zstd saves the most; lz4 and none need less processor time."),
+        .choice(
+            "link.congestion", \.link.congestion,
+            "TCP congestion control for connections to members. If the kernel refuses it, the host's own is used."),
+        .integer(
+            "link.streams", \.link.streams, 1...16,
+            "How many connections carry data to one member. More than one helps on lossy links without bbr."),
+        .integer(
+            "link.window_mb", \.link.windowMB, 1...1_024,
+            "The flow-control window: how much data a member may send that this node has not yet written to disk."),
+        .integer(
+            "link.timeout_ms", \.link.timeoutMs, 100...600_000,
+            "A connection to a member is closed when it is silent for this long."),
+    ]
+
+    private static let relay: [SettingDefinition] = [
+        .text(
+            "relay.bind_address", \.relay.bindAddress, kind: .address(anyPort: true),
+            "Where databases fetch committed transactions from the agent. Port 0 takes any free port."),
+        .text(
+            "relay.advertise_address", \.relay.advertiseAddress, kind: .address(anyPort: false),
+            example: "\"bridge-a.example.com:7656\"", "How Galera nodes reach relay.bind_address."),
+        .choice(
+            "relay.tls", \.relay.tls,
+            "TLS for a bridge's replica channel. required: encrypted; verify: the Galera nodes also check the certificate. If not given, required with proxy.database_tls."
+        ),
+        .text(
+            "relay.tls_certificate", \.relay.tlsCertificate, kind: .path, example: "\"/etc/wolfscale/relay.pem\"",
+            "A PEM file: the relay's certificate, then its intermediate CAs. If not given, the agent makes a certificate."
+        ),
+        .text(
+            "relay.tls_private_key", \.relay.tlsPrivateKey, kind: .path, example: "\"/etc/wolfscale/relay.key\"",
+            "The private key of this certificate."),
+        .text(
+            "relay.tls_ca", \.relay.tlsCA, kind: .path, example: "\"/etc/mysql/ca.pem\"",
+            "A PEM file on each Galera node: the authorities that sign the relay's certificate. If not given, verify uses the node's system authorities."
+        ),
+    ]
+
+    private static let galera: [SettingDefinition] = [
+        .integer(
+            "galera.probe_interval_ms", \.galera.probeIntervalMs, 50...60_000,
+            "How often the agent probes each Galera node."),
+        .boolean(
+            "galera.batch_apply", \.galera.batchApply,
+            "Whether a standby site commits waiting transactions together. Its binlog then has one GTID for each batch."
+        ),
+    ]
+
+    private static let api: [SettingDefinition] = [
+        .boolean("api.enabled", \.api.enabled, "Whether the HTTP API and the web console run."),
+        .text("api.bind_address", \.api.bindAddress, kind: .address(anyPort: false), "Where the HTTP API listens."),
+        .text(
+            "api.token_file", \.api.tokenFile, kind: .path, example: "\"wolfscale.token\"",
+            "A file with the token that commands on this host send. `wolfscale init` makes one with the role admin."),
+        .boolean(
+            "api.tls", \.api.tls,
+            "true: the API uses HTTPS, with the certificate of this node unless api.tls_certificate names another."),
+        .text(
+            "api.tls_certificate", \.api.tlsCertificate, kind: .path, example: "\"/etc/wolfscale/api.pem\"",
+            "The API's own certificate, followed by its intermediate CAs. It must name the host that other members use."
+        ),
+        .text(
+            "api.tls_private_key", \.api.tlsPrivateKey, kind: .path, example: "\"/etc/wolfscale/api.key\"",
+            "The private key of this certificate."),
+        .text(
+            "api.tls_ca", \.api.tlsCA, kind: .path, example: "\"/etc/wolfscale/api-ca.pem\"",
+            "The authorities for other members' APIs. If not given: the cluster's CA; with api.tls_certificate, the system's."
+        ),
+        .boolean("api.loopback_exempt", \.api.loopbackExempt, "false: the same as api.loopback_role = \"none\"."),
+        .choice(
+            "api.loopback_role", \.api.loopbackRole,
+            "What every user of this machine may do by HTTP without a token. The roles are those of tokens."),
+        .integer(
+            "api.rate_limit_per_second", \.api.rateLimitPerSecond, 0...1_000_000,
+            "The maximum requests per second for each token or address. Status requests do not count. 0: no limit."),
+        .integer(
+            "api.write_timeout_ms", \.api.writeTimeoutMs, 100...600_000,
+            "How long a write may take. After that, the answer is 504."),
+        .integer(
+            "api.query_timeout_ms", \.api.queryTimeoutMs, 100...86_400_000,
+            "How long a query may take, including the transfer of the result."),
+        .integer(
+            "api.idempotency_hours", \.api.idempotencyHours, 1...8_760,
+            "How long the answers to requests with an Idempotency-Key are kept."),
+    ]
+
+    private static let proxy: [SettingDefinition] = [
+        .boolean("proxy.enabled", \.proxy.enabled, "Whether the proxy for MySQL clients runs."),
+        .text("proxy.bind_address", \.proxy.bindAddress, kind: .address(anyPort: false), "Where the proxy listens."),
+        .choice(
+            "proxy.read_consistency", \.proxy.readConsistency,
+            "What a read sees at least. causal: all writes through this proxy; session: its session's; fresh, leader: all confirmed writes; eventual: any state."
+        ),
+        .integer(
+            "proxy.max_connections", \.proxy.maxConnections, 1...1_000_000, "The maximum number of client connections."),
+        .integer(
+            "proxy.failover_wait_ms", \.proxy.failoverWaitMs, 0...600_000,
+            "How long a statement waits for a new leader before the client gets an error."),
+        .integer(
+            "proxy.drain_timeout_ms", \.proxy.drainTimeoutMs, 0...10_000,
+            "How long a switchover waits for open transactions of the proxies' clients. The leader's value counts."),
+        .integer(
+            "proxy.causal_timeout_ms", \.proxy.causalTimeoutMs, 0...600_000,
+            "How long a read waits for the local database to catch up. After that, the leader answers."),
+        .choice(
+            "proxy.stale_reads", \.proxy.staleReads,
+            "Whether the local database answers reads while there is no leader."),
+        .integer(
+            "proxy.max_staleness_seconds", \.proxy.maxStalenessSeconds, 0...86_400,
+            "Followers that lag by more than this serve no reads. 0: no limit."),
+        .text(
+            "proxy.tls_certificate", \.proxy.tlsCertificate, kind: .path, example: "\"/etc/wolfscale/proxy.pem\"",
+            "A PEM file: the certificate for clients that use TLS, then its intermediate CAs. If not given, the proxy makes a certificate."
+        ),
+        .text(
+            "proxy.tls_private_key", \.proxy.tlsPrivateKey, kind: .path, example: "\"/etc/wolfscale/proxy.key\"",
+            "The private key of this certificate."),
+        .boolean("proxy.tls_required", \.proxy.tlsRequired, "true: clients without TLS are refused."),
+        .choice(
+            "proxy.database_tls", \.proxy.databaseTLS,
+            "TLS to the databases. required: encrypted; verify: encrypted, and the certificate is checked. On a bridge, for all connections to Galera nodes; elsewhere, not for tunnels."
+        ),
+        .text(
+            "proxy.database_tls_ca", \.proxy.databaseTLSCA, kind: .path,
+            example: "\"/etc/wolfscale/databases-ca.pem\"",
+            "The authorities that sign the databases' certificates (PEM). If not given, verify uses the system's."),
+        .list(
+            "proxy.proxy_protocol_networks", \.proxy.proxyProtocolNetworks,
+            "Load balancers that may state clients' addresses by a PROXY header, such as [\"10.0.0.5\", \"fd00::/8\"]."),
+        .boolean(
+            "proxy.proxy_protocol_to_server", \.proxy.proxyProtocolToServer,
+            "true: the databases learn the client's address. Each must list the agents in its proxy_protocol_networks."),
+        .boolean(
+            "proxy.tunnel", \.proxy.tunnel,
+            "true: proxies reach the databases of other members through the agents there. Set it on all members."),
+        .integer(
+            "proxy.pool", \.proxy.pool, 0...10_000,
+            "How many database connections are kept for the next clients, for a minute at most. 0: none."),
+        .list(
+            "proxy.members", \.proxy.members, kind: .addresses,
+            "For `wolfscale proxy` only: the HTTP APIs of some members, such as [\"db1:8080\", \"db2:8080\"]."),
+        .integer(
+            "proxy.nearest_window_ms", \.proxy.nearestWindowMs, 0...10_000,
+            "For `wolfscale proxy` only: followers serve reads if their round-trip time is within this margin of the nearest one's."
+        ),
+        .list(
+            "proxy.read_weights", \.proxy.readWeights,
+            "For `wolfscale proxy` only: shares of the sessions, such as [\"db2=3\", \"db3=0\"]. Others have 1; 0: never read."
+        ),
+    ]
+
+    private static let backup: [SettingDefinition] = [
+        .text(
+            "backup.destination", \.backup.destination, example: "\"/mnt/backup/shop\"",
+            "A folder, or s3://BUCKET/PREFIX. The same on all members. If not given, there are no backups."),
+        .text(
+            "backup.schedule", \.backup.schedule,
+            "When a full backup is made: every \"12h\" or \"7d\", or at a time of the host's clock, such as \"02:30\"."),
+        .integer(
+            "backup.keep", \.backup.keep, 1...1_000,
+            "How many full backups are kept. The log is kept since the oldest one."),
+        .text(
+            "backup.encryption_key_file", \.backup.encryptionKeyFile, kind: .path, example: "\"backup.key\"",
+            "A file with keys for the backups only, one on each line. Keep a copy elsewhere. To make a key, run: openssl rand -hex 32."
+        ),
+        .integer(
+            "backup.log_interval_seconds", \.backup.logIntervalSeconds, 1...3_600,
+            "How often new writes are stored. If all hosts are lost, newer writes are lost too."),
+        .integer(
+            "backup.check_days", \.backup.checkDays, 0...365,
+            "How often the newest backup is test-restored, on a follower with enough disk space. 0: never."),
+        .text(
+            "backup.check_dir", \.backup.checkDirectory, kind: .path, example: "\"/mnt/scratch/wolfscale\"",
+            "The folder for the scratch servers of test restores and table restores. If not given: <data_dir>/check."),
+    ]
+
+    private static let log: [SettingDefinition] = [
+        .choice("log.level", \.log.level, "Messages below this level are not logged."),
+        .choice("log.format", \.log.format, "text: for people; json: one object per line, for programs."),
+    ]
+}

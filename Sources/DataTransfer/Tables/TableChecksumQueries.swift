@@ -1,0 +1,260 @@
+import MariaDBClient
+
+/// A table's columns and primary key. Builds the statements that checksum ranges of its rows.
+package struct TableChecksumQueries: Codable, Sendable, Equatable {
+    struct KeyColumn: Codable, Sendable, Equatable {
+        var name: String
+        /// Whether the column's values must be written as hexadecimal literals.
+        var isBinary: Bool
+
+        fileprivate var quoted: String { SQLSession.quoted(name) }
+        /// An SQL expression that returns the column's value as a literal.
+        fileprivate var literal: String { isBinary ? "CONCAT('0x', HEX(\(quoted)))" : "QUOTE(\(quoted))" }
+    }
+
+    /// The primary keys above `after`, up to and including `through`. Each bound is a list of SQL literals; nil means
+    /// unbounded.
+    package struct Range: Codable, Sendable, Equatable {
+        package var after: [String]?
+        package var through: [String]?
+
+        package init(after: [String]? = nil, through: [String]? = nil) {
+            self.after = after
+            self.through = through
+        }
+
+        /// The keys to report for a range that differs: those `found`, or its bounds as `4711…4800` if they are unknown.
+        package func keys(found: [String]?) -> [String] {
+            let bounds = [after, through].map { ($0 ?? []).joined(separator: ",").filter { $0 != "'" } }
+            return found ?? [bounds.joined(separator: "…")]
+        }
+    }
+
+    /// The table that stores checksums. Each server computes its own, because the INSERT is replicated as a statement.
+    package static let results = "mysql.wolfscale_checks"
+
+    package var schema: String
+    package var name: String
+    var columns: [String]
+    var key: [KeyColumn]
+    /// The names of the FLOAT columns.
+    var floats: Set<String> = []
+
+    package var description: String { "\(schema).\(name)" }
+    private var quoted: String { SQLSession.quoted(schema) + "." + SQLSession.quoted(name) }
+
+    // MARK: Statements
+
+    /// A query for the key of the range's row number `rows`. It returns nothing if the range has fewer rows.
+    func boundary(of range: Range, rows: Int) -> String {
+        "SELECT \(key.map(\.literal).joined(separator: ", ")) \(source(range)) \(keyOrder) LIMIT \(rows - 1), 1"
+    }
+
+    /// The part of `range` that holds its first `rows` rows; all of it if it has fewer.
+    package func prefix(_ rows: Int, of range: Range, _ session: SQLSession) throws(SQLError) -> Range {
+        let end = try session.query(boundary(of: range, rows: rows)).rows.first?.compactMap { $0 }
+        return Range(after: range.after, through: end ?? range.through)
+    }
+
+    package func checksum(of range: Range, run: String, item: String) -> String {
+        "INSERT INTO \(Self.results) SELECT '\(run)', '\(item)', \(countAndChecksum) \(source(range))"
+    }
+
+    /// A statement that stores one checksum for each row of the range, named after the row's key.
+    package func rows(of range: Range, run: String) -> String {
+        """
+        INSERT INTO \(Self.results) SELECT '\(run)', \(rowName), 1, \(rowChecksum) \(source(range)) \
+        ON DUPLICATE KEY UPDATE found = found + 1, crc = crc ^ VALUES(crc)
+        """
+    }
+
+    private var rowName: String {
+        let names = key.map { $0.isBinary ? "HEX(\($0.quoted))" : $0.quoted }.joined(separator: ", ")
+        return "LEFT(CONCAT_WS(',', \(names)), 250)"
+    }
+
+    /// A query that returns the range's checksum without storing it. Use it on snapshots of the same transaction.
+    package func sum(of range: Range) -> String { "SELECT '', \(countAndChecksum) \(source(range))" }
+
+    /// A query for the key and checksum of each of the range's first `rowsMax` rows.
+    package func sums(of range: Range, rowsMax: Int) -> String {
+        "SELECT \(rowName), 1, \(rowChecksum) \(source(range)) \(keyOrder) LIMIT \(rowsMax)"
+    }
+
+    /// A query for the row count and checksum of the whole table.
+    package var wholeChecksum: String { "SELECT \(countAndChecksum) FROM \(quoted)" }
+
+    private func source(_ range: Range) -> String { "FROM \(quoted) FORCE INDEX (PRIMARY) WHERE \(condition(range))" }
+    private var keyOrder: String { "ORDER BY " + key.map(\.quoted).joined(separator: ", ") }
+    private var countAndChecksum: String { "COUNT(*), COALESCE(BIT_XOR(\(rowChecksum)), 0)" }
+
+    /// An SQL expression for a row's checksum. Hashing each column separately copes with NULL and with mixed character
+    /// sets. CRC32 is linear: without the factor, the same change in two rows would cancel out in the XOR.
+    private var rowChecksum: String {
+        let parts = columns.map { column in
+            let name = SQLSession.quoted(column)
+            // As text, a FLOAT has only six digits.
+            return "COALESCE(CRC32(\(floats.contains(column) ? "CAST(\(name) AS DOUBLE)" : name)), '-')"
+        }
+        // An import compares tables without a key, too.
+        let first = key.first?.quoted ?? columns.first.map { SQLSession.quoted($0) } ?? "''"
+        return "CRC32(CONCAT_WS(',', \(parts.joined(separator: ", ")))) * (COALESCE(CRC32(\(first)), 2654435761) | 1)"
+    }
+
+    private func condition(_ range: Range) -> String {
+        let lower = range.after.map {
+            "\(key[0].quoted) >= \($0[0]) AND (\(compare($0[...], 0, ">", isInclusive: false)))"
+        }
+        let upper = range.through.map {
+            "\(key[0].quoted) <= \($0[0]) AND (\(compare($0[...], 0, "<", isInclusive: true)))"
+        }
+        let both = [lower, upper].compactMap { $0 }
+        return both.isEmpty ? "TRUE" : both.joined(separator: " AND ")
+    }
+
+    /// Expands a key comparison to `a > 1 OR (a = 1 AND b > 2)`. With `(a, b) > (1, 2)`, the server may not use the
+    /// index.
+    private func compare(_ values: ArraySlice<String>, _ index: Int, _ sign: String, isInclusive: Bool) -> String {
+        guard let value = values.first else { return "TRUE" }
+        let column = key[index].quoted
+        let rest = values.dropFirst()
+        if rest.isEmpty { return "\(column) \(sign)\(isInclusive ? "=" : "") \(value)" }
+        return
+            "\(column) \(sign) \(value) OR (\(column) = \(value) AND (\(compare(rest, index + 1, sign, isInclusive: isInclusive))))"
+    }
+}
+
+// MARK: Listing tables
+
+extension TableChecksumQueries {
+    package struct ComparableTables: Sendable {
+        package var tables: [TableChecksumQueries] = []
+        package var skipped: [String] = []
+        /// Tables that the server cannot open, and why.
+        package var unreadable: [(table: String, reason: String)] = []
+    }
+
+    /// Lists the tables whose rows can be compared.
+    ///
+    /// - Parameter only: One table as `schema.table`; nil for all tables.
+    /// - Parameter needsKey: Whether to skip tables that cannot be read in primary key ranges.
+    package static func find(
+        only: String? = nil, needsKey: Bool = true, _ session: SQLSession
+    ) throws(SQLError) -> ComparableTables {
+        var found = try find(
+            in: TableNameRange(only: only.flatMap { TableNameRange.Name($0) }), needsKey: needsKey, session)
+        if let only { found.tables.removeAll { $0.description != only } }
+        return found
+    }
+
+    /// Each statement reads one table of `information_schema`. With joins, the server would compare all of their rows with each other.
+    package static func find(
+        in range: TableNameRange, needsKey: Bool = true, _ session: SQLSession
+    ) throws(SQLError) -> ComparableTables {
+        let columns = try Dictionary(
+            grouping: session.query(
+                """
+                SELECT TABLE_SCHEMA, TABLE_NAME, COLUMN_NAME, DATA_TYPE, EXTRA LIKE '%VIRTUAL%' \
+                FROM information_schema.COLUMNS WHERE \(range.condition()) \
+                ORDER BY TABLE_SCHEMA, TABLE_NAME, ORDINAL_POSITION
+                """
+            ).rows, by: { TableNameRange.Name($0) })
+        let keys = try Dictionary(
+            grouping: session.query(
+                """
+                SELECT TABLE_SCHEMA, TABLE_NAME, COLUMN_NAME FROM information_schema.STATISTICS \
+                WHERE INDEX_NAME = 'PRIMARY' AND \(range.condition()) ORDER BY TABLE_SCHEMA, TABLE_NAME, SEQ_IN_INDEX
+                """
+            ).rows, by: { TableNameRange.Name($0) })
+        var found = ComparableTables()
+        for row in try session.query(
+            """
+            SELECT TABLE_SCHEMA, TABLE_NAME, ENGINE FROM information_schema.TABLES \
+            WHERE TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED') AND \(range.condition()) \
+            ORDER BY TABLE_SCHEMA, TABLE_NAME
+            """
+        ).rows {
+            guard let name = TableNameRange.Name(row) else { continue }
+            if row[2] == nil || columns[name] == nil, let reason = try whyUnreadable(name, session) {
+                found.unreadable.append((name.description, reason))
+                continue
+            }
+            // A table without columns was dropped between the queries.
+            guard let columns = columns[name] else { continue }
+            let table = TableChecksumQueries(name, columns: columns, key: keys[name]?.compactMap { $0[2] } ?? [])
+            let types = Dictionary(columns.map { ($0[2], $0[3] ?? "") }) { first, _ in first }
+            if row[2] != "InnoDB" {
+                found.skipped.append("\(name.description) is \(row[2] ?? "of an unknown engine"), not InnoDB")
+            } else if needsKey, table.key.isEmpty {
+                found.skipped.append("\(name.description) has no primary key")
+            } else if needsKey, table.key.contains(where: { ["enum", "set"].contains(types[$0.name]) }) {
+                found.skipped.append("\(name.description) has an ENUM or SET in its primary key")
+            } else {
+                found.tables.append(table)
+            }
+        }
+        return found
+    }
+
+    private static func whyUnreadable(_ name: TableNameRange.Name, _ session: SQLSession) throws(SQLError) -> String? {
+        do throws(SQLError) {
+            try session.query("SELECT 1 FROM \(name.quoted) LIMIT 0")
+            return nil
+        } catch {
+            guard error.kind == .server else { throw error }
+            return error.isDamage ? error.message : nil
+        }
+    }
+
+    /// - Parameter columns: Rows with the schema, the table, the column, its type and whether it is virtual.
+    private init(_ name: TableNameRange.Name, columns: [[String?]], key: [String]) {
+        var types: [String: String] = [:]
+        self.init(schema: name.schema, name: name.table, columns: [], key: [])
+        for row in columns {
+            guard let column = row[2], let type = row[3] else { continue }
+            types[column] = type
+            if row[4] != "1" { self.columns.append(column) }
+            if type == "float" { floats.insert(column) }
+        }
+        self.key = key.map { column in
+            let type = types[column] ?? ""
+            let isBinary = type.hasSuffix("binary") || type.hasSuffix("blob") || type == "bit"
+            return KeyColumn(name: column, isBinary: isBinary)
+        }
+    }
+}
+
+/// One checksum, as one server computed it.
+package struct ChecksumResult: Codable, Sendable, Hashable {
+    package var item: String
+    package var rows: String
+    package var checksum: String
+}
+
+extension ChecksumResult {
+    /// Wraps a plain name, for responses that list names instead of checksums.
+    package init(name: String) { self.init(item: name, rows: "", checksum: "") }
+
+    package init(_ row: [String?]) {
+        self.init(item: row[0] ?? "", rows: row[1] ?? "", checksum: row[2] ?? "")
+    }
+
+    package static func read(run: String, _ session: SQLSession) throws(SQLError) -> [ChecksumResult] {
+        do throws(SQLError) {
+            return try session.execute(
+                "SELECT item, found, crc FROM \(TableChecksumQueries.results) WHERE run = ? ORDER BY item",
+                [.string(run)]
+            ).rows.map(ChecksumResult.init)
+        } catch {
+            // A server that lacks the checksum table has no results.
+            if error.errno == 1146 { return [] }
+            throw error
+        }
+    }
+
+    /// The items that differ or are missing from one list; nil if a list may have been truncated at `max`.
+    package static func differing(_ one: [ChecksumResult], _ other: [ChecksumResult], max: Int) -> [String]? {
+        guard one.count < max, other.count < max else { return nil }
+        return Set(Set(one).symmetricDifference(other).map(\.item)).sorted()
+    }
+}

@@ -1,0 +1,243 @@
+import ClusterCore
+import Jobs
+import Logging
+import MariaDBWire
+import Platform
+import Probes
+import Reconciler
+import ReplicatedLog
+import Replication
+
+/// Performs the actions of the ``BridgeRoleMachine`` state machine, by passing each to the responsible component.
+@NodeLoop
+final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
+    typealias Machine = BridgeRoleMachine
+
+    let site: GaleraSite
+    let capture: BridgeBinlogCapture
+    let channel: BridgeReplicaChannel
+    private let leadership: LeadershipCoordinator
+    private(set) lazy var exporter = SiteOrphanExporter(site)
+    private(set) lazy var monitor = SiteMonitor(capture, channel)
+    private(set) lazy var events = ScheduledEventKeeper(site)
+    private(set) lazy var switchover = SiteSwitchover(leadership, site.reconciler, site: self)
+    private lazy var strayWrites = StandbyWriteDetector(exporter)
+    private lazy var measuring = jobs.makeJob("finding the applied position")
+    private var attempts = BridgeRetryPolicy()
+    private var lastNotice: BridgeNotice?
+
+    init(_ leadership: LeadershipCoordinator, relayServer: BinlogServer) throws {
+        self.leadership = leadership
+        site = try GaleraSite(leadership)
+        channel = try BridgeReplicaChannel(SiteGTIDHistoryCheck(site), relayServer: relayServer)
+        capture = BridgeBinlogCapture(site)
+        consensus.source = capture
+        site.reconciler.executor = self
+        site.delegate = self
+    }
+
+    func start() {
+        channel.revokeLogin()
+        site.start()
+        site.lease.start()
+        site.reconciler.start()
+        site.checkSettings()
+    }
+
+    func reconcile() {
+        capture.applyBackpressure()
+        monitor.update(lastFailure: attempts.lastReason, strayWrite: strayWrites.strayWrite)
+        events.reconcile()
+    }
+
+    /// Leaves the Galera cluster running as it is. Its replica channel still applies what it has fetched.
+    func stop() {
+        site.reconciler.stop()
+        capture.detach()
+        site.stop()
+    }
+
+    /// Starts over after an administrator's repair, and accepts the cluster's position even if it was once further.
+    func retry() {
+        channel.comparator.highWaterMark = GTIDPosition()
+        channel.applied = .zero
+        site.reconciler.handle(.retry)
+        // Restarting the channel compares the site with the log, which exports its stray writes.
+        guard strayWrites.strayWrite != nil, let holder = channel.holder else { return }
+        site.reconciler.handle(.channelLost(holder, reason: "this site has writes of its own"))
+    }
+
+    /// The node that the capture reads from, or that has the replica channel.
+    var inUse: GaleraNodeID? {
+        switch site.state {
+        case .sourcing(.running(let id), _), .sourcing(.connecting(let id), _): id
+        case .draining(.closing(let id), _, _), .draining(.settling(let id), _, _): id
+        case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .diverged, .needsCopy, .stopped:
+            channel.holder
+        }
+    }
+
+    // MARK: Executing the state machine's effects
+
+    var vetoesLeadership: Bool { site.lease.awaitsRestart }
+    func handOver(to target: NodeNumber?) { switchover.handOver(to: target) }
+    func willApply(_ effects: BridgeEffects) { if site.state.isRunning { attempts = BridgeRetryPolicy() } }
+
+    func perform(_ action: BridgeAction) async throws -> BridgeActionResult {
+        switch action {
+        case .close:
+            defer {
+                capture.resumePosition = nil
+                if !site.reconciler.machine.leadership.isLeader { capture.detach() }
+            }
+            try await site.fence()
+        case .open:
+            try await site.lease.acquire()
+            try await site.makeWritable()
+        case .compare(let id, let lsn): return .compared(try await channel.comparator.compare(site[id], through: lsn))
+        case .exportOrphans(let id):
+            exporter.latest = nil
+            exporter.latest = try await exporter.exportOrphans(from: site[id])
+        case .clearChannels: try await channel.clear()
+        case .startChannel(let id): try await channel.start(at: site[id])
+        case .awaitApplied(let id, let lsn): try await channel.awaitApplied(at: site[id], through: lsn)
+        case .startCapture(let id, _):
+            if let comparison = try await capture.start(at: site[id]) { return .compared(comparison) }
+        case .settle: try await capture.settle()
+        case .pause: try await clock.sleep(for: attempts.pause(in: site.state))
+        }
+        return .done
+    }
+
+    func failed(_ action: BridgeAction, _ error: any Error) -> BridgeActionResult {
+        logger.log(level: attempts.failed("\(error)") ? .warning : .debug, "bridge: \(action) failed: \(error)")
+        return .failed(reason: "\(error)")
+    }
+
+    /// Hides an interim leader from a site that still holds the lease, as after a restart or a partition. That leader
+    /// will hand leadership back; following it would fence the site, and turn its unshipped writes into orphans. A real
+    /// successor removes the lease record.
+    func effectiveLeadership(_ view: LocalLeadershipState) -> LocalLeadershipState {
+        if case .follower(let term, _) = view, site.lease.isRecorded {
+            switch site.state {
+            case .waiting, .promoting, .sourcing, .fenced: return .unknown(term: term)
+            case .following, .draining, .diverged, .needsCopy, .stopped: break
+            }
+        }
+        return view
+    }
+
+    func report(_ notice: BridgeNotice) {
+        var note = notice
+        note.reason = named(note.reason)
+        switchover.handle(note)
+        // A notice that repeats with every retry is logged once.
+        guard note != lastNotice else { return }
+        lastNotice = note
+        switch note.kind {
+        case .diverged, .needsCopy, .applierStopped: logger.critical("\(note.text)")
+        case .captureLost, .channelLost, .drainFailed, .fenced, .noEndpoint:
+            logger.warning("\(note.text)")
+        case .capturing, .following, .promoted, .drained: logger.notice("\(note.text)")
+        }
+        history.record("site.\(note.kind.rawValue)", note.text)
+        if [.promoted, .drained, .following].contains(note.kind) { peers.sendReport() }
+    }
+}
+
+extension BridgeActionExecutor: GaleraSiteDelegate {
+    var channelHolder: GaleraNodeID? { channel.holder }
+
+    var neededBinlogs: RequiredBinlogRange? {
+        switch site.state {
+        case .promoting(.connecting, _), .promoting(.opening, _), .sourcing, .draining:
+            (capture.isAttached ? capture.captured : capture.resumePosition).map(site.need)
+        case .waiting, .following, .promoting, .fenced, .diverged, .needsCopy, .stopped: nil
+        }
+    }
+
+    func didProbe(_ endpoint: MonitoredGaleraNode, _ seen: GaleraObservation) {
+        if endpoint.id == site.choice.id { updateApplied(seen.position) }
+        channel.check(at: endpoint, seen)
+    }
+
+    /// Translates the chosen node's GTID position to an LSN in the background, and then checks for stray writes.
+    private func updateApplied(_ position: GTIDPosition) {
+        let committed = cluster.committed
+        let own = site.ownDomain.flatMap { position[$0] }
+        measuring.startIfDue { [self] in
+            let (found, logged) = try await readLog { log in
+                let logged = try log.state(through: committed).position
+                return (position.covers(logged) ? committed : try log.lastLSN(of: position), logged)
+            }
+            channel.applied = max(channel.applied, found)
+            strayWrites.check(own, logged: logged)
+        }
+    }
+}
+
+extension BridgeActionExecutor: SwitchoverSiteView {
+    var problemReason: String? { monitor.problem?.reason }
+    var fencingObstacle: String? { site.unreachableMembers.first }
+    var noNodeReason: String? { site.choice.id == nil ? named(site.choice.reason) : nil }
+    func membershipReleasingLease() -> Membership? { site.lease.released() }
+    func named(_ text: String) -> String { site.named(text) }
+}
+
+/// A component that works on the site through its ``BridgeActionExecutor``.
+@NodeLoop
+protocol BridgeComponent: GaleraSiteComponent {
+    var bridge: BridgeActionExecutor { get }
+}
+
+extension BridgeComponent {
+    var site: GaleraSite { bridge.site }
+}
+
+/// Paces the retries of a failed action. They are quick at first, because replication is stalled and Galera usually
+/// evicts a lost node within seconds.
+struct BridgeRetryPolicy {
+    static let shortPause = Duration.milliseconds(150)
+    static let longPause = Duration.milliseconds(500)
+    /// How many retries use the short pause: about ten seconds' worth.
+    static let shortPausesMax = 40
+
+    private var pauses = 0
+    private(set) var lastReason: String?
+
+    /// How long to wait before the next attempt.
+    mutating func pause(in state: BridgeRoleState) -> Duration {
+        // While it waits for a leader, the state machine counts pauses to measure time, so their length is fixed.
+        if case .waiting = state { return Self.longPause }
+        pauses += 1
+        return pauses <= Self.shortPausesMax ? Self.shortPause : Self.longPause
+    }
+
+    /// - Returns: Whether this failure differs from the previous one.
+    mutating func failed(_ reason: String) -> Bool {
+        defer { lastReason = reason }
+        return reason != lastReason
+    }
+}
+
+extension BridgeNotice {
+    /// The notice as a log line. docs/messages.md explains these lines.
+    var text: String {
+        let event =
+            switch kind {
+            case .capturing: "reading the transactions of this site"
+            case .captureLost: "cannot read the transactions of this site"
+            case .following: "this site receives the other site's transactions"
+            case .channelLost: "this site receives no transactions"
+            case .applierStopped: "this site cannot apply a transaction"
+            case .promoted: "this site takes writes"
+            case .drained: "this site takes no more writes"
+            case .drainFailed: "cannot hand over to the other site"
+            case .fenced: "closing this site for writes"
+            case .diverged: "this site has diverged"
+            case .needsCopy: "this site needs a copy"
+            case .noEndpoint: "no Galera node can be used"
+            }
+        return "\(event): \(reason)"
+    }
+}

@@ -1,0 +1,347 @@
+import APIModel
+import ClusterCore
+import DataTransfer
+import Foundation
+import Jobs
+import Logging
+import MariaDBClient
+import NIOCore
+import Orphans
+import Platform
+import Probes
+import Reconciler
+import ReplicatedLog
+import Replication
+
+/// Replaces this site's data with the primary site's, over the agents' link and using only SQL.
+///
+/// A marker table shows that a reload is unfinished, so that no agent applies the log to half a copy. The reload's own
+/// writes get GTIDs of this cluster, and are recorded as accepted, like accepted orphans.
+@NodeLoop
+final class SiteDataReload: BridgeComponent {
+    let bridge: BridgeActionExecutor
+    private let timeouts: Timeouts
+    private let job: Job
+    /// Checks whether a reload may start automatically.
+    private let startCheck: Job
+    /// The writer of the latest attempt, which has its progress.
+    private var writer: SiteCopyWriter?
+    private var exportDirectory: String?
+
+    private static let attemptsMax = 10
+
+    struct Timeouts: Sendable {
+        var retry = Backoff(from: .seconds(2), upTo: .seconds(30))
+        var startCheck = Duration.seconds(2)
+        var nodePoll = Duration.seconds(1)
+        var poll = Duration.milliseconds(100)
+        var reconnect = Duration.milliseconds(300)
+        var export = Duration.seconds(60)
+        var leader = Duration.seconds(15)
+        var membership = Duration.seconds(30)
+    }
+
+    init(_ bridge: BridgeActionExecutor, timeouts: Timeouts = Timeouts()) {
+        self.bridge = bridge
+        self.timeouts = timeouts
+        job = bridge.jobs.makeJob("site reload", backoff: timeouts.retry)
+        startCheck = bridge.jobs.makeJob("the check for an empty site", backoff: .fixed(timeouts.startCheck))
+    }
+
+    var status: SiteDataReloadStatus {
+        var report = SiteDataReloadStatus()
+        switch job.state {
+        case .idle: report.state = .none
+        // Only a shutdown cancels a reload, and the next agent resumes it.
+        case .running, .cancelled: report.state = .running
+        case .finished: report.state = .finished
+        case .failed: report.state = .failed
+        }
+        (report.step, report.failure, report.orphans) = (job.step, job.failure, exportDirectory)
+        guard let progress = writer?.progress else { return report }
+        (report.copiedBytes, report.receivedBytes) = (progress.writtenBytes, progress.receivedBytes)
+        report.totalBytes = progress.header?.bytes ?? 0
+        if progress.isComplete { report.leftOut = progress.leftOut }
+        return report
+    }
+
+    /// The progress of a running reload, for `wolfscale status`.
+    var warning: String? {
+        guard status.state == .running else { return nil }
+        return "loading the other site's data: \(status.description)"
+            + (status.failure.map { " (again: \($0))" } ?? "")
+    }
+
+    func stop() {
+        job.cancel()
+        writer?.close()
+    }
+
+    // MARK: Starting a reload
+
+    /// Called periodically. Starts a reload only if nothing can be lost: the site is empty or partly reloaded.
+    func runIfNeeded() {
+        if cluster.isLeftBehind, case .following = site.state {
+            let reason = "the log no longer reaches back to what this site has. Run `wolfscale bridge reload` here"
+            site.reconciler.handle(.reload(reason: reason))
+        }
+        guard !job.isRunning, job.state != .failed, case .needsCopy = site.state, obstacle == nil,
+            let endpoint = site.chosen
+        else { return }
+        startCheck.startIfDue { [self] in
+            startCheck.postpone(by: timeouts.startCheck)
+            let isUnfinished = try await IncompleteReloadMarker.isUnfinished(at: endpoint)
+            let mayBegin = isUnfinished ? true : try await Self.isEmpty(endpoint)
+            if mayBegin, !job.isRunning { begin() }
+        }
+    }
+
+    /// Why this site cannot be loaded now; nil when it can.
+    var obstacle: String? {
+        guard !cluster.isLeader else {
+            return "this site leads. Let the other one lead first: wolfscale switchover"
+        }
+        guard let other = cluster.sourceSite else { return "there is no other site" }
+        guard let report = cluster.recentReport(of: other.number) else {
+            return "\(other.id) does not answer; see `wolfscale status` there"
+        }
+        // A site that is being promoted may be waiting for purged binlogs. The reload unblocks it too.
+        guard [.primary, .promoting].contains(report.database) else {
+            return "the site of \(other.id) is \(report.database). Only the primary site can be copied"
+        }
+        return nil
+    }
+
+    func begin() {
+        (writer, exportDirectory, job.step) = (nil, nil, "beginning")
+        job.reset()
+        job.start(attemptsMax: Self.attemptsMax, load) { [self] error in
+            let attempt = job.consecutiveFailures
+            logger.error("the other site's data could not be loaded: \(error)", metadata: ["attempt": "\(attempt)"])
+            history.record("site.reload", "failed: \(error)")
+        }
+    }
+
+    // MARK: The steps of a reload
+
+    private func load() async throws {
+        guard let other = cluster.sourceSite, obstacle == nil else {
+            throw AgentError(obstacle ?? "there is no other site")
+        }
+        history.record("site.reload", "the data of \(other.id)'s site replaces this site's")
+        logger.notice("loading the other site's data", metadata: ["from": "\(other.id)"])
+        let exported = try await awaitExport()
+        job.step = "fencing this site"
+        site.reconciler.handle(.reload(reason: "the data of \(other.id)'s site is being loaded"))
+        let target = try await awaitCluster()
+        try await target.fence()
+        job.step = "looking for writes that only this site has"
+        if let orphans = try await exportOrphans(of: target, unless: exported) { exportDirectory = orphans.directory }
+        // A node that has just started does not know the leader yet.
+        try await clock.wait(upTo: timeouts.leader, pollingEvery: timeouts.poll) { cluster.leaderMember != nil }
+        if cluster.divergedAt != nil {
+            try await bridge.exporter.awaitLeaderReport()
+            let held = target.isNew ? GTIDPosition() : try await target.endpoint.observe(inSync: true).binlogPosition
+            try bridge.exporter.exportDivergedLog(unlessIn: held)
+        }
+        if cluster.isLeftBehind || cluster.divergedAt != nil { try await consensus.restartLog() }
+        try await target.begin(above: lastOwnSequence(target))
+        try await setGalera(target.identity(accepting: nil), waits: true)
+        let position = try await fetch(from: other, into: target)
+        job.step = "waiting for the log"
+        try await awaitLog(position)
+        job.step = "finishing"
+        // Accept the reload's own writes before replication starts, so that they do not count as orphans.
+        let last = try await target.lastWrite()
+        try await setGalera(target.identity(accepting: last), waits: true)
+        try await target.finish(at: position, domains: site.domains, with: last)
+        // The reload has replaced whatever external sources had written to this site.
+        site.memory.foreignBaseline = nil
+        bridge.retry()
+        logger.notice("the other site's data is loaded", metadata: ["position": "\(position)"])
+        history.record("site.reload", "finished, at \(position)")
+        job.step = "this site follows the other one"
+    }
+
+    /// Waits until all nodes are ready, for example after a restart or a state transfer.
+    private func awaitCluster() async throws -> SiteReloadTarget {
+        while true {
+            do { return try await SiteReloadTarget.find(bridge) } catch let error as ServerControlError {
+                job.step = "waiting: \(error)"
+                try await clock.sleep(for: timeouts.nodePoll)
+            }
+        }
+    }
+
+    /// The log's last sequence number in this cluster's GTID domain. New transactions must come after it.
+    private func lastOwnSequence(_ target: SiteReloadTarget) async throws -> UInt64 {
+        try await site.position(through: cluster.last)[target.domain]?.sequence ?? 0
+    }
+
+    /// Waits for the automatic export of a diverged site's orphans; nil if the site has not diverged.
+    private func awaitExport() async throws -> OrphanExport? {
+        try await clock.wait(upTo: timeouts.export, pollingEvery: timeouts.poll) {
+            guard case .diverged = site.state, bridge.exporter.latest == nil else { return true }
+            job.step = "exporting the writes that only this site has"
+            return false
+        }
+        guard case .diverged = site.state else { return nil }
+        // An administrator may have written more since the first export.
+        if site.chosen != nil { _ = try await bridge.exporter.currentExport() }
+        return bridge.exporter.latest
+    }
+
+    private func exportOrphans(of target: SiteReloadTarget, unless exported: OrphanExport?) async throws
+        -> OrphanExport?
+    {
+        let endpoint = site.chosen ?? target.endpoint
+        guard try await !IncompleteReloadMarker.isUnfinished(at: endpoint) else { return nil }
+        if target.isNew {
+            // A new cluster may have restarted its GTID sequence, so its GTIDs cannot be compared with the log.
+            return try await Self.isEmpty(endpoint)
+                ? nil : bridge.exporter.exportOrphans(from: endpoint, wasSetBack: true)
+        }
+        if let exported { return exported }
+        if try await wasSetBack(endpoint) {
+            return try await bridge.exporter.exportOrphans(from: endpoint, wasSetBack: true)
+        }
+        return try await hasOrphans(endpoint) ? bridge.exporter.exportOrphans(from: endpoint) : nil
+    }
+
+    private func hasOrphans(_ endpoint: MonitoredGaleraNode) async throws -> Bool {
+        switch try await bridge.channel.comparator.compare(endpoint, through: .zero) {
+        case .orphans: return true
+        case .contained: return false
+        case .needsCopy:
+            // A site that lacks something may still hold writes that no other site has.
+            guard let domain = site.ownDomain, try await !Self.isEmpty(endpoint),
+                let own = try await site.observe(endpoint, inSync: true).binlogState.position[domain]
+            else { return false }
+            return try await !site.position(through: cluster.committed).covers(own)
+        }
+    }
+
+    /// Fences a cluster with a new UUID, and exports all that it wrote itself.
+    func exportOwnWrites(of target: SiteReloadTarget) async throws {
+        try await target.fence()
+        let export = try await bridge.exporter.exportOrphans(from: target.endpoint, wasSetBack: true)
+        history.record("bridge.retry", "the writes of the new cluster are exported to \(export.directory)")
+    }
+
+    /// Whether the cluster wrote under GTIDs that the log has already.
+    private func wasSetBack(_ endpoint: MonitoredGaleraNode) async throws -> Bool {
+        guard let domain = site.ownDomain else { return false }
+        let seen = try await site.observe(endpoint, inSync: true)
+        let logged = try await site.position(through: cluster.committed)
+        guard let own = seen.binlogState.position[domain], let last = logged[domain] else {
+            return false
+        }
+        return own.sequence < last.sequence && !seen.slavePosition.covers(last)
+    }
+
+    /// Waits until the log has every transaction of the copy. One that it lacks would look like an orphan of this site.
+    private func awaitLog(_ position: GTIDPosition) async throws {
+        while true {
+            let logged = try await site.position(through: cluster.committed)
+            if position.gtids.allSatisfy({ !site.domains.contains($0.domain) || logged.covers($0) }) {
+                return
+            }
+            try await clock.sleep(for: timeouts.poll)
+        }
+    }
+
+    /// Records this site's Galera identity in the membership, and returns when this node has the new membership.
+    ///
+    /// - Parameter waits: Whether to wait for an unreachable leader instead of failing.
+    func setGalera(_ galera: GaleraClusterIdentity, waits: Bool = false) async throws {
+        let taken = cluster.membership.members.first {
+            $0.number != identity.number && $0.galera?.stateID == galera.stateID
+        }
+        if let taken {
+            throw AgentError(
+                "\(taken.id) stands beside the same Galera cluster (\(galera.stateID)); correct [[galera.endpoint]]")
+        }
+        let step = job.step
+        while let obstacle = try await announce(galera) {
+            guard waits else { throw AgentError(obstacle) }
+            job.step = "waiting for the leader: \(obstacle)"
+            try await clock.sleep(for: timeouts.reconnect)
+        }
+        job.step = step
+        site.expected = galera
+    }
+
+    /// Asks the leader to record the identity. Returns nil on success, or the reason for a temporary failure.
+    private func announce(_ galera: GaleraClusterIdentity) async throws -> String? {
+        guard var own = cluster.membership[identity.number] else { throw AgentError("this node is no member") }
+        own.galera = galera
+        switch await peers.askLeader(.readdress(own)) {
+        case .success(.done): break
+        case .success(.refused(let reason)):
+            throw AgentError("the leading agent refuses to record this site's Galera cluster: \(reason)")
+        case .success(.tryLater(let reason)): return reason
+        case .success: return "the leader has changed"
+        case .failure(let error): return "\(error)"
+        }
+        let hasArrived = try await clock.wait(upTo: timeouts.membership) {
+            cluster.membership[identity.number]?.galera == galera
+        }
+        return hasArrived ? nil : "the new membership has not arrived"
+    }
+
+    // MARK: Receiving the copy
+
+    /// Receives and writes the copy, reconnecting after each outage. Returns its GTID position.
+    private func fetch(from other: Member, into target: SiteReloadTarget) async throws -> GTIDPosition {
+        let writer = try await BlockingThread.run("site-copy") {
+            [login = target.login, nodes = target.nodes] in
+            try SiteCopyWriter(to: login, of: nodes)
+        }
+        self.writer = writer
+        defer { writer.close() }
+        let id = UUID().uuidString
+        job.step = "copying"
+        while !writer.progress.isComplete {
+            try Task.checkCancellation()
+            let reader = BlockingChannelReader()
+            let request = try SiteCopyRequest(id: id, offset: writer.progress.receivedBytes).message()
+            if let channel = await send(request, to: other, answeredTo: reader) {
+                defer { channel.close(promise: nil) }
+                job.step = "copying"
+                try await withTaskCancellationHandler {
+                    try await BlockingThread.run("site-copy") { try writer.receive(from: reader) }
+                } onCancel: {
+                    channel.close(promise: nil)
+                }
+            }
+            if !writer.progress.isComplete { try await clock.sleep(for: timeouts.reconnect) }
+        }
+        guard let beginning = writer.progress.header else { throw AgentError("the copy has no header") }
+        return beginning.position.position
+    }
+
+    /// Connects to the other site and sends the request; nil while the link is down.
+    private func send(_ request: [UInt8], to other: Member, answeredTo reader: BlockingChannelReader) async -> (
+        any Channel
+    )? {
+        do {
+            let channel = try await peers.transport.openCopy(from: other.number, handler: reader)
+            // A failed write closes the channel, which the reader notices.
+            channel.writeAndFlush(ByteBuffer(bytes: request), promise: nil)
+            return channel
+        } catch {
+            job.step = "waiting for the link"
+            logger.debug("the copy waits for the link", metadata: ["error": "\(error)"])
+            return nil
+        }
+    }
+
+    private static func isEmpty(_ endpoint: MonitoredGaleraNode) async throws(SQLError) -> Bool {
+        try await endpoint.control.query(
+            """
+            SELECT COUNT(*) FROM information_schema.TABLES WHERE TABLE_SCHEMA NOT IN \
+            ('mysql', 'sys', 'information_schema', 'performance_schema')
+            """
+        ).scalar == "0"
+    }
+}

@@ -1,0 +1,192 @@
+import ClusterCore
+import Config
+import Logging
+import MariaDBWire
+import Platform
+import Probes
+import Reconciler
+import ReplicatedLog
+import Replication
+
+/// Where a transaction enters a bridge: reads one Galera node's binlog as an asynchronous replica, and proposes the
+/// transactions that the log lacks. The cluster commits without waiting; its binlogs are the buffer while the log is
+/// full or slow.
+@NodeLoop
+final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
+    let site: GaleraSite
+    let intake: BinlogIntake
+    private let batchEntriesMax: Int
+    private let flushInterval: Duration
+    /// The log size at which the capture pauses until the other members have caught up. (`wal.max_size_mb`)
+    private let logBytesMax: UInt64
+    private var pacer: BridgeBatchPacer
+    private var flush: ScheduledTimer?
+    /// The GTID domain of this cluster's writes. No other domain is shipped.
+    private var shippedDomain: UInt32 = 0
+    /// The position after which the capture must resume; nil while that is unknown.
+    var resumePosition: GTIDPosition?
+    /// How many unshipped transactions were read in each other domain, as from non-InnoDB tables or RSU.
+    private var errant: [UInt32: UInt64] = [:]
+
+    private static let drainTimeout = Duration.seconds(15)
+
+    init(_ site: GaleraSite) {
+        self.site = site
+        batchEntriesMax = min(site.configuration.wal.batchSize, LogBatch.entriesMax)
+        flushInterval = .milliseconds(site.configuration.wal.flushIntervalMs)
+        pacer = BridgeBatchPacer(delayMax: flushInterval)
+        logBytesMax = UInt64(site.configuration.wal.maxSizeMB) << 20
+        intake = BinlogIntake(site.consensus, holdsCommits: false, batchEntriesMax: batchEntriesMax)
+        intake.onTransactions = { [weak self] in try self?.take($0) }
+        intake.onEnd = { site.reconciler.handle(.captureLost(reason: $0)) }
+    }
+
+    var isAttached: Bool { intake.source != nil }
+    /// The GTID position at the end of the log, including the baselines.
+    var captured: GTIDPosition { intake.gate.logged }
+    /// Whether every transaction that was read is committed in the log.
+    private var isSettled: Bool { intake.gate.isIdle }
+    var isPaused: Bool { isAttached && intake.gate.isHeld }
+    var recent: GTIDToLSNCache { intake.recent }
+    var errantCount: UInt64 { errant.values.reduce(0, +) }
+    /// Each transaction becomes a batch of its own, so that the other site can stop after any of them.
+    var separatesTransactions = false {
+        didSet { intake.gate.batchEntriesMax = separatesTransactions ? 1 : batchEntriesMax }
+    }
+
+    // MARK: Starting and stopping
+
+    /// Starts reading a node's binlog where the log ends.
+    ///
+    /// - Returns: Nil if the capture runs. Otherwise the cluster is behind the log, as after a restore, and the result
+    ///   says what it needs.
+    func start(at endpoint: MonitoredGaleraNode) async throws -> SiteLogComparison? {
+        let domain = try site.requireDomain()
+        detach()
+        let logged = try await site.position(through: cluster.last)
+        resumePosition = logged
+        // If only another node has the needed binlogs, choosing it cancels this action.
+        site.choose()
+        try Task.checkCancellation()
+        var seen = try await site.observe(endpoint, inSync: false)
+        if !seen.position.covers(logged) {
+            // The node may merely lag. After a sync wait, its position is that of the whole cluster.
+            seen = try await site.observe(endpoint, inSync: true)
+            if let reason = SiteGTIDHistoryCheck.reloadReason(seen.position, GTIDPosition(), logged, own: domain) {
+                return .needsCopy(reason: reason)
+            }
+            let baseline = cluster.membership.galeraBaseline.position
+            let inLog = try await cluster.position(through: cluster.last)
+            if !seen.position.covers(SiteGTIDHistoryCheck.required(logged, inLog, baseline)) {
+                return .contained(complete: false)
+            }
+        }
+        if let missing = site.need(after: logged).missing(whenLogsBeginAfter: seen.binlogStart) {
+            throw ServerControlError.wrongState("\(endpoint.name): \(missing). \(Self.missingBinlogsAdvice)")
+        }
+        // Only this site's domain is shipped, so other domains are read from their current end. The log's position in
+        // them may be unknown to this node, because it includes other sites' accepted orphans.
+        var start = seen.binlogState.position.excluding(domain)
+        if let own = logged[domain].flatMap(seen.binlogState.name) { start.advance(to: own) }
+        try await site.advanceSequence(at: endpoint, seen, after: logged)
+        detach()
+        shippedDomain = domain
+        try await intake.attach(site.binlogSource(endpoint, after: start), logged: logged, acknowledging: nil)
+        applyBackpressure()
+        site.memory.isApplierStopped = nil
+        return nil
+    }
+
+    private static let missingBinlogsAdvice =
+        "If another node of this site is down, start it: it may still have them. If none has, run `wolfscale bridge reload` at the other "
+        + "site"
+
+    /// Waits until the log has committed every write of the fenced cluster. (B5)
+    func settle() async throws {
+        let domain = try site.requireDomain()
+        let deadline = clock.now + Self.drainTimeout
+        var reached = GTIDPosition()
+        var fenced: Set<String> = []
+        var members: [GaleraMember] = []
+        for endpoint in site.endpoints where endpoint.isReachable && !site.isOutside(endpoint) {
+            let seen = try await site.observe(endpoint, inSync: true)
+            guard seen.isReadOnly else { throw ServerControlError.wrongState("\(endpoint.name) takes writes again") }
+            reached.advance(to: seen.binlogPosition.restricted(to: [domain]))
+            fenced.insert(seen.nodeID)
+            members += seen.members ?? []
+        }
+        if let member = members.first(where: { !$0.isArbitrator && !fenced.contains($0.id) }) {
+            throw ServerControlError.wrongState("the Galera node \(member.name) is in the cluster, and was not fenced")
+        }
+        let isDrained = try await clock.wait(upTo: deadline - clock.now, pollingEvery: .milliseconds(5)) {
+            if captured.covers(reached), isSettled { return true }
+            guard isAttached else { throw ServerControlError.wrongState("the capture has ended") }
+            return false
+        }
+        if isDrained { return }
+        throw ServerControlError.wrongState(
+            "not all that was written is committed within 15 s: written \(reached), captured \(captured)")
+    }
+
+    func detach() {
+        flush.take()?.cancel()
+        intake.detach()
+    }
+
+    // MARK: Reading
+
+    func logSynced() {}
+
+    /// Pauses the capture while too much is in flight or the log is full, and resumes it afterwards.
+    func applyBackpressure() {
+        guard isAttached else { return }
+        let wasPaused = isPaused
+        let isFull = cluster.log.sizeBytes > logBytesMax
+        intake.hold(.disk, isFull)
+        intake.applyBackpressure()
+        if isFull, !wasPaused {
+            logger.warning("the log is full; the capture waits until the other members have caught up")
+        }
+    }
+
+    private func take(_ transactions: [CapturedTransaction]) throws {
+        for transaction in transactions {
+            if transaction.gtid.domain == shippedDomain {
+                _ = try intake.take(transaction)
+            } else if !captured.covers(transaction.gtid) {
+                noteErrant(transaction)
+            }
+        }
+        applyBackpressure()
+        if isSettled || flush != nil { return }
+        // While no other member is reachable, latency does not matter, and larger batches save space in the log.
+        let delay = hasReceiver ? pacer.delay(now: clock.now) : flushInterval
+        flush = clock.schedule(at: clock.now + delay) { [weak self] in self?.proposeBatch() }
+    }
+
+    private var hasReceiver: Bool { cluster.peers.contains { !cluster.isSilent($0.peer) } }
+
+    private func proposeBatch() {
+        flush = nil
+        pacer.sent(now: clock.now)
+        do { try intake.propose() } catch { intake.end("a transaction can't be proposed: \(error)") }
+    }
+
+    /// Counts a transaction that is not shipped: a node's local one, or one from another replication source.
+    private func noteErrant(_ transaction: CapturedTransaction) {
+        guard transaction.part == .whole || transaction.part == .first else { return }
+        let domain = transaction.gtid.domain
+        // Only the first unshipped transaction of each domain is logged, since there may be many.
+        if errant.updateValue((errant[domain] ?? 0) + 1, forKey: domain) == nil {
+            if site.otherDomains.contains(domain) {
+                // This cluster has applied a transaction of another site that the log never held.
+                logger.error(
+                    "a transaction of another site is not in the log", metadata: ["gtid": "\(transaction.gtid)"])
+            } else {
+                logger.warning(
+                    "transactions that only one node of the cluster has (non-InnoDB tables, RSU) are not shipped",
+                    metadata: ["gtid": "\(transaction.gtid)"])
+            }
+        }
+    }
+}

@@ -1,0 +1,282 @@
+import ClusterCore
+import Config
+import Logging
+import MariaDBClient
+import MariaDBWire
+import Platform
+import Probes
+import Reconciler
+import ReplicatedLog
+import Replication
+import WANLink
+
+/// Where a transaction leaves a bridge: the replica channel by which one node of the standby site fetches the log from
+/// this agent's relay.
+@NodeLoop
+final class BridgeReplicaChannel: GaleraSiteComponent {
+    let comparator: SiteGTIDHistoryCheck
+    private let relayServer: BinlogServer
+    private let relayAddress: PeerAddress
+    private var loginCount: UInt64 = 0
+    /// The node that has, or may have, the replica channel.
+    var holder: GaleraNodeID?
+    /// The cluster has applied the log through this entry.
+    var applied = LSN.zero
+    /// When the current channel started; nil once it has stopped.
+    private var startedAt: ClusterCore.Instant?
+    private(set) var stops = ReplicaStopTracker()
+    private var lagTracker: ReplicationLagTracker
+
+    private nonisolated static let unreachableNodeDeadline = Duration.milliseconds(300)
+    private static let pollInterval = Duration.milliseconds(20)
+
+    init(_ comparator: SiteGTIDHistoryCheck, relayServer: BinlogServer) throws {
+        self.comparator = comparator
+        self.relayServer = relayServer
+        relayAddress = try Self.relayAddress(comparator.configuration, port: relayServer.localPort)
+        lagTracker = ReplicationLagTracker(now: comparator.clock.now)
+    }
+
+    var site: GaleraSite { comparator.site }
+
+    /// The address at which the Galera nodes reach the relay.
+    private static func relayAddress(_ configuration: Configuration, port: Int) throws -> PeerAddress {
+        if let advertised = configuration.relay.advertiseAddress {
+            guard let address = PeerAddress(advertised) else {
+                throw AgentError("relay.advertise_address = \(advertised) is not host:port")
+            }
+            return address
+        }
+        guard let bind = PeerAddress(configuration.relay.bindAddress), !bind.isWildcard else {
+            throw AgentError(
+                "relay.advertise_address is missing: set it to the address at which the Galera nodes reach this agent's relay"
+            )
+        }
+        return PeerAddress(host: bind.host, port: port)
+    }
+
+    // MARK: Starting and stopping
+
+    /// Replaces the relay's only login, so that an earlier holder of the channel can fetch nothing more. (B1)
+    func revokeLogin() {
+        loginCount += 1
+        let secret = (0..<24).map { _ in UInt8.random(in: 0...255) }
+        relayServer.credentials = MariaDBCredentials(user: "wolfscale_\(loginCount)", password: secret.hex)
+        relayServer.disconnectAll()
+    }
+
+    /// Proves that no node's channel can apply anything more. (B1) For each node, one proof is enough: it confirms the
+    /// removal, it is outside the primary component, or the cluster has applied everything that was ever sent.
+    func clear() async throws {
+        revokeLogin()
+        let before = holder
+        let unproved = await site.failures(at: site.endpoints) { endpoint in
+            let limit = await endpoint.isReachable ? MonitoredGaleraNode.controlDeadline : Self.unreachableNodeDeadline
+            try await endpoint.removeChannel(deadline: limit)
+        }
+        if !unproved.isEmpty {
+            guard let reference = site.chosen else {
+                throw ServerControlError.wrongState("no node can report the cluster's members")
+            }
+            let seen = try await site.observe(reference, inSync: true)
+            comparator.remember(seen)
+            var sent = comparator.sentAtMost
+            sent.advance(to: consensus.relay.sentPosition)
+            let isAllApplied = seen.position.covers(sent)
+            for (endpoint, failure) in unproved {
+                if isAllApplied || (seen.members.map { site.isOutside(endpoint, $0) } ?? false) { continue }
+                throw ServerControlError.wrongState(
+                    "\(endpoint.name) may still have the channel, is in the cluster and cannot be queried: \(failure)")
+            }
+        }
+        holder = nil
+        if let before { logger.info("the channel is off", metadata: ["endpoint": "\(site[before].name)"]) }
+    }
+
+    func start(at endpoint: MonitoredGaleraNode) async throws {
+        // The site is compared with the log again, because a node may have restarted writable and taken writes. (B4)
+        guard case .contained = try await comparator.compare(endpoint, through: .zero) else {
+            throw ServerControlError.wrongState("the site's history has changed since it was compared with the log")
+        }
+        let seen = try await site.observe(endpoint, inSync: true)
+        let expected = comparator.highWaterMark
+        comparator.remember(seen)
+        guard seen.position.covers(expected) else {
+            throw ServerControlError.wrongState(
+                "\(endpoint.name) holds \(seen.position), and the cluster has been seen at \(expected), so the channel stays off. "
+                    + "If the whole cluster was restored from an older backup: `wolfscale bridge retry`")
+        }
+        let start = try await site.channelStart(after: seen.position.restricted(to: site.domains))
+        let writers = try await readLog { [committed = cluster.committed] log in
+            _ = try log.start(for: start)
+            return try log.state(through: committed)
+        }
+        // A replica silently skips events with its own server_id, and still advances its position.
+        if let same = writers.gtids.first(where: { $0.server == seen.serverID && $0.domain != site.ownDomain }) {
+            throw ServerControlError.wrongState(
+                "\(endpoint.name) has server_id \(seen.serverID), and so has a server of the other site (\(same)). Its writes would be "
+                    + "skipped here. Choose a number that the other site does not use: run SET GLOBAL server_id = … on every node "
+                    + "of this site, and put it into their option files"
+            )
+        }
+        (holder, startedAt) = (endpoint.id, nil)
+        consensus.relay.batcher = makeBatcher(for: seen)
+        try await changeMaster(at: endpoint, from: start, slavePosition: seen.slavePosition)
+        startedAt = clock.now
+        site.memory.isApplierStopped = nil
+    }
+
+    private func changeMaster(at endpoint: MonitoredGaleraNode, from start: GTIDPosition, slavePosition: GTIDPosition)
+        async throws
+    {
+        revokeLogin()
+        let (name, login, settings) = (GaleraSite.channelName, relayServer.credentials, configuration.relay)
+        let target = GTIDPosition(slavePosition.gtids + start.gtids)
+        try await endpoint.control.run(deadline: .seconds(15)) { [relayAddress] session throws(SQLError) in
+            if target != slavePosition { try session.query("SET GLOBAL gtid_slave_pos = '\(target)'") }
+            // All TLS options are explicit, because their defaults changed in MariaDB 11.4.
+            let withTLS =
+                "MASTER_SSL=1, MASTER_SSL_CA='\(try session.escape(settings.tlsCA ?? ""))', "
+                + "MASTER_SSL_VERIFY_SERVER_CERT=\(settings.tls == .verify ? 1 : 0)"
+            try session.query(
+                """
+                CHANGE MASTER '\(name)' TO MASTER_HOST='\(try session.escape(relayAddress.host))', \
+                MASTER_PORT=\(relayAddress.port), MASTER_USER='\(login.user)', MASTER_PASSWORD='\(login.password)', \
+                MASTER_CONNECT_RETRY=1, MASTER_HEARTBEAT_PERIOD=1, MASTER_USE_GTID=slave_pos, \
+                \(settings.tls == .off ? ReplicaStatusRow.withoutTLS : withTLS)
+                """)
+            try session.query("START SLAVE '\(name)'")
+        }
+    }
+
+    /// The batcher for a channel that is about to start on this node; nil if `galera.batch_apply` is off.
+    private func makeBatcher(for node: GaleraObservation) -> RowTransactionMerger? {
+        guard configuration.galera.batchApply else { return nil }
+        let limits = RowTransactionMerger.Limits(
+            writeSetRowsMax: Int(clamping: node.writeSetRowsMax), writeSetBytesMax: Int(clamping: node.writeSetBytesMax)
+        )
+        return RowTransactionMerger(limits: limits, isRetry: stops.unresolved(at: node.slavePosition) != nil)
+    }
+
+    func awaitApplied(at endpoint: MonitoredGaleraNode, through lsn: LSN) async throws {
+        var target = cluster.membership.galeraBaseline.position
+        target.advance(to: try await cluster.position(through: lsn))
+        while !Task.isCancelled {
+            let seen = try await site.observe(endpoint, inSync: false)
+            comparator.remember(seen)
+            if seen.position.covers(target) { return }
+            try await clock.sleep(for: Self.pollInterval)
+        }
+    }
+
+    // MARK: Monitoring
+
+    /// The channel's row of `SHOW ALL SLAVES STATUS`, as of the last probe.
+    var status: ReplicaStatusRow? { holder.flatMap { site[$0].observation?.channel } }
+
+    /// Whether the log holds transactions that the cluster has not applied.
+    var hasBacklog: Bool { applied < cluster.committed }
+
+    /// The age of the primary site's oldest write that this site lacks. It grows whether the link, the channel or the
+    /// applier is stalled.
+    var lagSeconds: Double {
+        if site.isSource { return 0 }
+        let waited = cluster.isLeader ? .zero : lagTracker.lag(applied: applied, now: clock.now)
+        guard hasBacklog else { return waited / .seconds(1) }
+        // The lag tracker misses any backlog from before this agent started.
+        let reported = site.state.isRunning ? status?.lagSeconds : nil
+        return max(waited / .seconds(1), reported ?? cluster.ageOfTransaction(after: applied) ?? 0)
+    }
+
+    func primarySiteCommitted(through lsn: LSN) { lagTracker.record(lsn, applied: applied, now: clock.now) }
+
+    func check(at endpoint: MonitoredGaleraNode, _ seen: GaleraObservation) {
+        // A probe that began before this channel started may show the previous channel.
+        guard endpoint.id == holder, let startedAt, let probedAt = endpoint.probedAt, probedAt >= startedAt else {
+            return
+        }
+        guard let channel = seen.channel else {
+            return site.reconciler.handle(.channelLost(endpoint.id, reason: "\(endpoint.name) has no channel any more"))
+        }
+        consensus.relay.applierReached(seen.slavePosition)
+        guard !channel.isApplying || channel.io == .stopped else { return }
+        self.startedAt = nil
+        let stop = stops.record(channel, of: seen, at: endpoint.name, hasBacklog: hasBacklog)
+        guard stop.isPersistent && endpoint.verdict.isSynced else {
+            return site.reconciler.handle(.channelLost(endpoint.id, reason: stop.reason))
+        }
+        site.memory.isApplierStopped = true
+        site.reconciler.handle(.applierStopped(endpoint.id, reason: stop.reason))
+    }
+}
+
+/// Distinguishes a replica channel that stopped once from one that keeps stopping at the same transaction.
+struct ReplicaStopTracker {
+    private var last: (position: GTIDPosition, count: Int, reason: String)?
+
+    /// How many errors at one position count as persistent. A certification conflict, or a node that leaves its
+    /// cluster, stops the applier only once.
+    private static let errorsMax = 2
+    /// How many stops without an error count as persistent. An administrator's `STOP SLAVE` causes such a stop too.
+    private static let silentStopsMax = 3
+
+    /// - Returns: why the channel stopped, and whether starting it again is useless.
+    mutating func record(
+        _ channel: ReplicaStatusRow, of seen: GaleraObservation, at node: String, hasBacklog: Bool
+    ) -> (reason: String, isPersistent: Bool) {
+        let count = (last?.position == seen.slavePosition ? last?.count ?? 0 : 0) + 1
+        let place = "\(node), after \(seen.slavePosition)"
+        var stop = (reason: "\(node): it was stopped", isPersistent: false)
+        if let failure = channel.sqlFailure, !channel.isApplying {
+            stop = ("\(place), error \(failure.errno): \(failure.message)", count >= Self.errorsMax)
+        } else if let failure = channel.ioFailure {
+            stop.reason = "\(node): error \(failure.errno): \(failure.message)"
+        } else if !hasBacklog {
+            return stop
+        } else if !channel.isApplying, count >= Self.silentStopsMax {
+            stop = ("\(place): \(Self.writeSetLimits(seen))", true)
+        }
+        last = (seen.slavePosition, count, stop.reason)
+        return stop
+    }
+
+    /// Why the channel stopped, if it has applied nothing since.
+    func unresolved(at position: GTIDPosition) -> String? { last?.position == position ? last?.reason : nil }
+
+    /// Galera reports nothing in `SHOW SLAVE STATUS` when it refuses a write set.
+    private static func writeSetLimits(_ seen: GaleraObservation) -> String {
+        let rows = seen.writeSetRowsMax > 0 ? " or wsrep_max_ws_rows (\(seen.writeSetRowsMax))" : ""
+        return "the applier stops at the next transaction without an error. That happens when a transaction exceeds "
+            + "wsrep_max_ws_size (\(seen.writeSetBytesMax) bytes)\(rows). Raise the limit on all nodes of this site to "
+            + "the primary site's value; the node's error log has details"
+    }
+}
+
+/// Measures lag on one clock: for how long this site has known of a write at the primary site that it has not applied.
+struct ReplicationLagTracker {
+    /// When the primary site first reported each position, in ascending order.
+    private var reports: [(lsn: LSN, at: ClusterCore.Instant)] = []
+    private var lastReport: ClusterCore.Instant
+
+    private static let reportsMax = 1_024
+    /// Reports come twice a second. After this silence, the primary site may have writes that nobody here knows of.
+    private static let silenceMax = Duration.milliseconds(2_500)
+
+    init(now: ClusterCore.Instant) { lastReport = now }
+
+    mutating func record(_ lsn: LSN, applied: LSN, now: ClusterCore.Instant) {
+        // Writes that the primary site made while its reports were missing may be as old as its last report.
+        let since = now.duration(since: lastReport) > Self.silenceMax ? lastReport : now
+        lastReport = now
+        // A forced failover can truncate the log, so reported positions may decrease.
+        reports.removeAll { $0.lsn <= applied || $0.lsn > lsn }
+        if lsn > reports.last?.lsn ?? applied { reports.append((lsn, since)) }
+        if reports.count > Self.reportsMax { reports = stride(from: 0, to: reports.count, by: 2).map { reports[$0] } }
+    }
+
+    func lag(applied: LSN, now: ClusterCore.Instant) -> Duration {
+        if let oldest = reports.first(where: { $0.lsn > applied }) { return now.duration(since: oldest.at) }
+        let silence = now.duration(since: lastReport)
+        return silence > Self.silenceMax ? silence : .zero
+    }
+}

@@ -1,0 +1,108 @@
+import ClusterCore
+import Platform
+import Probes
+import Reconciler
+import ReplicatedLog
+import Replication
+
+/// Compares the site's GTID history with the log, before the site is promoted or replicated into. (B3, B4)
+@NodeLoop
+final class SiteGTIDHistoryCheck: GaleraSiteComponent {
+    let site: GaleraSite
+    /// The furthest position seen on any node, in the bridge's domains. Galera never rolls a commit back, so a node
+    /// that is behind it after a sync wait must not get the replica channel.
+    var highWaterMark = GTIDPosition()
+    /// An upper bound of what was sent to this site's replica channels before this agent started.
+    private(set) var sentAtMost = GTIDPosition()
+
+    init(_ site: GaleraSite) { self.site = site }
+
+    func remember(_ seen: GaleraObservation) { highWaterMark.advance(to: seen.position.restricted(to: site.domains)) }
+
+    func compare(_ endpoint: MonitoredGaleraNode, through lsn: LSN) async throws -> SiteLogComparison {
+        let domain = try site.requireDomain()
+        let seen = try await site.observe(endpoint, inSync: true)
+        if try await IncompleteReloadMarker.isUnfinished(at: endpoint) {
+            return .needsCopy(reason: IncompleteReloadMarker.unfinished)
+        }
+        remember(seen)
+        let membership = cluster.membership
+        let (baseline, known) = (membership.galeraBaseline.position, membership.galeraKnown.position)
+        let committed = cluster.committed
+        if sentAtMost.isEmpty { sentAtMost = try await site.position(through: committed) }
+        let domains = site.domains
+        let wasLastPrimary = site.lease.isRecorded || Self.wasLastPrimary(identity.number, membership, cluster.term)
+        let wanted = try await site.position(through: lsn == .zero ? committed : lsn)
+        let from = try await site.channelStart(after: seen.position)
+        return try await readLog { log in
+            let logged = try log.state(through: committed).position
+            if let reason = Self.reloadReason(seen.position, baseline, logged, own: domain) {
+                return .needsCopy(reason: reason)
+            }
+            var orphans = Set<GTID>()
+            for gtid in seen.binlogState.gtids + seen.slavePosition.gtids
+            where domains.contains(gtid.domain) && !known.covers(gtid) {
+                if let at = try log.locate(gtid) {
+                    if at > committed {
+                        throw ServerControlError.wrongState("\(gtid) is in the log, not known to be committed")
+                    }
+                } else if try !log.contains(gtid), !logged.covers(gtid) {
+                    orphans.insert(gtid)
+                }
+            }
+            // If this site was the last primary, its own writes are not orphans: they can still be captured.
+            if lsn > .zero,
+                try wasLastPrimary || Self.lastDomain(logged, log).map({ $0 == domain }) ?? true
+            {
+                orphans = orphans.filter { $0.domain != domain }
+            }
+            if !orphans.isEmpty { return .orphans(orphans.sorted { $0.sequence < $1.sequence }) }
+            if case .failure(let error) = try log.retainedStart(for: from) { return .needsCopy(reason: "\(error)") }
+            // This site is complete without the orphans that another site has accepted.
+            return .contained(complete: seen.position.covers(Self.required(wanted, logged, baseline)))
+        }
+    }
+
+    /// Whether this site has taken writes since the last switchover, even if none is in the log yet. That is so if it
+    /// is the only voter.
+    ///
+    /// A site that took over by force is the only voter too, but may hold older orphans, so it does not count.
+    nonisolated static func wasLastPrimary(_ number: NodeNumber, _ membership: Membership, _ term: Term) -> Bool {
+        term.era == 0 && membership.voters.map(\.number) == [number]
+    }
+
+    /// Removes other sites' accepted orphans from `wanted`: neither the log nor the baseline has them.
+    nonisolated static func required(
+        _ wanted: GTIDPosition, _ logged: GTIDPosition, _ baseline: GTIDPosition
+    ) -> GTIDPosition {
+        GTIDPosition(
+            wanted.gtids.compactMap { gtid in
+                if logged.covers(gtid) || baseline.covers(gtid) { return gtid }
+                return [logged[gtid.domain], baseline[gtid.domain]].compactMap { $0 }.max { $0.sequence < $1.sequence }
+            })
+    }
+
+    /// Why the log cannot supply what a cluster at `held` lacks; nil if it can.
+    nonisolated static func reloadReason(
+        _ held: GTIDPosition, _ baseline: GTIDPosition, _ logged: GTIDPosition, own: UInt32
+    ) -> String? {
+        for gtid in baseline.gtids where !held.covers(gtid) {
+            return
+                "this site lacks data that the other one had before the bridge began (through \(gtid)). If it is empty, the agent "
+                + "loads it now. If not, run `wolfscale bridge reload` here: it replaces all databases of this site"
+        }
+        if let gtid = logged[own], !held.covers(gtid) {
+            return
+                "this cluster lacks transactions that it wrote itself (through \(gtid)): it was restored from an older backup, or "
+                + "lost its last commits in a crash of all its hosts. It takes no writes; what it took since then is in its binlogs "
+                + "alone. Let another site lead (`wolfscale switchover --to NODE`), then run `wolfscale bridge reload` here"
+        }
+        return nil
+    }
+
+    /// The domain of the last transaction in the log; nil when there is none.
+    private nonisolated static func lastDomain(_ logged: GTIDPosition, _ log: Log) throws -> UInt32? {
+        try logged.gtids.compactMap { gtid in try log.locate(gtid).map { (lsn: $0, domain: gtid.domain) } }
+            .max { $0.lsn < $1.lsn }?.domain
+    }
+}

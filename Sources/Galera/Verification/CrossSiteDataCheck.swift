@@ -1,0 +1,318 @@
+import APIModel
+import ClusterCore
+import DataTransfer
+import Foundation
+import Jobs
+import Logging
+import MariaDBClient
+import Platform
+import ReplicatedLog
+import Replication
+import Verification
+
+/// Compares the rows and definitions of a bridge's primary site with those of each standby site while clients write.
+///
+/// The standby pauses its applier, and the primary opens a snapshot. The standby applies the log exactly through that
+/// snapshot's transaction, opens a snapshot too, and resumes. Then both snapshots are compared. (docs/decisions/0028)
+@NodeLoop
+final class CrossSiteDataCheck: DataVerificationBackend, BridgeComponent {
+    let bridge: BridgeActionExecutor
+    /// Answers the primary site's requests while this site is a standby.
+    let standby: StandbyChecksumResponder
+    let verifier: DataVerificationRunner
+    /// Whether this comparison has logged the DDL statement of ``MarkerTransactionTable``.
+    private var hasSentMarksTable = false
+
+    /// How long a pair of snapshots is used before it is renewed. A snapshot keeps InnoDB from purging old row versions.
+    private static let roundMax = Duration.seconds(20)
+    private static let statementTarget = Duration.milliseconds(200)
+    private static let attemptsMax = 5
+    private static let failuresPerTableMax = 3
+    private static let retryDelay = Duration.seconds(1)
+    private static let captureMax = Duration.seconds(5)
+    private static let capturePoll = Duration.milliseconds(5)
+
+    init(_ bridge: BridgeActionExecutor) {
+        self.bridge = bridge
+        standby = StandbyChecksumResponder(bridge)
+        verifier = DataVerificationRunner(jobs: bridge.jobs, clock: bridge.clock)
+    }
+
+    func stop() {
+        verifier.job.cancel()
+        standby.close()
+    }
+
+    func begin(_ request: DataVerificationRequest) throws(AdministrationError) -> DataVerificationStatus {
+        guard request.repair != true else {
+            throw .refused(
+                reason:
+                    "a bridge repairs no rows automatically; see /usr/share/doc/wolfscale/docs/verify.md"
+            )
+        }
+        guard case .sourcing(.running, _) = site.state, !cluster.otherSites.isEmpty else {
+            throw .unavailable(reason: "the bridge does not run; see `wolfscale status`", retryAfterSeconds: 5)
+        }
+        verifier.start { [self] in
+            hasSentMarksTable = false
+            for other in cluster.otherSites {
+                verifier.status.tables = 0
+                let differing = try await compareDefinitions(only: request.table, with: other)
+                try await compareAll(only: request.table, except: differing, with: other)
+            }
+            try Task.checkCancellation()
+            verifier.status.finish(at: clock.date, isComplete: request.table == nil)
+            let count = Set(status.differences.map(\.table)).count
+            let text =
+                "compared the rows of both sites: \(count) of \(status.tables) tables differ, "
+                + "and \(status.definitions?.count ?? 0) definitions"
+            logger.log(level: status.differs ? .error : .notice, "\(text)")
+            history.record("verification", text)
+        } onFailure: { [logger] error in
+            logger.warning("cannot compare the rows of the two sites: \(error). Run `wolfscale verify` again")
+        }
+        return status
+    }
+
+    // MARK: Aligning the snapshots
+
+    /// Opens snapshots of the same transaction at both sites, with retries, and returns this site's.
+    private func align(with other: Member) async throws -> ConsistentReadSession {
+        var reason = ""
+        for attempt in 0..<Self.attemptsMax {
+            if attempt > 0 { try await clock.sleep(for: Self.retryDelay) }
+            do { return try await openSnapshots(other) } catch {
+                try Task.checkCancellation()
+                reason = "\(error)"
+                logger.debug("the sites cannot be compared yet", metadata: ["reason": "\(reason)"])
+            }
+        }
+        throw AgentError("the two sites did not reach the same transaction in time: \(reason)")
+    }
+
+    private func openSnapshots(_ other: Member) async throws -> ConsistentReadSession {
+        guard case .sourcing(.running(let id), _) = site.state, let domain = site.ownDomain else {
+            throw AgentError("this site does not send its transactions now (it is \(site.state.name))")
+        }
+        let endpoint = site[id]
+        _ = try await ask(.hold, other)
+        bridge.capture.separatesTransactions = true
+        defer { bridge.capture.separatesTransactions = false }
+        // The marker ensures that the log has a transaction after the point at which the standby has paused.
+        try await mark(endpoint)
+        let snapshot = try await ConsistentReadSession(endpoint.login)
+        do {
+            guard let last = snapshot.position[domain] else {
+                throw AgentError("\(endpoint.name) does not report its binlog position")
+            }
+            _ = try await ask(.look(through: try await entry(of: last), gtid: "\(last)"), other)
+            return snapshot
+        } catch {
+            await close(snapshot, other)
+            throw error
+        }
+    }
+
+    /// Waits until the log has the transaction.
+    private func entry(of gtid: GTID) async throws -> LSN {
+        var lsn: LSN? { bridge.capture.recent.lsn(of: gtid) }
+        try await clock.wait(upTo: Self.captureMax, pollingEvery: Self.capturePoll) { lsn != nil }
+        if let lsn { return lsn }
+        throw AgentError("transaction \(gtid) of this site did not arrive in the log within 5 seconds")
+    }
+
+    /// Writes a transaction that every site can apply. `bridge prepare` creates and fills the table at each site separately, so
+    /// another site may lack it or hold other rows.
+    private func mark(_ endpoint: MonitoredGaleraNode) async throws(SQLError) {
+        if !hasSentMarksTable { try await endpoint.control.query(MarkerTransactionTable.definition) }
+        hasSentMarksTable = true
+        try await endpoint.control.run { session throws(SQLError) in try MarkerTransactionTable.write(session) }
+    }
+
+    /// The other site will not answer this request, for example because it runs an earlier release.
+    private struct RequestRefused: Error, CustomStringConvertible { var description: String }
+
+    private func ask(_ request: SiteComparisonRequest, _ other: Member, within limit: Duration = .seconds(15))
+        async throws
+        -> [ChecksumResult]
+    {
+        let message = PeerRequest.site(id: identity.nodeID, request)
+        switch try await peers.client.ask(message, other.address, within: limit).get() {
+        case .checks(let checks): return checks
+        case .done: return []
+        case .tryLater(let reason): throw AgentError("\(other.id) answers: \(reason)")
+        case .refused(let reason): throw RequestRefused(description: "\(other.id) answers: \(reason)")
+        case .welcome, .askLeader, .certificate, .baseline, .accounts, .session, .recovery, .orphans:
+            throw AgentError(
+                "cannot read the answer of \(other.id). Install the same release of WolfScale on both sites")
+        }
+    }
+
+    // MARK: Comparing
+
+    private func compareAll(only: String?, except differing: TablesWithSchemaDrift, with other: Member)
+        async throws
+    {
+        var snapshot = try await align(with: other)
+        let tables: [TableChecksumQueries]
+        do { tables = try await find(only, except: differing, snapshot) } catch {
+            await close(snapshot, other)
+            throw error
+        }
+        var walk = TableRangeIterator(tables, rows: 1_000, limits: 500...200_000, target: Self.statementTarget)
+        var (failures, renewAt) = (0, clock.now + Self.roundMax)
+        while let table = walk.table, !Task.isCancelled {
+            if clock.now >= renewAt {
+                await close(snapshot, other)
+                snapshot = try await align(with: other)
+                renewAt = clock.now + Self.roundMax
+                continue
+            }
+            verifier.status.table = table.description
+            let comparison = CrossSiteRowComparison(table: table, snapshot: snapshot) { try await self.ask($0, other) }
+            do {
+                let begin = clock.now
+                let range = try await comparison.prefix(walk.rows, of: walk.remainder)
+                if try await comparison.differs(range) {
+                    try await verifier.recordRows(
+                        in: [range], of: table, at: other.id, mayVanish: false, using: comparison)
+                }
+                walk.advance(past: range, took: clock.now - begin)
+                if range.through == nil { verifier.status.tables += 1 }
+                failures = 0
+            } catch {
+                // A DDL statement on the table ends both snapshots, so retry with new ones.
+                (failures, renewAt) = (failures + 1, .zero)
+                guard failures == Self.failuresPerTableMax, !Task.isCancelled else { continue }
+                verifier.skip("\(table.description): \(error)")
+                walk.nextTable()
+                failures = 0
+            }
+        }
+        await close(snapshot, other)
+        try Task.checkCancellation()
+    }
+
+    private func close(_ snapshot: ConsistentReadSession, _ other: Member) async {
+        snapshot.close()
+        do { _ = try await ask(.close, other) } catch {
+            logger.debug("the other site closes its snapshot later", metadata: ["reason": "\(error)"])
+        }
+    }
+
+    private func find(
+        _ only: String?, except differing: TablesWithSchemaDrift, _ snapshot: ConsistentReadSession
+    ) async throws -> [TableChecksumQueries] {
+        let found = try await snapshot.read { session throws(SQLError) in
+            try TableChecksumQueries.find(only: only, session)
+        }
+        if let only, found.tables.isEmpty, !status.differs {
+            throw DataVerificationRunner.noTable(only, reason: found.skipped.first)
+        }
+        if let (table, reason) = found.unreadable.first {
+            throw AgentError("\(table) cannot be read at this site: \(reason)")
+        }
+        return verifier.comparableTables(in: found, except: differing)
+    }
+}
+
+/// Compares ranges of a table between the aligned snapshots of the primary site and a standby site.
+@NodeLoop
+private struct CrossSiteRowComparison: RowRangeComparison {
+    let table: TableChecksumQueries
+    let snapshot: ConsistentReadSession
+    let askStandby: @NodeLoop (SiteComparisonRequest) async throws -> [ChecksumResult]
+    /// A request to the standby site holds one range.
+    let partsPerRound = 1
+
+    func prefix(_ rows: Int, of range: TableChecksumQueries.Range) async throws -> TableChecksumQueries.Range {
+        try await snapshot.read { session throws(SQLError) in try table.prefix(rows, of: range, session) }
+    }
+
+    func differs(_ range: TableChecksumQueries.Range) async throws -> Bool {
+        async let theirs = askStandby(.sum(table, range))
+        let mine = try await snapshot.checksums(table.sum(of: range))
+        return try await theirs != mine
+    }
+
+    func firstPart(of range: TableChecksumQueries.Range) async throws -> TableChecksumQueries.Range {
+        try await prefix(StandbyChecksumResponder.partRows, of: range)
+    }
+
+    func differing(among parts: [TableChecksumQueries.Range]) async throws -> [TableChecksumQueries.Range]? {
+        try await differs(parts[0]) ? parts : []
+    }
+
+    func differingRows(in parts: [TableChecksumQueries.Range]) async throws -> [String]? {
+        let limit = StandbyChecksumResponder.rowsListedMax
+        let mine = try await snapshot.checksums(table.sums(of: parts[0], rowsMax: limit))
+        return ChecksumResult.differing(mine, try await askStandby(.rows(table, parts[0])), max: limit)
+    }
+}
+
+/// The comparison of the sites' schema and account definitions.
+extension CrossSiteDataCheck {
+    private static let passesMax = 3
+    private nonisolated static let definitionsTimeout = Duration.seconds(75)
+
+    /// Compares the definitions and records the differences. Returns the tables whose rows cannot be compared.
+    private func compareDefinitions(only: String?, with other: Member) async throws -> TablesWithSchemaDrift {
+        let name = only.flatMap { TableNameRange.Name($0) }
+        if let only, name == nil { throw DataVerificationRunner.noTable(only) }
+        verifier.status.table = "definitions"
+        let findings: CrossSiteSchemaComparison.Findings
+        do { findings = try await persistentFindings(only: name, with: other) } catch let refusal as RequestRefused {
+            verifier.skip("accounts and definitions, because \(refusal)")
+            return TablesWithSchemaDrift()
+        }
+        verifier.record(findings.differences.map { $0.reported(at: other.id, reference: "the primary site") })
+        let owners = [
+            (other.id, findings.kept.filter { $0.leader == nil }),
+            (identity.nodeID, findings.kept.filter { $0.member == nil }),
+        ]
+        for (id, kept) in owners where !kept.isEmpty {
+            let names =
+                kept.prefix(DataVerificationRunner.listedMax).map(\.name)
+                + (kept.count > DataVerificationRunner.listedMax ? ["…"] : [])
+            verifier.skip("what only \(id) has, and kept when it was loaded: \(names.joined(separator: ", "))")
+        }
+        return TablesWithSchemaDrift(names: Set(findings.differences.map(\.object)))
+    }
+
+    /// Definitions are not part of a snapshot, and a DDL statement may be in flight. So the standby site catches up before each
+    /// pass, and only differences that every pass finds count.
+    private func persistentFindings(
+        only: TableNameRange.Name?, with other: Member
+    ) async throws -> CrossSiteSchemaComparison.Findings {
+        var lasting = CrossSiteSchemaComparison.Findings()
+        var (passes, failures) = (0, 0)
+        while passes == 0 || passes < Self.passesMax && !lasting.differences.isEmpty {
+            await close(try await align(with: other), other)
+            do {
+                var found = try await pass(only: only, with: other)
+                let before = Set(lasting.differences)
+                if passes > 0 { found.differences.removeAll { !before.contains($0) } }
+                lasting = found
+                passes += 1
+            } catch {
+                // A DDL statement can abort a query, or drop a sequence that it names.
+                failures += 1
+                if error is RequestRefused || Task.isCancelled || failures == Self.passesMax { throw error }
+            }
+        }
+        return lasting
+    }
+
+    private func pass(only: TableNameRange.Name?, with other: Member) async throws -> CrossSiteSchemaComparison.Findings
+    {
+        guard case .sourcing(.running(let id), _) = site.state else {
+            throw AgentError("this site does not send its transactions now (it is \(site.state.name))")
+        }
+        let primary = SiteSchemaReader(site[id].login)
+        defer { primary.close() }
+        let comparison = CrossSiteSchemaComparison(primary: primary) { [self] request in
+            try await ask(request, other, within: Self.definitionsTimeout)
+        }
+        return try await comparison.run(only: only)
+    }
+}

@@ -1,0 +1,139 @@
+import DataTransfer
+import MariaDBClient
+import Platform
+import Replication
+import Verification
+
+/// One pass over the definitions and accounts of two sites. Only those whose checksums differ cross the link.
+struct CrossSiteSchemaComparison: Sendable {
+    let primary: SiteSchemaReader
+    let askStandby: @Sendable (SiteComparisonRequest) async throws -> [ChecksumResult]
+
+    struct Findings: Sendable {
+        var differences: [SchemaAndGrantDefinitions.Difference] = []
+        /// Accounts that only one site has, because a reload kept them there.
+        var kept: [SchemaAndGrantDefinitions.Difference] = []
+    }
+
+    private static let tablesPerRange = 500
+    /// The number of definitions that fit into one response frame.
+    private static let definitionsPerAnswer = 700
+
+    /// - Parameter only: The one table to compare; nil for all definitions.
+    func run(only: TableNameRange.Name?) async throws -> Findings {
+        // Ask for the agents' users even for one table, so that an earlier release refuses at the first request.
+        let agents = try await both(.agentUser)
+        var scopes: [SchemaChecksumScope] = []
+        var ranges = [TableNameRange(only: only)]
+        if only == nil {
+            scopes = [.accounts(except: (agents.primary + agents.standby).map(\.item)), .routines, .databases]
+            ranges = try await primary.tableRanges(size: Self.tablesPerRange)
+        }
+        var listed = FetchedDefinitions()
+        for scope in scopes + ranges.map({ .tables($0) }) { try await list(scope, into: &listed) }
+        // Reading a sequence fails at a site that lacks it.
+        let differing = TablesWithSchemaDrift(names: Set(listed.differences.map(\.object)))
+        for range in ranges {
+            let names = try await primary.sequences(in: range).filter { differing.allows($0.table, in: $0.schema) }
+            if !names.isEmpty { try await list(.sequences(names), into: &listed) }
+        }
+        let kept = try await both(.keptAccounts)
+        return Self.classify(
+            listed.differences, keptAtPrimary: Set(kept.primary.map(\.item)),
+            keptAtStandby: Set(kept.standby.map(\.item)))
+    }
+
+    /// Drops differences in built-in objects, and separates the accounts that a reload has preserved.
+    static func classify(
+        _ differences: [SchemaAndGrantDefinitions.Difference], keptAtPrimary: Set<String>, keptAtStandby: Set<String>
+    ) -> Findings {
+        var findings = Findings()
+        for one in differences where !isServerOwned(one) {
+            let isKept =
+                one.leader == nil && keptAtStandby.contains(one.name)
+                || one.member == nil && keptAtPrimary.contains(one.name)
+            if isKept { findings.kept.append(one) } else { findings.differences.append(one) }
+        }
+        return findings
+    }
+
+    /// Whether the difference is in a built-in database or account. A reload skips those, so they may differ.
+    private static func isServerOwned(_ difference: SchemaAndGrantDefinitions.Difference) -> Bool {
+        let object = difference.object
+        let name = object.drop { $0 != " " }.dropFirst()
+        if object.hasPrefix("database ") { return SystemSchemasAndAccounts.isDatabase(String(name)) }
+        guard object.hasPrefix("account "), let at = name.lastIndex(of: "@") else {
+            return SystemSchemasAndAccounts.isDatabase(String(difference.schema))
+        }
+        return SystemSchemasAndAccounts.isLocalAccount(user: String(name[..<at]), host: String(name[at...].dropFirst()))
+    }
+
+    /// The definitions of all buckets that differ.
+    private struct FetchedDefinitions {
+        var primary: [ChecksumResult] = []
+        var standby: [ChecksumResult] = []
+
+        var differences: [SchemaAndGrantDefinitions.Difference] {
+            SchemaAndGrantDefinitions(primary).differences(at: SchemaAndGrantDefinitions(standby))
+        }
+    }
+
+    private func list(_ scope: SchemaChecksumScope, into listed: inout FetchedDefinitions) async throws {
+        try Task.checkCancellation()
+        let sums = try await both(.definitionSums(scope))
+        let differing = Set(sums.primary).symmetricDifference(sums.standby)
+        for buckets in SchemaChecksumScope.batches(of: differing, limit: Self.definitionsPerAnswer) {
+            let found = try await both(.definitions(scope, buckets: buckets))
+            listed.primary += found.primary
+            listed.standby += found.standby
+        }
+    }
+
+    private func both(_ request: SiteComparisonRequest) async throws -> (
+        primary: [ChecksumResult], standby: [ChecksumResult]
+    ) {
+        async let standby = askStandby(request)
+        return (try await primary.answer(request), try await standby)
+    }
+}
+
+/// Reads the definitions and accounts of one Galera node, as they are now. Both sites of a bridge answer the same requests.
+struct SiteSchemaReader: Sendable {
+    private let runner: SQLRunner
+    private let agentUser: String
+
+    init(_ login: SQLConfiguration) {
+        var login = login
+        login.initStatements.append(DataCopySessionSettings.statement)
+        runner = SQLRunner(login, deadline: .seconds(60), name: "definitions")
+        agentUser = login.user
+    }
+
+    func close() { runner.close() }
+
+    func answer(_ request: SiteComparisonRequest) async throws -> [ChecksumResult] {
+        switch request {
+        case .definitionSums(let scope): return try await checks(scope.bucketChecksums)
+        case .definitions(let scope, let buckets): return try await checks(scope.list(buckets))
+        case .agentUser: return [ChecksumResult(name: agentUser)]
+        case .keptAccounts:
+            let names = try await runner.run { session throws(SQLError) in try AccountsKeptOnReload.read(session) }
+            return names.map { ChecksumResult(name: $0) }
+        case .hold, .look, .sum, .rows, .close: throw AgentError("this request does not concern definitions")
+        }
+    }
+
+    /// Ranges that together cover all table names, including those that only the other site has.
+    func tableRanges(size: Int) async throws(SQLError) -> [TableNameRange] {
+        let names = try await runner.run { session throws(SQLError) in try TableNameRange.names(session) }
+        return TableNameRange.parts(of: names, size: size)
+    }
+
+    func sequences(in range: TableNameRange) async throws(SQLError) -> [TableNameRange.Name] {
+        try await runner.run { session throws(SQLError) in try range.sequences(session) }
+    }
+
+    private func checks(_ query: String) async throws(SQLError) -> [ChecksumResult] {
+        try await runner.query(query).rows.map { ChecksumResult($0) }
+    }
+}

@@ -1,0 +1,197 @@
+import ClusterCore
+import DataTransfer
+import Foundation
+import Glibc
+import Platform
+import Probes
+
+/// Unpacks a copy that another member sends, and makes a data directory of it.
+package struct PhysicalCopyReceiver: Sendable {
+    /// The directory into which the copy is unpacked. Its old content is deleted first.
+    var directory: String
+    /// The programs `mariadb-backup` and `mbstream`.
+    var backupProgram: String
+    var unpackProgram: String
+    /// The log file of `mariadb-backup` and `mbstream`.
+    var log: String
+    /// Whether to reject a copy in which a table lacks its data file. A restore accepts it, as better than nothing.
+    package var needsAllData = true
+
+    /// The name of the file that marks a copy as complete, and records its position.
+    private static let markName = "wolfscale-copy"
+    /// How much is unpacked between syncs. Flushing gigabytes at once would stall the replicated log on the same disk.
+    private static let unsyncedBytesMax: UInt64 = 8 << 20
+
+    package init(directory: String, backupProgram: String, unpackProgram: String, log: String) {
+        self.directory = directory
+        self.backupProgram = backupProgram
+        self.unpackProgram = unpackProgram
+        self.log = log
+    }
+
+    /// Waits for the donor's first message, with its size and version. Changes nothing on disk.
+    package func begin(from source: any BlockingByteReader) throws -> PhysicalCopyHeader {
+        switch try PhysicalCopyCodec.read(from: source) {
+        case .begin(let beginning)?: return beginning
+        case .failed(let reason)?: throw DataTransferError("the donor cannot give a copy: \(reason)")
+        case nil, .request?, .data?, .end?:
+            throw DataTransferError("the donor ended the connection before the copy began")
+        }
+    }
+
+    /// Receives, unpacks and prepares the copy. Blocks for minutes or hours.
+    ///
+    /// - Parameter progress: Called with the number of bytes unpacked so far.
+    /// - Parameter received: Called when the transfer is complete, and only local work remains.
+    package func receive(from source: any BlockingByteReader, progress: (UInt64) -> Void, received: () -> Void = {})
+        throws
+    {
+        try DurableFile.remove(directory)
+        try DurableFile.makeDirectory(directory)
+        unlink(log)
+        let end = try unpack(source, progress)
+        received()
+        // `mariadb-backup` has recorded the page size and the encryption plugin in `backup-my.cnf`.
+        let own = directory + "/backup-my.cnf"
+        let defaults = FileManager.default.fileExists(atPath: own) ? "--defaults-file=" + own : "--no-defaults"
+        try run([backupProgram, defaults, "--prepare", "--use-memory=128M", "--target-dir=" + directory])
+        if needsAllData, let known = end.withoutData,
+            let table = DatadirTableLister(in: directory).withoutData.subtracting(known).min()
+        {
+            throw DataTransferError("the copy lacks the data of the table \(table); it is made again")
+        }
+        if let tables = end.tables.flatMap({ ServerVersion($0) }) { try UpgradeInfoFile.write(tables, in: directory) }
+        let logged = end.binlogPosition.flatMap { GTIDPosition($0) } ?? GTIDPosition()
+        try Self.mark(directory, as: end.wasPrimary ? .position(try recordedPosition()) : .inTable(atLeast: logged))
+    }
+
+    private func unpack(_ source: any BlockingByteReader, _ progress: (UInt64) -> Void) throws -> PhysicalCopyTrailer {
+        let (output, input) = try BlockingFileDescriptor.pipe()
+        let started = Result {
+            try ChildProcess.spawn([unpackProgram, "-x", "-C", directory], log: log, input: output)
+        }
+        output.close()
+        let end: PhysicalCopyTrailer
+        let child: pid_t
+        do {
+            defer { input.close() }
+            child = try started.get()
+            do { end = try pass(source, to: input, progress) } catch {
+                ChildProcess.killAndReap(child)
+                throw error
+            }
+        }
+        guard ChildProcess.wait(for: child) == 0 else {
+            throw DataTransferError("the copy could not be unpacked: \(ChildProcess.lastError(in: log))")
+        }
+        return end
+    }
+
+    private func pass(_ source: any BlockingByteReader, to input: BlockingFileDescriptor, _ progress: (UInt64) -> Void)
+        throws
+        -> PhysicalCopyTrailer
+    {
+        // One sync runs in the background while more data arrives, which bounds the amount of unsynced data.
+        var sync: WorkerThread<Void>?
+        var bytes: UInt64 = 0
+        var synced: UInt64 = 0
+        while true {
+            switch try PhysicalCopyCodec.read(from: source) {
+            case .data(let piece)?:
+                do throws(BlockingFileDescriptor.Failure) { try input.write(piece) } catch {
+                    throw DataTransferError("the copy could not be unpacked: \(ChildProcess.lastError(in: log))")
+                }
+                bytes += UInt64(piece.count)
+                progress(bytes)
+                if bytes - synced > Self.unsyncedBytesMax {
+                    try sync?.join()
+                    sync = WorkerThread("copy-sync") { try DurableFile.syncFileSystem(of: directory) }
+                    synced = bytes
+                }
+            case .end(let end)?:
+                try sync?.join()
+                return end
+            case .failed(let reason)?: throw DataTransferError("the donor could not finish the copy: \(reason)")
+            case nil: throw DataTransferError("the connection to the donor ended in the middle of the copy")
+            case .request?, .begin?: throw DataTransferError("the donor sent an unexpected message")
+            }
+        }
+    }
+
+    private func run(_ arguments: [String]) throws {
+        let child = try ChildProcess.spawn(arguments, log: log)
+        guard ChildProcess.wait(for: child) == 0 else {
+            throw DataTransferError("the copy could not be prepared: \(ChildProcess.lastError(in: log))")
+        }
+    }
+
+    // MARK: The copy's GTID position
+
+    /// The GTID position of a leader's copy, from its binlog info file. MariaDB 11.1 renamed that file.
+    private func recordedPosition() throws -> GTIDPosition {
+        for name in ["mariadb_backup_binlog_info", "xtrabackup_binlog_info"] {
+            guard let data = FileManager.default.contents(atPath: "\(directory)/\(name)") else { continue }
+            // The fields are binlog file, offset and GTIDs. GTIDs of several domains may span lines.
+            let fields = String(decoding: data, as: UTF8.self).split(whereSeparator: { $0.isWhitespace })
+            if let position = GTIDPosition(fields.dropFirst(2).joined()), !position.isEmpty { return position }
+        }
+        throw DataTransferError("the copy does not record its GTID position")
+    }
+
+    /// Syncs the copy, then marks it as complete. The server that starts on it adopts the marker's position.
+    package static func mark(_ directory: String, as mark: PositionMarker) throws {
+        try DurableFile.syncFileSystem(of: directory)
+        try DurableFile.write(mark.text, to: "\(directory)/\(markName)")
+    }
+
+    /// Whether the directory holds a copy on which no server has run yet.
+    package static func isUnused(_ directory: String) -> Bool { mark(in: directory) != nil }
+
+    /// The GTID position at which a copied data directory starts to replicate.
+    package enum PositionMarker: Equatable, Sendable {
+        case position(GTIDPosition)
+        /// The copy's `gtid_slave_pos`, or this position where it is later.
+        case inTable(atLeast: GTIDPosition)
+
+        fileprivate var text: String {
+            switch self {
+            case .position(let position): position.description
+            case .inTable(let least): ">=\(least)"
+            }
+        }
+    }
+
+    /// Reads the position marker; nil unless the directory holds a complete, unused copy.
+    static func mark(in directory: String) -> PositionMarker? {
+        guard let data = FileManager.default.contents(atPath: "\(directory)/\(markName)") else { return nil }
+        let text = String(decoding: data, as: UTF8.self)
+        guard text.isEmpty || text.hasPrefix(">=") else { return GTIDPosition(text).map { .position($0) } }
+        return .inTable(atLeast: GTIDPosition(String(text.dropFirst(2))) ?? GTIDPosition())
+    }
+
+    /// Removes the marker after the server has adopted its position.
+    package static func removeMark(in directory: String) throws { try DurableFile.remove("\(directory)/\(markName)") }
+}
+
+/// How a copy fits on the disk of the database that it replaces.
+package enum RebuildDiskSpacePlan: Equatable, Sendable {
+    /// There is room to keep the old database until the copy replicates.
+    case besideOld
+    /// The copy fits only if the old database is deleted first.
+    case insteadOfOld
+
+    /// Throws if the copy does not fit at all. `folder` is used only in that error.
+    package static func find(
+        dataBytes: UInt64, freeBytes: UInt64, oldBytes: UInt64, in folder: String
+    ) throws(DataTransferError) -> RebuildDiskSpacePlan {
+        // `mariadb-backup --prepare` rewrites the redo log, and MariaDB needs some space to start.
+        let needed = dataBytes + dataBytes / 8 + (256 << 20)
+        if freeBytes >= needed { return .besideOld }
+        guard freeBytes + oldBytes >= needed else {
+            throw DataTransferError(
+                "\(folder) has \(freeBytes >> 20) MB free, and \(oldBytes >> 20) MB in the old database. The copy needs \(needed >> 20) "
+                    + "MB; make room, and it is tried again")
+        }
+        return .insteadOfOld
+    }
+}

@@ -1,0 +1,173 @@
+import CDispatch
+import CLinux
+import Foundation
+import Glibc
+import Platform
+import Synchronization
+
+/// The files of schemas and tables that MariaDB writes without a sync: `db.opt`, a partitioned table's `.par`, and
+/// those of engines other than InnoDB. After a power cut they may be empty. (I20)
+package final class UnsyncedSchemaFiles: Sendable {
+    let dataDirectory: String
+    /// Files that changed before this time, in nanoseconds since 1970, are on disk.
+    private let syncedBefore = Mutex<Int64>(0)
+
+    init(in dataDirectory: String) { self.dataDirectory = dataDirectory }
+
+    /// Syncs what DDL statements have written since the last call. Only changed schemas are listed. Blocks.
+    func sync() throws {
+        try syncedBefore.withLock { since in
+            let now = Self.now
+            // If the system clock was set back, timestamps are unreliable, so sync every file.
+            if now < since { since = 0 }
+            func isNew(_ path: String) -> Bool { Self.changeTime(of: path) >= since }
+
+            for schema in try schemas() {
+                let folder = "\(dataDirectory)/\(schema)"
+                // ALTER DATABASE rewrites its file in place.
+                let paths = isNew(folder) ? unsyncedFiles(in: folder) + [folder] : [folder + "/db.opt"]
+                for path in paths where isNew(path) {
+                    do { try DurableFile.sync(path) } catch {
+                        // Ignore a file that was just dropped, or is unreadable and so not the server's.
+                        if access(path, R_OK) == 0 { throw error }
+                    }
+                }
+            }
+            if isNew(dataDirectory) { try DurableFile.sync(dataDirectory) }
+            since = now
+        }
+    }
+
+    /// The files that a power cut has emptied. The server must not be running DDL statements. Blocks.
+    func findDamage() throws -> [CorruptTableOrFile] {
+        try schemas().flatMap { schema in
+            let files = unsyncedFiles(in: "\(dataDirectory)/\(schema)").filter(Self.isDefinition)
+            return files.filter(Self.isBlank).map { path in
+                let file = String(path.dropFirst(dataDirectory.count + 1))
+                return CorruptTableOrFile(file: file, reason: "the file \(file) is empty, as after a power cut")
+            }
+        }
+    }
+
+    /// Reports a `.frm` file that does not begin like a table or view definition. The daily verification finds damage
+    /// further in. Blocks.
+    func damage(ofDefinition file: String) -> CorruptTableOrFile? {
+        guard let bytes = FileManager.default.contents(atPath: "\(dataDirectory)/\(file)"),
+            !bytes.starts(with: [0xFE, 0x01]), !bytes.starts(with: "TYPE=".utf8)
+        else { return nil }
+        return CorruptTableOrFile(file: file, reason: "the file \(file) holds no table definition")
+    }
+
+    /// A file that shows a change of partitions or of a database, or a TRUNCATE TABLE, after `time`. Blocks.
+    func traceOfUnsafeDDL(after time: Int64) throws -> String? {
+        for schema in try schemas() {
+            let folder = "\(dataDirectory)/\(schema)"
+            if Self.changeTime(of: folder + "/db.opt") > time { return schema + "/db.opt" }
+            guard Self.changeTime(of: folder) > time else { continue }
+            for name in try FileManager.default.contentsOfDirectory(atPath: folder) where !name.hasPrefix("#sql") {
+                // A new `.ibd` file with an old `.frm` indicates TRUNCATE. Other statements recreate both files, and
+                // are crash-safe.
+                let definition = "\(folder)/\(name.prefix { $0 != "." && $0 != "#" }).frm"
+                let isTruncated =
+                    name.hasSuffix(".ibd") && wolfscale_birth_time("\(folder)/\(name)") > time
+                    && (0...time).contains(wolfscale_birth_time(definition))
+                if isTruncated || name.hasSuffix(".par") && Self.changeTime(of: "\(folder)/\(name)") > time {
+                    return "\(schema)/\(name)"
+                }
+            }
+        }
+        return nil
+    }
+
+    /// Whether losing this file makes a table or a schema unusable.
+    static func isDefinition(_ path: String) -> Bool { path.hasSuffix(".par") || path.hasSuffix("db.opt") }
+
+    /// The clock that files are stamped with, in nanoseconds since 1970.
+    static var now: Int64 {
+        var time = timespec()
+        clock_gettime(CLOCK_REALTIME_COARSE, &time)
+        return Int64(time.tv_sec) * 1_000_000_000 + Int64(time.tv_nsec)
+    }
+
+    /// The ctime of `path` in nanoseconds; -1 unless it is a regular file or a directory.
+    private static func changeTime(of path: String) -> Int64 {
+        var status = stat()
+        guard stat(path, &status) == 0, [S_IFREG, S_IFDIR].contains(status.st_mode & S_IFMT) else { return -1 }
+        return Int64(status.st_ctim.tv_sec) * 1_000_000_000 + Int64(status.st_ctim.tv_nsec)
+    }
+
+    /// Some file systems keep the length of a file that was never written, and fill it with zeros.
+    private static func isBlank(_ path: String) -> Bool {
+        FileManager.default.contents(atPath: path)?.allSatisfy { $0 == 0 } ?? false
+    }
+
+    /// The schema directories. Their names never contain a dot, which rules out most other files without a `stat`.
+    func schemas() throws -> [String] {
+        try FileManager.default.contentsOfDirectory(atPath: dataDirectory).filter { name in
+            !name.contains(".") && name != "lost+found" && FileStatus("\(dataDirectory)/\(name)")?.type == S_IFDIR
+        }
+    }
+
+    private func unsyncedFiles(in folder: String) -> [String] {
+        let names = (try? FileManager.default.contentsOfDirectory(atPath: folder)) ?? []
+        return names.filter { !$0.hasSuffix(".ibd") && !$0.hasSuffix(".frm") && !$0.hasPrefix("#sql") }
+            .map { "\(folder)/\($0)" }
+    }
+}
+
+/// Syncs each `.par` file and `db.opt` as soon as the server has written it, usually while the statement is still
+/// running.
+///
+/// It narrows the time in which a power cut empties such a file to about a millisecond. ``UnsyncedSchemaFiles/sync()`` covers
+/// what it misses, as when the host has no inotify watches left.
+final class SchemaFileSyncWatcher: Sendable {
+    private let isStopped = Atomic(false)
+
+    init(_ files: UnsyncedSchemaFiles) {
+        let thread = Thread { self.run(files) }
+        thread.name = "schema-watch"
+        thread.start()
+    }
+
+    func stop() { isStopped.store(true, ordering: .relaxed) }
+
+    private func run(_ files: UnsyncedSchemaFiles) {
+        let events = BlockingFileDescriptor(inotify_init1(CInt(IN_CLOEXEC)))
+        guard events.number >= 0 else { return }
+        defer { events.close() }
+        var folders: [CInt: String] = [:]
+        func watch(_ schema: String) {
+            let folder = "\(files.dataDirectory)/\(schema)"
+            folders[inotify_add_watch(events.number, folder, UInt32(IN_CLOSE_WRITE))] = folder
+        }
+        let top = inotify_add_watch(events.number, files.dataDirectory, UInt32(IN_CREATE))
+        for schema in (try? files.schemas()) ?? [] { watch(schema) }
+
+        while !isStopped.load(ordering: .relaxed) {
+            guard events.isReadable(within: .seconds(1)) else { continue }
+            guard let bytes = try? events.read(upTo: 64 << 10) else { return }
+            for (event, name) in Self.parse(bytes) {
+                if event.mask & UInt32(IN_IGNORED) != 0 {
+                    folders[event.wd] = nil
+                } else if event.wd == top, event.mask & UInt32(IN_ISDIR) != 0 {
+                    watch(name)
+                    try? DurableFile.sync("\(files.dataDirectory)/\(name)/db.opt")
+                } else if let folder = folders[event.wd], UnsyncedSchemaFiles.isDefinition(name) {
+                    try? DurableFile.sync("\(folder)/\(name)")
+                }
+            }
+        }
+    }
+
+    private static func parse(_ bytes: [UInt8]) -> [(inotify_event, name: String)] {
+        var events: [(inotify_event, name: String)] = []
+        var rest = bytes[...]
+        while rest.count >= MemoryLayout<inotify_event>.size {
+            let event = rest.withUnsafeBytes { $0.loadUnaligned(as: inotify_event.self) }
+            rest = rest.dropFirst(MemoryLayout<inotify_event>.size)
+            events.append((event, String(decoding: rest.prefix(Int(event.len)).prefix { $0 != 0 }, as: UTF8.self)))
+            rest = rest.dropFirst(Int(event.len))
+        }
+        return events
+    }
+}

@@ -1,0 +1,243 @@
+import ClusterCore
+import Foundation
+import Jobs
+import Logging
+import MariaDBClient
+import NIOPosix
+import Platform
+import Probes
+import Replication
+
+/// Tracks what is wrong with the database, across server restarts, and triggers the repairs. (I13)
+@NodeLoop
+final class DatabaseFaultTracker: LocalDatabaseComponent {
+    private let inspector: GTIDHistoryInspector
+    var database: LocalDatabase { inspector.database }
+    /// Replaced databases that may hold unlogged writes, as of the last start of the server.
+    private(set) var keptDatabases: [String] = []
+    private(set) var damages: CorruptTableTracker
+    /// Damage that a rebuild would repair, because another member has the object intact.
+    private(set) var repairableDamage: CorruptTableOrFile?
+    private var channelFailures = ReplicaChannelFailures()
+    /// The damage that kept the server from starting at the last attempt.
+    var startFailure: String?
+    /// Why the database could not follow the log when that was last tried.
+    var followFailure: String?
+    /// The replication error which showed that the binlog's GTIDs no longer describe what the database has applied.
+    private var mixedHistory: String?
+    private var repairs = RepairBackoff()
+    /// How the database currently deviates from the requirements of its role; nil if it meets them.
+    private(set) var deviation: String?
+    private lazy var externalReplicaJob = jobs.makeJob("disconnecting foreign replicas")
+
+    init(_ inspector: GTIDHistoryInspector) {
+        self.inspector = inspector
+        damages = CorruptTableTracker(replacedFor: inspector.records.replacedForDamage)
+    }
+
+    /// Why the database needs a rebuild: its files are damaged, or its applier keeps failing at the same transaction.
+    var damage: String? {
+        startFailure ?? mixedHistory ?? (channelFailures.isLasting ? channelFailures.reason : nil)
+            ?? repairableDamage.map { "\($0.object) is damaged: \($0.reason)" }
+    }
+
+    /// The GTID position at which the applier has stopped permanently; nil if it has not.
+    var stoppedAt: String? { channelFailures.isLasting ? channelFailures.position.description : nil }
+
+    /// The position at which the applier has stopped permanently, if the cause is rows that differ from the leader's.
+    var differsAt: String? { channelFailures.isRowConflict ? stoppedAt : nil }
+
+    /// Whether a running replica has a fault that only a copy repairs.
+    var isBroken: Bool { channelFailures.isLasting || mixedHistory != nil || repairableDamage != nil }
+
+    /// Forgets the faults of a server that was shut down for a restart or a rebuild.
+    func serverShutDown() {
+        (channelFailures, startFailure, mixedHistory, deviation) = (ReplicaChannelFailures(), nil, nil, nil)
+    }
+
+    // MARK: Deviations from the role
+
+    func compare(_ found: ServerRoleRequirements.PolledState, _ serverRole: ServerRoleRequirements.ServerRole) {
+        switch ServerRoleRequirements.deviation(found, serverRole, serverID: serverID) {
+        case nil:
+            deviation = nil
+            repairs.succeeded(at: clock.now)
+        case .historyLost(let reason): handle(.serverLost(reason: reason))
+        case .repairable(let reason):
+            if serverRole == .primary, found.variables["rpl_semi_sync_master_enabled"] == "0" {
+                handle(
+                    .guaranteeBroken(reason: "semi-sync was switched off: commits went through without their quorum"))
+            }
+            deviation = reason
+            if !cluster.isPaused, repairs.mayTry(reason, at: clock.now) { handle(.deviated(reason: reason)) }
+        }
+    }
+
+    /// Disconnects semi-sync replicas other than the agent, and raises the alarm: their ACKs bypass the quorum. (I12)
+    func stopExternalReplicas() {
+        guard let control, externalReplicaJob.isDue else { return }
+        let (user, released) = (server.administration.user, capture.awaitingGTIDs)
+        externalReplicaJob.start { [self] in
+            let (replicas, revoked) = try await control.stopExternalReplicas(except: user)
+            guard !replicas.isEmpty else { return }
+            let names = replicas.map { "\($0.user)@\($0.host)" }.joined(separator: ", ")
+            let commits = released.isEmpty ? "No commit was waiting" : "It may have released \(released)"
+            handle(
+                .guaranteeBroken(
+                    reason:
+                        "a semi-synchronous replica (\(names)) confirmed commits in place of the followers. \(commits). The agent "
+                        + "has disconnected it, and revoked REPLICATION SLAVE from \(revoked.joined(separator: ", ")). Set "
+                        + "rpl_semi_sync_slave_enabled = OFF on that replica, then grant the privilege again on the leader"
+                ))
+        } onFailure: { [logger] error in
+            logger.warning("cannot disconnect a semi-synchronous replica", metadata: ["error": "\(error)"])
+        }
+    }
+
+    // MARK: The replica channel
+
+    func channelStopped(at position: GTIDPosition, _ reason: String) {
+        guard role.state == .replica else { return }
+        if cluster.isPaused { return deviation = reason }
+        if reason.hasPrefix(Self.outOfOrder) {
+            // The server has logged changes of its own under the GTID of a transaction that it lacks, as for a column
+            // with DEFAULT NEXT VALUE FOR. Restarting the channel would skip that transaction.
+            if mixedHistory == nil {
+                logger.error("the replica channel stays stopped until a copy replaces the database: \(reason)")
+            }
+            return mixedHistory = reason
+        }
+        channelFailures.stopped(at: position, reason)
+        handle(.replicaStopped(reason: reason))
+    }
+
+    private static let outOfOrder = "error 1950:"
+
+    func applied(_ position: GTIDPosition) { channelFailures.applied(position) }
+
+    /// Makes the relay skip row changes to a MEMORY table that a restart has emptied. A rebuild would not help, because
+    /// no copy contains such rows.
+    func noteEmptiedTable(_ failure: ReplicaStatusRow.Failure) async throws {
+        guard [1032, 1062].contains(failure.errno), let table = Self.table(in: failure.message),
+            try await requireControl().isInMemory(table), database.relay.skipped.insert(emptied: table)
+        else { return }
+        logger.warning(
+            "the MEMORY table \(table.schema).\(table.name) lost its rows here when the server restarted. Changes of those rows are left out here until you run TRUNCATE TABLE on the leader. Use InnoDB for rows that must survive"
+        )
+    }
+
+    /// Extracts the table from an applier error: `Could not execute Update_rows_v1 event on table shop.carts; …`
+    nonisolated static func table(in message: String) -> TableName? {
+        guard let start = message.range(of: " event on table "),
+            let end = message[start.upperBound...].firstIndex(of: ";")
+        else { return nil }
+        let parts = message[start.upperBound..<end].split(separator: ".", maxSplits: 1)
+        return parts.count == 2 ? TableName(schema: String(parts[0]), name: String(parts[1])) : nil
+    }
+
+    // MARK: Damaged files
+
+    /// Records the damage and binlog failures that the server has written to its error log since the last call.
+    func readErrorLog() async throws {
+        guard let log = server.errorLog else { return }
+        for finding in try await threads.runIfActive({ log.readFindings() }) {
+            switch finding {
+            case .damage(let damage): found(damage)
+            case .unloadedDefinition(let file):
+                let files = server.schemaFiles
+                if let damage = try await threads.runIfActive({ files?.damage(ofDefinition: file) }) { found(damage) }
+            // The monitor checks a running server's binlog. One that has exited may have been the primary.
+            case .binlogClosed:
+                if role.state == .starting { inspector.binlogFailure = inspector.binlogFailure ?? .onPrimary }
+            }
+        }
+    }
+
+    /// Checks a freshly started server for schema files that a power cut has emptied.
+    func checkFiles() async throws {
+        let (files, unlogged) = (server.schemaFiles, inspector.unlogged)
+        let (damages, kept) = try await threads.runIfActive { (try files?.findDamage() ?? [], unlogged.keptDatabases) }
+        damages.forEach(found)
+        keptDatabases = kept
+    }
+
+    func found(_ damage: CorruptTableOrFile) {
+        guard damages.add(damage, at: clock.date) else { return }
+        logger.error("\(damage.object) is damaged on this host: \(damage.reason)")
+        records.replacedForDamage = damages.replacedFor
+    }
+
+    /// Decides, from the other members' reports, whether a copy would repair the damage found here.
+    func assessDamage() {
+        let donors = cluster.others.compactMap { cluster.recentReport(of: $0.number) }
+            .filter { $0.database == .primary || $0.database == .replica }.map { Set($0.damaged ?? []) }
+        damages.expire(at: clock.date)
+        repairableDamage = damages.repairable(from: donors)
+    }
+
+    /// Forgets the damage and binlog failures of a database that a copy has replaced.
+    func forgetOldFiles() async throws {
+        try await readErrorLog()
+        damages.databaseReplaced(at: clock.date)
+        records.replacedForDamage = damages.replacedFor
+        (repairableDamage, inspector.binlogFailure) = (nil, nil)
+    }
+}
+
+/// Distinguishes transient failures of the replica channel from repeated failures at the same transaction.
+struct ReplicaChannelFailures: Sendable, Equatable {
+    private(set) var position = GTIDPosition()
+    private(set) var reason = ""
+    private var failures = 0
+    /// After this many failures at one transaction, about a second apart, the failure counts as permanent.
+    private static let attemptsMax = 4
+
+    private static let shortages = ["No space left on device", "Disk full", "Disk quota exceeded"]
+
+    var isLasting: Bool { failures >= Self.attemptsMax }
+
+    /// Whether the applier failed on a missing or duplicate row. If all followers report that, the leader may be the
+    /// one that differs. For accounts, routines and the like, the leader's state always wins, since clients have seen
+    /// it.
+    var isRowConflict: Bool {
+        Self.rowErrors.contains { reason.hasPrefix("error \($0):") }
+    }
+
+    private static let rowErrors = [1032, 1062, 1451, 1452, 1761, 1762]
+
+    /// Records a failure of the replica channel, after it had applied the log through `position`.
+    mutating func stopped(at position: GTIDPosition, _ reason: String) {
+        // A full disk does not count: the applier continues once there is space, and a rebuild would need even more.
+        if Self.shortages.contains(where: reason.contains) { return }
+        if position != self.position { failures = 0 }
+        self.position = position
+        self.reason = reason
+        failures += 1
+    }
+
+    mutating func applied(_ position: GTIDPosition) {
+        if failures > 0, position != self.position { self = ReplicaChannelFailures() }
+    }
+}
+
+/// Keeps the agent from repairing the same thing every second when that does not help.
+private struct RepairBackoff {
+    private var reason: String?
+    private var attempts = 0
+    private var notBefore = ClusterCore.Instant.zero
+    private static let pauseSecondsMax = 30
+    private static let resetAfter = Duration.seconds(10)
+
+    mutating func mayTry(_ reason: String, at now: ClusterCore.Instant) -> Bool {
+        if reason != self.reason { (self.reason, attempts, notBefore) = (reason, 0, now) }
+        guard now >= notBefore else { return false }
+        attempts += 1
+        if attempts > 2 { notBefore = now + .seconds(min(Self.pauseSecondsMax, 1 << min(attempts, 5))) }
+        return true
+    }
+
+    /// Resets the backoff once the database has stayed healthy. A deviation that returns at once keeps its backoff.
+    mutating func succeeded(at now: ClusterCore.Instant) {
+        if reason != nil, now >= notBefore + Self.resetAfter { self = RepairBackoff() }
+    }
+}

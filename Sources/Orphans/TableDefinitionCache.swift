@@ -1,0 +1,151 @@
+import ClusterCore
+import MariaDBClient
+import MariaDBWire
+
+/// A table's columns, unique keys and engine, as needed to check and display its row changes.
+package struct TableDefinition {
+    var name: TableName
+    /// The `TABLE_TYPE` in `information_schema`, such as `BASE TABLE`.
+    var type: String
+    var engine: String
+    var columns: [ColumnDefinition]
+    /// The columns of each unique key, the primary key first.
+    var uniqueKeys: [[Int]]
+    var hasTriggers: Bool
+
+    /// The columns whose values a row image reliably has.
+    var baseColumns: [Int] { columns.indices.filter { !columns[$0].isGenerated } }
+
+    func matches(_ logged: BinlogTableDefinition) -> Bool { columns.map(\.loggedKind) == logged.columns.map(\.kind) }
+
+    /// Why `change` cannot be checked and written safely; nil when it can.
+    func obstacle(to change: RowChange) -> String? {
+        guard type == "BASE TABLE" else { return "\(name.dotted) is not a plain table (\(type))" }
+        guard engine == "InnoDB" else { return "\(name.dotted) uses \(engine), not InnoDB" }
+        if let column = columns.first(where: { $0.loggedKind == nil }) {
+            return "\(name.dotted).\(column.name) has the unsupported type \(column.dataType)"
+        }
+        guard matches(change.table) else {
+            return "\(name.dotted) has other columns than when the row was written, or hidden ones"
+        }
+        return change.hasValues(for: baseColumns)
+            ? nil : "a row of \(name.dotted) was logged without binlog_row_image = FULL"
+    }
+
+    /// The unique keys that identify `row`: those without a NULL.
+    func keys(of row: [BinlogColumnValue]) -> [[Int]] {
+        uniqueKeys.filter { $0.allSatisfy { row[$0] != .null && !columns[$0].isGenerated } }
+    }
+
+    func condition(_ key: [Int], _ row: [BinlogColumnValue]) -> String {
+        key.map { columns[$0].equals(row[$0]) }.joined(separator: " AND ")
+    }
+
+    /// A WHERE condition that matches the rows identical to `row`.
+    func condition(identicalTo row: [BinlogColumnValue]) -> String {
+        let key = keys(of: row).first.map { [condition($0, row)] } ?? []
+        return (key + baseColumns.map { columns[$0].isIdentical(to: row[$0]) }).joined(separator: " AND ")
+    }
+}
+
+/// A foreign key that deletes or changes its rows with their parent. The binlog does not record that.
+struct CascadingForeignKey {
+    var parent: TableName
+    var child: TableName
+    var parentColumns: [String]
+    var childColumns: [String]
+    var onUpdate: Bool
+    var onDelete: Bool
+}
+
+/// Reads the definitions of a server's tables, each once.
+package struct TableDefinitionCache {
+    private var tables: [TableName: TableDefinition?] = [:]
+    private var cascadingKeys: [CascadingForeignKey]?
+
+    /// The definition of a table, cached after the first call; nil if the table does not exist.
+    package mutating func table(_ name: TableName, _ session: SQLSession) throws(SQLError) -> TableDefinition? {
+        if let known = tables[name] { return known }
+        let table = try Self.read(name, session)
+        tables.updateValue(table, forKey: name)
+        return table
+    }
+
+    /// The foreign keys through which changing `before` to `after` reaches other rows, with the parent's columns.
+    mutating func cascades(
+        in table: TableDefinition, from before: [BinlogColumnValue], to after: [BinlogColumnValue]?,
+        _ session: SQLSession
+    ) throws(SQLError) -> [(key: CascadingForeignKey, columns: [Int])] {
+        if cascadingKeys == nil { cascadingKeys = try Self.readCascadingKeys(session) }
+        return (cascadingKeys ?? []).filter { $0.parent == table.name }.compactMap { key in
+            let columns = key.parentColumns.compactMap { name in
+                table.columns.firstIndex { $0.name.lowercased() == name.lowercased() }
+            }
+            let cascades = after.map { after in key.onUpdate && columns.contains { before[$0] != after[$0] } }
+            return cascades ?? key.onDelete ? (key, columns) : nil
+        }
+    }
+
+    private static func read(_ name: TableName, _ session: SQLSession) throws(SQLError) -> TableDefinition? {
+        let (schema, table) = (try session.escape(name.schema), try session.escape(name.name))
+        func rows(_ columns: String, _ view: String, _ rest: String = "") throws(SQLError) -> [[String?]] {
+            try session.query(
+                "SELECT \(columns) FROM information_schema.\(view) "
+                    + "WHERE TABLE_SCHEMA = '\(schema)' AND TABLE_NAME = '\(table)' \(rest)"
+            ).rows
+        }
+        guard let head = try rows("TABLE_TYPE, ENGINE", "TABLES").first else { return nil }
+        let columns = try rows(
+            "COLUMN_NAME, DATA_TYPE, COLUMN_TYPE, CHARACTER_SET_NAME, CHARACTER_OCTET_LENGTH, EXTRA", "COLUMNS",
+            "ORDER BY ORDINAL_POSITION"
+        ).map { row in
+            ColumnDefinition(
+                name: row[0] ?? "", dataType: row[1] ?? "", columnType: row[2] ?? "", characterSet: row[3],
+                octets: row[4].flatMap { Int($0) } ?? 0, isGenerated: row[5]?.contains(" GENERATED") == true)
+        }
+        var keys: [[Int]] = []
+        let order = "AND NON_UNIQUE = 0 ORDER BY INDEX_NAME <> 'PRIMARY', INDEX_NAME, SEQ_IN_INDEX"
+        for row in try rows("SEQ_IN_INDEX, COLUMN_NAME", "STATISTICS", order) {
+            if row[0] == "1" || keys.isEmpty { keys.append([]) }
+            if let column = columns.firstIndex(where: { $0.name == row[1] }) { keys[keys.count - 1].append(column) }
+        }
+        let triggers = try session.query(
+            "SELECT 1 FROM information_schema.TRIGGERS "
+                + "WHERE EVENT_OBJECT_SCHEMA = '\(schema)' AND EVENT_OBJECT_TABLE = '\(table)' LIMIT 1")
+        return TableDefinition(
+            name: name, type: head[0] ?? "", engine: head[1] ?? "", columns: columns,
+            uniqueKeys: keys.filter { !$0.isEmpty }, hasTriggers: !triggers.rows.isEmpty)
+    }
+
+    private static func readCascadingKeys(_ session: SQLSession) throws(SQLError) -> [CascadingForeignKey] {
+        let constraints = try session.query(
+            """
+            SELECT CONSTRAINT_SCHEMA, TABLE_NAME, CONSTRAINT_NAME, UPDATE_RULE IN ('CASCADE', 'SET NULL') AS u, \
+            DELETE_RULE IN ('CASCADE', 'SET NULL') AS d FROM information_schema.REFERENTIAL_CONSTRAINTS HAVING u OR d
+            """)
+        var keys: [CascadingForeignKey] = []
+        for row in constraints.rows {
+            let child = TableName(schema: row[0] ?? "", name: row[1] ?? "")
+            let columns = try session.query(
+                """
+                SELECT REFERENCED_TABLE_SCHEMA, REFERENCED_TABLE_NAME, REFERENCED_COLUMN_NAME, COLUMN_NAME \
+                FROM information_schema.KEY_COLUMN_USAGE WHERE TABLE_SCHEMA = '\(try session.escape(child.schema))' \
+                AND TABLE_NAME = '\(try session.escape(child.name))' AND REFERENCED_TABLE_NAME IS NOT NULL \
+                AND CONSTRAINT_NAME = '\(try session.escape(row[2] ?? ""))' ORDER BY ORDINAL_POSITION
+                """
+            ).rows
+            guard let first = columns.first else { continue }
+            keys.append(
+                CascadingForeignKey(
+                    parent: TableName(schema: first[0] ?? "", name: first[1] ?? ""), child: child,
+                    parentColumns: columns.compactMap { $0[2] }, childColumns: columns.compactMap { $0[3] },
+                    onUpdate: row[3] == "1", onDelete: row[4] == "1"))
+        }
+        return keys
+    }
+}
+
+extension TableName {
+    var dotted: String { "\(schema).\(name)" }
+    package var inBackticks: String { SQLSession.quoted(schema) + "." + SQLSession.quoted(name) }
+}

@@ -1,0 +1,36 @@
+import MariaDBClient
+
+/// Controls MariaDB's event scheduler. Scheduled events run on the primary only.
+package enum EventSchedulerControl {
+    package static func switchEvents(on: Bool, _ session: SQLSession) throws(SQLError) {
+        // With `event_scheduler = DISABLED` in the option file, the scheduler is off and cannot be changed.
+        try session.attempt("SET GLOBAL event_scheduler = \(on ? "ON" : "OFF")", tolerating: optionPreventsStatement)
+    }
+
+    private static let optionPreventsStatement: UInt32 = 1290
+
+    /// Enables the events that `isWanted` selects by `schema.name` and status. Returns a message for each failure.
+    package static func enableEvents(
+        _ session: SQLSession, where isWanted: (String, String) -> Bool
+    ) throws(SQLError) -> [String] {
+        let events = try session.query("SELECT db, name, definer, status FROM mysql.event").rows
+        var failures: [String] = []
+        for event in events {
+            guard let schema = event[0], let name = event[1], let definer = event[2], let status = event[3],
+                let at = definer.lastIndex(of: "@"), isWanted("\(schema).\(name)", status)
+            else { continue }
+            // `ALTER EVENT` makes the current user the definer, unless the statement names one.
+            let host = definer[definer.index(after: at)...]
+            let account = SQLSession.quoted(definer[..<at]) + "@" + SQLSession.quoted(host)
+            do throws(SQLError) {
+                let event = SQLSession.quoted(schema) + "." + SQLSession.quoted(name)
+                try session.query("ALTER DEFINER = \(account) EVENT \(event) ENABLE")
+            } catch {
+                failures.append(
+                    "the event \(schema).\(name) does not run on this leader: \(error.message). Run ALTER EVENT … ENABLE"
+                )
+            }
+        }
+        return failures
+    }
+}

@@ -1,0 +1,182 @@
+import APIModel
+import ClusterCore
+import Foundation
+import Jobs
+import Logging
+import NIOPosix
+import Orphans
+import Platform
+import ReplicatedLog
+import Replication
+
+/// Carries out `wolfscale orphans` on this member's exports, and applies other members' orphans while this one leads.
+@NodeLoop
+package final class OrphanTransactionService: NodeComponent {
+    package let environment: NodeEnvironment
+    private let backend: any DatabaseBackend
+    private lazy var intake = OrphanTransactionReceiver(clock: clock)
+    private var isBusy = false
+    private lazy var rejoining = jobs.makeJob("rejoin")
+
+    package init(_ environment: NodeEnvironment, backend: any DatabaseBackend) {
+        self.environment = environment
+        self.backend = backend
+    }
+
+    package func stop() {
+        intake.stop()
+    }
+
+    /// Rejoins a diverged site automatically if it has no orphans, as after a forced failover that lost no write.
+    package func runPeriodicTasks() {
+        guard let site, site.isDiverged, let export = backend.orphans, export.count == 0 else { return }
+        rejoining.startIfDue { [self] in
+            do { try await rejoin(site, ifEmpty: OrphanExportFolder(directory: export.directory)) } catch {
+                logger.warning(
+                    "this cluster holds no orphans, but the site cannot rejoin yet; retrying",
+                    metadata: ["error": "\(error)"])
+            }
+            rejoining.postpone(by: .seconds(5))
+        }
+    }
+
+    private func rejoin(_ site: any SiteRepairOperations, ifEmpty folder: OrphanExportFolder) async throws {
+        let isEmpty = try await threads.runIfActive {
+            let summary = folder.summary
+            return summary.transactions == 0 && summary.obstacle == nil && !folder.hasRejoined
+        }
+        guard isEmpty, !isBusy, site.leaderReport != nil else { return }
+        isBusy = true
+        defer { isBusy = false }
+        guard try await site.rejoin(undoing: folder, isDryRun: false) == nil else { return }
+        try await threads.runIfActive { try folder.setState(.discarded) }
+        logger.notice("this cluster holds no orphans, so the site rejoins")
+    }
+
+    private var site: (any SiteRepairOperations)? { backend.siteRepair }
+
+    package func answer(_ request: OrphanApplyRequest, from member: String) async -> PeerAnswer {
+        await intake.answer(request, from: member, login: backend.writableAddress == nil ? nil : backend.administration)
+    }
+
+    /// Exports the log from `first` on, before a forced recovery discards it: clients may have seen those commits.
+    /// This is rare enough to block the node's loop.
+    ///
+    /// - Returns: The error that must stop the node; nil if the entries may be discarded.
+    package func exportAbandonedLog(from first: LSN) -> WALError? {
+        let directory = OrphanExportFolder.newDirectory(in: orphanDirectory, prefix: "log-", at: clock.date)
+        let export: OrphanExport
+        do { export = try OrphanExport.write(cluster.log, from: first, to: directory, at: clock.date) } catch {
+            logger.critical(
+                "transactions that only this log has cannot be exported, so this node stops and keeps them",
+                metadata: ["path": "\(directory)", "error": "\(error)"])
+            return (error as? WALError) ?? .diskFull(operation: "export", path: directory)
+        }
+        guard export.count > 0 else { return nil }
+        backend.logAbandoned(export)
+        history.flush()
+        logger.critical(
+            "the cluster continued without this node; transactions that only its log had are exported",
+            metadata: ["path": "\(directory)"])
+        history.record("recovery", "\(export.count) transactions that only this log had are in \(directory)")
+        return nil
+    }
+
+    // MARK: Commands
+
+    package func list() async throws -> [OrphanExportSummary] {
+        try await site?.awaitExport()
+        return try await threads.runIfActive { [parent = orphanDirectory] in
+            OrphanExportFolder.all(in: parent).map(\.summary)
+        }
+    }
+
+    package func show(_ name: String, from first: Int) async throws -> OrphanTransactionPage {
+        let folder = try await folder(named: name)
+        // Just after a start, no Galera node is chosen yet.
+        let login = backend.administration ?? site?.catalogLogin
+        return try await threads.runIfActive {
+            guard !folder.binlogs.isEmpty || folder.summary.transactions == 0 else {
+                throw AdministrationError.refused(
+                    reason: "the export \(name) has no binary log files; read \(folder.directory)/orphans.sql")
+            }
+            return try OrphanTransactionPager.page(of: folder, from: first, login: login)
+        }
+    }
+
+    package func apply(_ name: String, isDryRun: Bool) async throws -> OrphanResolutionReport {
+        try await resolve(name, isDryRun: isDryRun) { folder in
+            if let obstacle = try await threads.runIfActive({ folder.summary.obstacle }) {
+                throw AdministrationError.refused(
+                    reason: "the export \(name) cannot be applied: \(obstacle). Read \(folder.directory)/orphans.sql")
+            }
+            if let site, site.isDiverged, cluster.isLeader {
+                try await open(site, undoing: folder, isDryRun)
+            }
+            do {
+                let report = try await OrphanTransactionSender(folder, environment).apply(isDryRun: isDryRun)
+                return (report, report.conflicts + report.unsupported == 0 ? .applied : .partial)
+            } catch {
+                throw AgentError("\(name) is not applied completely: \(error). It is safe to run the command again")
+            }
+        }
+    }
+
+    /// A site that has taken over by force is its own primary. It must apply the log first, and the orphans on top of that.
+    private func open(_ site: any SiteRepairOperations, undoing folder: OrphanExportFolder, _ isDryRun: Bool)
+        async throws
+    {
+        if let obstacle = try await site.rejoin(undoing: folder, isDryRun: isDryRun) {
+            throw AdministrationError.refused(
+                reason: "\(obstacle). To keep the orphans as they are, run `wolfscale bridge retry --accept-orphans`")
+        }
+        guard !isDryRun else {
+            throw AdministrationError.refused(
+                reason: "conflicts cannot be predicted before this site has applied its log")
+        }
+        try await clock.wait(upTo: .seconds(60)) { backend.writableAddress != nil }
+    }
+
+    package func discard(_ name: String, isDryRun: Bool) async throws -> OrphanResolutionReport {
+        try await resolve(name, isDryRun: isDryRun) { _ in
+            (OrphanResolutionReport(name: name, dryRun: isDryRun), .discarded)
+        }
+    }
+
+    /// Runs `decide`, and lets a site that waits for this export rejoin. The export stays pending until all that is done,
+    /// so that an interrupted command can be repeated.
+    private func resolve(
+        _ name: String, isDryRun: Bool,
+        _ decide: @NodeLoop (OrphanExportFolder) async throws -> (OrphanResolutionReport, OrphanExportSummary.State)
+    ) async throws -> OrphanResolutionReport {
+        guard !isBusy else { throw AdministrationError.refused(reason: "another `wolfscale orphans` is running here") }
+        isBusy = true
+        defer { isBusy = false }
+        let folder = try await folder(named: name)
+        let waitingSite = try await site?.isWaiting(for: folder) == true ? site : nil
+        var (report, state) = try await decide(folder)
+        if let waitingSite, waitingSite.isDiverged {
+            report.reloadReason = try await waitingSite.rejoin(undoing: folder, isDryRun: isDryRun)
+            report.rejoins = report.reloadReason == nil
+        }
+        if isDryRun { return report }
+        try await threads.runIfActive { [state] in try folder.setState(state) }
+        let text =
+            state == .discarded
+            ? "the orphans in \(name) were discarded; the export is kept"
+            : "the orphans in \(name) were sent to the primary: \(report.applied) applied, \(report.alreadyApplied) applied "
+                + "before, \(report.conflicts) in conflict, \(report.unsupported) unsupported"
+        logger.notice("\(text)")
+        history.record("orphans", text)
+        return report
+    }
+
+    /// Looks the name up among the exports, so that it cannot lead to another path.
+    private func folder(named name: String) async throws -> OrphanExportFolder {
+        let all = try await threads.runIfActive { [parent = orphanDirectory] in OrphanExportFolder.all(in: parent) }
+        guard let folder = all.first(where: { $0.name == name }) else {
+            throw AdministrationError.notFound(reason: "this member has no such export; see `wolfscale orphans list`")
+        }
+        return folder
+    }
+}

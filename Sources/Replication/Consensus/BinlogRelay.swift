@@ -1,0 +1,127 @@
+import ClusterCore
+import Logging
+import MariaDBWire
+import NIOCore
+import NIOPosix
+import Platform
+import ReplicatedLog
+
+/// Acts as the binlog primary of the local database, and serves it committed entries only. (I2)
+@NodeLoop
+package final class BinlogRelay: NodeComponent {
+    package let environment: NodeEnvironment
+    private var feeds: [ObjectIdentifier: RelayBinlogSender] = [:]
+    package private(set) var committed: LSN = .zero
+    /// The last entry to send while a verification pauses the applier. It must be the last of its batch.
+    package var limit: LSN? { didSet { advance() } }
+    /// The listener through which databases connect, which lives as long as the relay.
+    package var server: BinlogServer?
+    package let skipped = ReplicaIgnoredTables()
+    /// Each new session starts with a copy of this batcher. Only a Galera site sets one.
+    package var batcher: RowTransactionMerger?
+    private var end: LSN { limit.map { min($0, committed) } ?? committed }
+    /// The GTID position sent on sessions that have ended.
+    private var sentBefore = GTIDPosition()
+    private var endedEntries: UInt64 = 0
+    private var endedBytes: UInt64 = 0
+
+    init(_ environment: NodeEnvironment) { self.environment = environment }
+
+    func committed(through lsn: LSN) {
+        committed = lsn
+        advance()
+    }
+
+    private func advance() { for feed in feeds.values { feed.advance(committed: end) } }
+
+    /// Everything that was ever sent to a replica since the agent started.
+    package var sentPosition: GTIDPosition { feeds.values.reduce(into: sentBefore) { $0.advance(to: $1.sent) } }
+
+    /// Lets batches grow while the applier is behind.
+    package func applierReached(_ position: GTIDPosition) { for feed in feeds.values { feed.applierReached(position) } }
+
+    package var sessionCount: Int { feeds.count }
+    /// The number of entries sent since the agent started.
+    package var sentEntries: UInt64 { feeds.values.reduce(endedEntries) { $0 + $1.sentEntries } }
+    package var sentBytes: UInt64 { feeds.values.reduce(endedBytes) { $0 + $1.sentBytes } }
+
+    private func end(_ session: BinlogReplicaSession) {
+        guard let feed = feeds.removeValue(forKey: ObjectIdentifier(session)) else { return }
+        sentBefore.advance(to: feed.sent)
+        endedEntries += feed.sentEntries
+        endedBytes += feed.sentBytes
+    }
+
+    private func open(_ session: BinlogReplicaSession, at position: GTIDPosition) {
+        let feed = RelayBinlogSender(
+            session: session, log: cluster.log, threads: threads, position: position, skipped: skipped,
+            batcher: batcher, clock: clock
+        ) { [weak self] error in
+            self?.failed(session, error)
+        }
+        feeds[ObjectIdentifier(session)] = feed
+        logger.debug("the local server asks for the log", metadata: ["position": "\(position)"])
+        feed.begin(committed: end)
+    }
+
+    private func failed(_ session: BinlogReplicaSession, _ error: any Error) {
+        end(session)
+        session.close(error: 1236, sqlState: "HY000", message: "wolfscale: \(error)")
+        if case WALError.positionPurged = error {
+            logger.error(
+                "the local database needs a part of the log that was removed", metadata: ["reason": "\(error)"])
+        } else {
+            logger.error("cannot send the log to the local database", metadata: ["error": "\(error)"])
+        }
+    }
+}
+
+/// The tables whose row changes this server must not apply.
+@NodeLoop
+package final class ReplicaIgnoredTables {
+    /// MEMORY tables that a restart has emptied. Their row events would stop replication, and a rebuild would not help,
+    /// so they are skipped until the table is truncated or redefined.
+    private var emptied: Set<TableName> = []
+    package var remote = FederatedTableTracker()
+
+    /// Starts skipping an emptied MEMORY table. Returns false if it was skipped already.
+    package func insert(emptied table: TableName) -> Bool { emptied.insert(table).inserted }
+
+    /// Removes the events of skipped tables from a transaction; nil if it needs no change.
+    func adapted(_ events: ByteBuffer) -> ByteBuffer? {
+        if !emptied.isEmpty, case .tablesDefined(let defined)? = CrashUnsafeChange(events) { emptied.subtract(defined) }
+        if remote.update(with: events) { return FollowerBinlogFilter.noOp(replacing: events) }
+        return FollowerBinlogFilter.filter(
+            events, without: remote.names.isEmpty ? emptied : emptied.union(remote.names))
+    }
+}
+
+extension BinlogRelay: BinlogServerDelegate {
+    package nonisolated func binlogServer(
+        _ server: BinlogServer, opened session: BinlogReplicaSession, at position: GTIDPosition, replicaServerID: UInt32
+    ) {
+        NodeLoop.assumeIsolated { open(session, at: position) }
+    }
+
+    package nonisolated func binlogServer(_ server: BinlogServer, writable session: BinlogReplicaSession) {
+        NodeLoop.assumeIsolated { feeds[ObjectIdentifier(session)]?.advance(committed: end) }
+    }
+
+    package nonisolated func binlogServer(_ server: BinlogServer, closed session: BinlogReplicaSession) {
+        NodeLoop.assumeIsolated { end(session) }
+    }
+}
+
+/// A database that applies the replicated log.
+@NodeLoop
+package protocol LogApplier: NodeComponent {
+    /// The last log entry that the database has applied.
+    var appliedLSN: LSN { get }
+}
+
+extension LogApplier {
+    /// Returns whether the database has applied the log through `lsn` within `limit`.
+    package func waitUntilApplied(_ lsn: LSN, within limit: Duration) async throws -> Bool {
+        try await clock.wait(upTo: limit) { appliedLSN >= lsn }
+    }
+}

@@ -1,0 +1,308 @@
+import ClusterCore
+import MariaDBWire
+import NIOCore
+import NIOPosix
+import Platform
+import ReplicatedLog
+
+/// The connection to which a ``RelayBinlogSender`` writes binlog events.
+protocol RelayReplicaConnection: AnyObject {
+    var isWritable: Bool { get }
+    func send(events: ByteBuffer)
+    func flush()
+}
+
+extension BinlogReplicaSession: RelayReplicaConnection {}
+
+/// Streams the log to one replica, from the cache or from disk, at the pace at which the replica reads.
+///
+/// A fragmented transaction is sent only when its last fragment is committed. An abandoned one is skipped.
+@NodeLoop
+final class RelayBinlogSender {
+    private let session: any RelayReplicaConnection
+    private let log: Log
+    private let clock: any NodeClock
+    private let threads: NIOThreadPool
+    private let skipped: ReplicaIgnoredTables
+    private let failed: @NodeLoop (any Error) -> Void
+    /// The replica's starting position. Transactions up to it are skipped.
+    private let skip: GTIDPosition
+    /// Merges transactions for a Galera applier; nil sends each one separately.
+    private var batcher: RowTransactionMerger?
+    /// The applier has earlier batches to work on, so the next one may grow meanwhile.
+    private var isApplierBehind = false
+    private var sentAtLastProbe = GTIDPosition()
+    private var batchDeadline: ScheduledTimer?
+    private static let batchDelayMax = Duration.milliseconds(200)
+    private var next: LSN?
+    private var committed: LSN = .zero
+    private var busy = false
+    /// The fragmented transaction that begins at `next`, as far as it is known.
+    private var run: FragmentedTransactionScan?
+    /// The last transaction of each domain that was sent, in part or whole.
+    private(set) var sent = GTIDPosition()
+    private(set) var sentEntries: UInt64 = 0
+    private(set) var sentBytes: UInt64 = 0
+    private(set) var diskReads = 0
+
+    nonisolated private static let readBytesMax = 1 << 20
+
+    /// A replica that reads quickly must not keep the loop from heartbeats, so the feed yields after this many bytes.
+    private static let turnBytesMax: UInt64 = 1 << 20
+    private var turnStart: UInt64 = 0
+    private var isTurnOver: Bool { sentBytes - turnStart >= Self.turnBytesMax }
+
+    init(
+        session: any RelayReplicaConnection, log: Log, threads: NIOThreadPool, position: GTIDPosition,
+        skipped: ReplicaIgnoredTables = ReplicaIgnoredTables(), batcher: RowTransactionMerger? = nil,
+        clock: any NodeClock = SystemClock(),
+        failed: @escaping @NodeLoop (any Error) -> Void
+    ) {
+        self.session = session
+        self.log = log
+        self.clock = clock
+        self.threads = threads
+        self.skip = position
+        self.skipped = skipped
+        self.batcher = batcher
+        self.failed = failed
+    }
+
+    func begin(committed: LSN) {
+        self.committed = committed
+        let (log, skip) = (log, skip)
+        offLoop({ try log.start(for: skip) }) { feed, start in
+            feed.next = start
+            feed.advance(committed: feed.committed)
+        }
+    }
+
+    func advance(committed: LSN) {
+        self.committed = max(self.committed, committed)
+        var sent = false
+        while let next, !busy, !isTurnOver, next <= self.committed, session.isWritable, !awaitsFragments() {
+            guard let batches = log.cached(from: next, bytesMax: Self.readBytesMax) else {
+                readFromDisk(from: next)
+                break
+            }
+            if batches.isEmpty || !serve(batches) { break }
+            sent = true
+        }
+        if sent { session.flush() }
+        if isTurnOver, !busy { yield() }
+    }
+
+    private func yield() {
+        busy = true
+        EventLoopYield.afterNextPoll { [weak self] in
+            guard let self else { return }
+            (busy, turnStart) = (false, sentBytes)
+            advance(committed: committed)
+        }
+    }
+
+    /// Whether a large transaction begins at `next` whose last fragment is not known to be committed.
+    private func awaitsFragments() -> Bool {
+        guard let run, run.first == next, !run.isDecided else { return false }
+        scan(run)
+        return true
+    }
+
+    /// Reads the headers of what was committed since the last scan.
+    private func scan(_ run: FragmentedTransactionScan) {
+        guard run.scanned < committed else { return }
+        let (log, through) = (log, committed)
+        offLoop({
+            var run = run
+            try run.scan(log, through: through)
+            return run
+        }) { feed, run in
+            feed.run = run
+            if run.isDecided || feed.committed > through { feed.advance(committed: feed.committed) }
+        }
+    }
+
+    private func readFromDisk(from lsn: LSN) {
+        diskReads += 1
+        let log = log
+        offLoop({ try log.read(from: lsn, bytesMax: Self.readBytesMax) }) { feed, batches in
+            if feed.serve(batches) { feed.session.flush() }
+            feed.advance(committed: feed.committed)
+        }
+    }
+
+    /// Sends committed batches. Returns false if none could be sent yet.
+    private func serve(_ batches: [LogBatch]) -> Bool {
+        var passed = false
+        for batch in batches {
+            guard batch.last <= committed, session.isWritable && !isTurnOver || !passed else { break }
+            guard serve(batch) else { break }
+            next = batch.last.next
+            passed = true
+        }
+        if isApplierBehind { flushBatchLater() } else { batcher?.flush(to: session.send) }
+        return passed
+    }
+
+    /// Takes the position from a probe. A replica stores events as fast as they come, so only this shows its backlog.
+    func applierReached(_ position: GTIDPosition) {
+        isApplierBehind = !position.covers(sentAtLastProbe)
+        sentAtLastProbe = sent
+        flushBatch()
+    }
+
+    private func flushBatchLater() {
+        guard batchDeadline == nil else { return }
+        batchDeadline = clock.schedule(at: clock.now + Self.batchDelayMax) { [weak self] in self?.flushBatch() }
+    }
+
+    private func flushBatch() {
+        batchDeadline.take()?.cancel()
+        batcher?.flush(to: session.send)
+        session.flush()
+    }
+
+    private func serve(_ batch: LogBatch) -> Bool {
+        do {
+            switch batch.kind {
+            case .noOp, .membership: break
+            case .transactions:
+                for entry in try batch.entries() {
+                    send(entry)
+                }
+            case .fragmentFirst:
+                guard knowsFate(of: batch) else { return false }
+                try serveFragment(batch)
+            case .fragmentMiddle, .fragmentLast:
+                try serveFragment(batch)
+            }
+            return true
+        } catch {
+            failed(error)
+            next = nil
+            return false
+        }
+    }
+
+    private func serveFragment(_ batch: LogBatch) throws {
+        guard let run, run.isWhole, batch.first >= run.first, batch.first <= run.scanned else { return }
+        for entry in try batch.entries() {
+            send(entry)
+        }
+    }
+
+    private func send(_ entry: RaftLogEntry) {
+        guard let gtid = entry.gtid, !skip.covers(gtid) else { return }
+        if entry.kind == .transaction {
+            let events = skipped.adapted(entry.body) ?? FollowerDDLRewriter.adapted(entry.body) ?? entry.body
+            if batcher == nil { session.send(events: events) } else { batcher?.append(events, to: session.send) }
+        } else {
+            batcher?.flush(to: session.send)
+            session.send(events: entry.body)
+        }
+        sent.advance(to: gtid)
+        sentEntries += 1
+        sentBytes += UInt64(entry.body.readableBytes)
+    }
+
+    /// Whether the fragmented transaction that starts with `batch` is known to be complete or abandoned.
+    private func knowsFate(of batch: LogBatch) -> Bool {
+        if run?.first != batch.first { run = FragmentedTransactionScan(first: batch.first) }
+        guard let run, !run.isDecided else { return true }
+        scan(run)
+        return false
+    }
+
+    private func offLoop<T: Sendable>(
+        _ work: @escaping @Sendable () throws -> T, then: @escaping @NodeLoop @Sendable (RelayBinlogSender, T) -> Void
+    ) {
+        busy = true
+        threads.runIfActive(eventLoop: NodeLoop.eventLoop, work).whenComplete { [weak self] result in
+            NodeLoop.assumeIsolated {
+                guard let self else { return }
+                self.busy = false
+                switch result {
+                case .success(let value): then(self, value)
+                case .failure(let error): self.failed(error)
+                }
+            }
+        }
+    }
+}
+
+/// The fragments of one large transaction in the log, found by their batch headers.
+struct FragmentedTransactionScan {
+    let first: LSN
+    /// The last entry whose header has been scanned.
+    private(set) var scanned: LSN
+    private(set) var isDecided = false
+    private(set) var isWhole = false
+
+    init(first: LSN) {
+        self.first = first
+        self.scanned = first
+    }
+
+    /// Scans newly committed headers up to the last fragment, or an entry that shows the transaction was abandoned.
+    mutating func scan(_ log: Log, through committed: LSN) throws(WALError) {
+        while !isDecided && scanned < committed {
+            let headers = try log.headers(from: scanned.next, limit: 256)
+            if headers.isEmpty { return }
+            for header in headers where !isDecided {
+                guard header.last <= committed else { return }
+                switch header.kind {
+                case .fragmentMiddle, .membership: scanned = header.last
+                case .fragmentLast:
+                    scanned = header.last
+                    isWhole = true
+                    isDecided = true
+                case .noOp, .transactions, .fragmentFirst: isDecided = true
+                }
+            }
+        }
+    }
+}
+
+/// Lets long work on the node's loop continue only after the loop has polled its sockets.
+///
+/// The loop polls only when no task is due, and on a busy host even a delayed task may be due at once. Work that continues
+/// through tasks can thus leave heartbeats unread for seconds. So it continues when a byte arrives through a socket pair.
+@NodeLoop
+enum EventLoopYield {
+    private static var waiting: [@NodeLoop () -> Void] = []
+    private static var signal: BlockingFileDescriptor?
+
+    static func afterNextPoll(_ body: @escaping @NodeLoop () -> Void) {
+        waiting.append(body)
+        guard waiting.count == 1 else { return }
+        do {
+            if signal == nil { try connect() }
+            try signal?.write([0])
+        } catch { resume() }
+    }
+
+    private static func connect() throws {
+        let (writer, reader) = try BlockingFileDescriptor.socketPair()
+        signal = writer
+        ClientBootstrap(group: NodeLoop.eventLoop)
+            .channelInitializer { $0.pipeline.addHandler(Receiver()) }
+            .withConnectedSocket(reader.number)
+            .whenFailure { _ in
+                NodeLoop.assumeIsolated { signal.take()?.close() }
+                resume()
+            }
+    }
+
+    /// Uses a task, so that the other sockets of this poll are read first.
+    private nonisolated static func resume() {
+        NodeLoop.eventLoop.execute {
+            NodeLoop.assumeIsolated { for body in exchange(&waiting, with: []) { body() } }
+        }
+    }
+
+    private final class Receiver: ChannelInboundHandler, Sendable {
+        typealias InboundIn = ByteBuffer
+
+        func channelRead(context: ChannelHandlerContext, data: NIOAny) { EventLoopYield.resume() }
+    }
+}

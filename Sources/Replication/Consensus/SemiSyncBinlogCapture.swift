@@ -1,0 +1,127 @@
+import ClusterCore
+import MariaDBWire
+import Platform
+
+/// Where a transaction enters: reads the primary's binlog as its semi-synchronous replica, proposes each transaction to the
+/// log *before* the server commits it, and acknowledges it when its LSN is committed. ``SemiSyncCommitGate`` decides both. (I1)
+@NodeLoop
+package final class SemiSyncBinlogCapture: LeaderBinlogCapture {
+    package let intake: BinlogIntake
+    /// Reports a lost connection or a broken guarantee to the database's reconciler.
+    package var onEvent: (@NodeLoop (DatabaseRoleInput) -> Void)?
+    /// Makes durable what the server has written for DDL statements. It runs before such a statement is proposed, so at
+    /// least this database has the files of every statement in the log, whenever the power fails. (I20)
+    package var beforeDDL: (@NodeLoop () async throws -> Void)?
+    /// The transactions that wait for ``beforeDDL``.
+    private var deferred: (transactions: [CapturedTransaction], task: Task<Void, Never>)?
+    /// A counter that advances with each read from the server and each new connection.
+    package private(set) var arrivals: UInt64 = 0
+
+    package init(consensus: Consensus, batchEntriesMax: Int) {
+        intake = BinlogIntake(consensus, holdsCommits: true, batchEntriesMax: batchEntriesMax)
+        intake.onTransactions = { [weak self] in try self?.captured($0) }
+        // Leadership may have ended. Waiting commits stay unacknowledged, and the reconciler fences the server.
+        intake.onEnd = { [weak self] in
+            self?.dropDeferred()
+            self?.onEvent?(.captureLost(reason: $0))
+        }
+    }
+
+    package var isAttached: Bool { intake.source != nil }
+    /// The last transaction captured; everything through it is in the log.
+    package var capturedPosition: GTIDPosition { intake.gate.logged }
+    package var isIdle: Bool { intake.gate.isIdle && deferred == nil }
+    /// Whether flow control is holding commits back.
+    package var isHeld: Bool { intake.gate.isHeld }
+    /// The number of idle heartbeats received on the current dump connection.
+    package var heartbeats: UInt64 { intake.source?.heartbeats ?? 0 }
+    /// The transactions that wait for their quorum, as `0-1-5 to 0-1-9`; empty when there are none.
+    package var awaitingGTIDs: String {
+        guard let (first, last) = intake.gate.waitingGTIDs else { return "" }
+        return first == last ? "\(first)" : "\(first) to \(last)"
+    }
+
+    /// Connects at the quorum-committed GTID: the start of a dump is taken by the server as an ACK of everything before it. (I7)
+    ///
+    /// - Parameter committed: the last committed transaction of a server that an earlier process of this agent left waiting.
+    /// - Parameter logged: the GTID position at the end of the log.
+    package func attach(
+        _ configuration: BinlogClient.Configuration, committed: SourceBinlogPosition?, logged: GTIDPosition
+    )
+        async throws
+    {
+        dropDeferred()
+        try await intake.attach(configuration, logged: logged, acknowledging: committed)
+        arrivals += 1
+    }
+
+    /// Stops capturing from a server that is no longer the primary.
+    package func detach() {
+        dropDeferred()
+        intake.detach()
+    }
+
+    /// Closes the dump connection until the next ``attach(_:committed:logged:)``.
+    package func disconnect() {
+        dropDeferred()
+        intake.disconnect()
+    }
+
+    private func captured(_ transactions: [CapturedTransaction]) throws {
+        arrivals += 1
+        if deferred != nil {
+            deferred?.transactions += transactions
+        } else if let beforeDDL, transactions.contains(where: \.isDDL) {
+            hold(.schemaFiles, true)
+            deferred = (transactions, Task { await takeDeferred(after: beforeDDL) })
+        } else {
+            try take(transactions)
+        }
+    }
+
+    private func takeDeferred(after sync: @NodeLoop () async throws -> Void) async {
+        let count = deferred?.transactions.count ?? 0
+        var failure: (any Error)?
+        do { try await sync() } catch { failure = error }
+        guard !Task.isCancelled, let transactions = deferred?.transactions else { return }
+        dropDeferred()
+        do {
+            if let failure { throw failure }
+            try take(Array(transactions.prefix(count)))
+            // Transactions that arrived during the sync may need another one.
+            if transactions.count > count, isAttached { try captured(Array(transactions.dropFirst(count))) }
+        } catch { intake.end("a DDL statement can't be proposed: \(error)") }
+    }
+
+    private func dropDeferred() {
+        guard let task = deferred?.task else { return }
+        task.cancel()
+        deferred = nil
+        hold(.schemaFiles, false)
+    }
+
+    private func take(_ transactions: [CapturedTransaction]) throws {
+        for transaction in transactions {
+            switch try intake.take(transaction) {
+            case .gather, .skip, .proposeFirst: break
+            case .reportIncident:
+                onEvent?(
+                    .guaranteeBroken(
+                        reason: "only this member has some changes that \(transaction.gtid) made to tables outside "
+                            + "InnoDB: the server could not write them to its binary log. Replace the others by "
+                            + "copies of it"))
+            case .end(let reason):
+                disconnect()
+                onEvent?(.serverLost(reason: reason))
+                return
+            }
+        }
+        try intake.propose()
+        intake.applyBackpressure()
+    }
+
+    package func logSynced() { if intake.gate.hasBacklog { intake.applyBackpressure() } }
+
+    /// Pauses or resumes reading from the server. Its commits wait during a pause.
+    package func hold(_ hold: SemiSyncCommitGate.PauseReasons, _ isOn: Bool) { intake.hold(hold, isOn) }
+}

@@ -1,0 +1,144 @@
+import APIModel
+import DataTransfer
+import Foundation
+import Jobs
+import Platform
+
+/// A backend's implementation of `wolfscale verify`, which compares the primary's data with that of the other members.
+@NodeLoop
+package protocol DataVerificationBackend: AnyObject, Sendable {
+    var verifier: DataVerificationRunner { get }
+    func begin(_ request: DataVerificationRequest) throws(AdministrationError) -> DataVerificationStatus
+}
+
+extension DataVerificationBackend {
+    package var status: DataVerificationStatus { verifier.status }
+    package func cancel() -> DataVerificationStatus { verifier.cancel() }
+
+    /// Adopts the status that the leader reports, so that its findings survive a change of leader.
+    package func adopt(_ other: DataVerificationStatus?) {
+        if let other, !verifier.isRunning { verifier.status = other }
+    }
+}
+
+/// Runs one verification at a time, and collects its findings.
+@NodeLoop
+package final class DataVerificationRunner {
+    package var status = DataVerificationStatus()
+    package let job: Job
+    /// Unlike the job's state, this is false as soon as the run is cancelled.
+    package private(set) var isRunning = false
+    /// Whether a run, even a cancelled one, may still hold snapshots or record findings.
+    private var isBusy = false
+    private let clock: any NodeClock
+
+    /// The limit for each list of findings, because every report to the other members carries them.
+    package static let listedMax = 50
+    private static let keysMax = 100
+    private static let pollInterval = Duration.milliseconds(10)
+    /// How long scheduled verifications pause after a failure.
+    private static let backoff = Backoff.fixed(.seconds(3_600))
+
+    package init(jobs: JobRunner, clock: any NodeClock) {
+        job = jobs.makeJob("verification", backoff: Self.backoff)
+        self.clock = clock
+    }
+
+    /// Starts a verification with empty findings. One in progress is cancelled, and is waited for.
+    ///
+    /// - Parameter definitions: The initial value in the status, where nil means that definitions were not compared.
+    package func start(
+        definitions: [DataVerificationStatus.SchemaDifference]? = nil, _ work: @escaping Job.Work,
+        onFailure: @escaping Job.FailureHandler
+    ) {
+        let fresh = DataVerificationStatus(
+            table: "", finishedAt: status.finishedAt, completeAt: status.completeAt, differedAt: status.differedAt,
+            definitions: definitions)
+        (status, isRunning) = (fresh, true)
+        job.start { [self] in
+            while isBusy { try await clock.sleep(for: Self.pollInterval) }
+            try Task.checkCancellation()
+            (status, isBusy) = (fresh, true)
+            defer { isBusy = false }
+            try await work()
+            try Task.checkCancellation()
+            job.reset()
+            (status.table, isRunning) = (nil, false)
+        } onFailure: { [self] error in
+            (status.table, status.failure, isRunning) = (nil, job.failure, false)
+            onFailure(error)
+        }
+    }
+
+    func cancel() -> DataVerificationStatus {
+        guard isRunning else { return status }
+        job.cancel()
+        (status.table, status.failure, isRunning) = (nil, "the comparison was stopped on request", false)
+        return status
+    }
+
+    // MARK: Findings
+
+    /// Records that something was not compared, and why.
+    package func skip(_ text: String) {
+        if !status.skipped.contains(text), status.skipped.count < Self.listedMax { status.skipped.append(text) }
+    }
+
+    package func record(_ definitions: [DataVerificationStatus.SchemaDifference]) {
+        let all = (status.definitions ?? []) + definitions
+        if all.count > Self.listedMax { skip("more definitions differ than are listed") }
+        status.definitions = Array(all.prefix(Self.listedMax))
+    }
+
+    /// Finds and records the rows that differ on member `id`, in ranges whose checksums differ.
+    ///
+    /// - Parameter mayVanish: Whether the rows may have become equal since. If no key is found, nothing is recorded then.
+    package func recordRows(
+        in ranges: [TableChecksumQueries.Range], of table: TableChecksumQueries, at id: String, mayVanish: Bool,
+        using comparison: some RowRangeComparison
+    ) async throws {
+        var keys: [String] = []
+        for range in ranges {
+            keys += try await comparison.locateDifferences(in: range, limit: Self.keysMax - keys.count)
+        }
+        if keys.isEmpty, mayVanish { return }
+        if let index = status.differences.firstIndex(where: { $0.node == id && $0.table == table.description }) {
+            keys = status.differences.remove(at: index).keys + keys
+        }
+        guard status.differences.count < Self.listedMax else { return skip("more tables differ than are listed") }
+        status.differences.append(.init(node: id, table: table.description, keys: Array(keys.prefix(Self.keysMax))))
+    }
+
+    /// Returns the tables whose rows can be compared, and records the others as skipped.
+    package func comparableTables(
+        in found: TableChecksumQueries.ComparableTables, except differing: TablesWithSchemaDrift
+    )
+        -> [TableChecksumQueries]
+    {
+        for text in found.skipped { skip(text) }
+        for table in found.tables where !differing.allows(table.name, in: table.schema) {
+            skip("the rows of \(table.description), because its definition differs")
+        }
+        return found.tables.filter { differing.allows($0.name, in: $0.schema) }
+    }
+
+    /// The error for a requested table that cannot be compared.
+    package static func noTable(_ name: String, reason: String? = nil) -> AgentError {
+        AgentError(reason ?? "there is no table \(name); write SCHEMA.TABLE")
+    }
+}
+
+/// The tables whose definitions differ. Their rows are not compared: a checksum over a missing column would stop a
+/// member's applier.
+package struct TablesWithSchemaDrift {
+    /// The differing objects, named as in ``SchemaAndGrantDefinitions``.
+    package var names: Set<String>
+    /// False if the list of differences was truncated, so that no table is known to be safe.
+    package var isExhaustive = true
+
+    package init(names: Set<String> = []) { self.names = names }
+
+    package func allows(_ table: String, in schema: String) -> Bool {
+        isExhaustive && !names.contains("table \(schema).\(table)") && !names.contains("database \(schema)")
+    }
+}
