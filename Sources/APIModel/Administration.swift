@@ -19,7 +19,7 @@ public struct MemberRebuildRequest: Sendable, Hashable, Codable {
 }
 
 /// The body of `POST /cluster/members/{id}/role`.
-public struct RoleChangeRequest: Sendable, Hashable, Codable {
+public struct MemberRoleChangeRequest: Sendable, Hashable, Codable {
     public var role: Role
 
     public init(role: Role) { self.role = role }

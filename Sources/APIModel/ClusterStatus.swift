@@ -33,7 +33,7 @@ public struct ClusterStatus: Sendable, Hashable, Codable {
     }
 }
 
-public enum MemberState: String, Sendable, Hashable, Codable, CaseIterable {
+public enum MemberHealthState: String, Sendable, Hashable, Codable, CaseIterable {
     case active
     case lagging
     case syncing
@@ -58,7 +58,7 @@ public struct MemberStatus: Sendable, Hashable, Codable {
     public var address: String
     /// The `host:port` of the member's HTTP API; empty if the API is disabled.
     public var api: String
-    public var state: MemberState
+    public var state: MemberHealthState
     /// The highest LSN that the leader knows to be durable on the member; nil if this node does not know it.
     @ExplicitJSONNull public var matchLSN: LSN?
     @ExplicitJSONNull public var appliedLSN: LSN?
@@ -87,7 +87,8 @@ public struct MemberStatus: Sendable, Hashable, Codable {
     }
 
     public init(
-        _ member: Member, state: MemberState, matchLSN: LSN? = nil, appliedLSN: LSN? = nil, lastContactMS: UInt64? = nil
+        _ member: Member, state: MemberHealthState, matchLSN: LSN? = nil, appliedLSN: LSN? = nil,
+        lastContactMS: UInt64? = nil
     ) {
         id = member.id
         number = member.number

@@ -15,9 +15,9 @@ public struct NodeStatus: Sendable, Hashable, Codable {
     /// The most recent cluster events, newest first.
     public var events: [ClusterEventRecord]
     /// Transactions found in this node's database but missing from the committed log.
-    public var orphans: [OrphanTransactionRecord]
+    public var orphans: [OrphanExportRecord]
     /// The replication links to the other members.
-    public var links: [ReplicationLinkStatus]
+    public var links: [MemberLinkStatus]
     /// This node's catch-up progress; nil unless it is far behind the leader's log.
     @ExplicitJSONNull public var catchUp: CatchUpProgress?
     /// The TLS status of the peer links; nil from an agent that does not report it.
@@ -37,8 +37,8 @@ public struct NodeStatus: Sendable, Hashable, Codable {
 
     public init(
         node: Node, cluster: Cluster, raft: Raft, log: Log, database: Database, lag: Lag, version: String,
-        warnings: [String] = [], events: [ClusterEventRecord] = [], orphans: [OrphanTransactionRecord] = [],
-        links: [ReplicationLinkStatus] = [],
+        warnings: [String] = [], events: [ClusterEventRecord] = [], orphans: [OrphanExportRecord] = [],
+        links: [MemberLinkStatus] = [],
         catchUp: CatchUpProgress? = nil, tls: TLS? = nil, bridge: BridgeStatus? = nil, backup: BackupStatus? = nil,
         verification: DataVerificationStatus? = nil
     ) {

@@ -21,7 +21,7 @@ public struct ClusterEventRecord: Sendable, Hashable, Codable {
 }
 
 /// Transactions found in a database but missing from the committed log. They are exported, never dropped silently.
-public struct OrphanTransactionRecord: Sendable, Hashable, Codable {
+public struct OrphanExportRecord: Sendable, Hashable, Codable {
     /// The first and last GTID of the orphaned transactions, or the only one.
     public var gtids: String
     public var transactions: Int
@@ -45,7 +45,7 @@ public struct OrphanTransactionRecord: Sendable, Hashable, Codable {
 }
 
 /// Whether this node fulfils its role: a leader serves writes, a follower replicates, a witness stores the log.
-public enum HealthCheckResult: Sendable, Hashable {
+public enum NodeRoleHealth: Sendable, Hashable {
     case ok
     case failing(reason: String)
 }

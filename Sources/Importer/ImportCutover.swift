@@ -167,19 +167,19 @@ struct ImportCutover {
 /// Compares the source's tables with the cluster's in the background, in two snapshots of the same source transaction.
 struct ImportRowComparison: Sendable {
     /// The comparing thread, whose result describes each table that differs.
-    let differences: WorkerThread<[String]>
+    let differences: OneShotThread<[String]>
     private let sessions: [SQLSession]
 
     init(source: SQLSession, cluster: SQLSession, scope: ImportDatabaseFilter, progress: ImportProgress) {
         sessions = [source, cluster]
-        differences = WorkerThread("import-comparison") {
+        differences = OneShotThread("import-comparison") {
             defer { for session in [source, cluster] { session.close() } }
             let tables = try TableChecksumQueries.find(needsKey: false, source).tables.filter {
                 scope.includes($0.schema)
             }
             return try tables.compactMap { table in
                 progress.update { ($0.step, $0.hasCompared) = ("comparing \(table.description)", true) }
-                let remote = WorkerThread("import-checksum") { try source.query(table.wholeChecksum).rows.first }
+                let remote = OneShotThread("import-checksum") { try source.query(table.wholeChecksum).rows.first }
                 // Join the source's query even if the cluster's fails, because its session is closed afterwards.
                 let local = Result { try cluster.query(table.wholeChecksum).rows.first }
                 let (theirs, mine) = (try remote.join(), try local.get())

@@ -144,13 +144,13 @@ struct InitialImportCopy {
 /// Pipes the output of one `mariadb-dump` into a `mariadb` client that is connected to the cluster.
 private struct DumpLoadPipeline {
     /// Reads the start of the dump, until that reports the binlog position of its snapshot as `file:offset`.
-    let header: WorkerThread<(bytes: [UInt8], offset: String?)>
+    let header: OneShotThread<(bytes: [UInt8], offset: String?)>
     /// Writes the whole dump to the cluster, once the header has been read.
-    let loading: WorkerThread<Void>
+    let loading: OneShotThread<Void>
 
     init(_ command: [String], _ programs: ImportSubprocesses, _ progress: ImportProgress) throws {
         let (dump, output) = try programs.startReading(command)
-        header = WorkerThread("import-copy") {
+        header = OneShotThread("import-copy") {
             var bytes: [UInt8] = []
             while bytes.count < 1 << 20, case let chunk = try output.read(upTo: 1 << 16), !chunk.isEmpty {
                 bytes += chunk
@@ -161,7 +161,7 @@ private struct DumpLoadPipeline {
             }
             return (bytes, nil)
         }
-        loading = WorkerThread("import-copy") { [header] in
+        loading = OneShotThread("import-copy") { [header] in
             defer { output.close() }
             var chunk = try header.join().bytes
             var children = [dump]

@@ -77,7 +77,7 @@ extension DecodedBinlogTransaction {
 ///
 /// The transactions get new GTIDs there: Galera refuses the old ones (error 1231), and a cluster has assigned them
 /// again. Each transaction also records itself in the ledger, so that it is not applied a second time.
-enum OrphanReplayScript {
+enum OrphanScriptRewriter {
     private static let droppedSettings = ["gtid_domain_id", "server_id", "gtid_seq_no"]
 
     /// Rewrites the replay script at `path`, if it exists.

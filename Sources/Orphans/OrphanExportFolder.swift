@@ -111,7 +111,7 @@ package struct OrphanExportFolder: Sendable {
             }
             (manifest.transactions, manifest.fingerprint) = (count, fingerprint.hex)
         } catch let error as BinlogDecodingError { manifest.obstacle = error.description }
-        try OrphanReplayScript.rewrite(directory + "/orphans.replay.sql", digests: digests)
+        try OrphanScriptRewriter.rewrite(directory + "/orphans.replay.sql", digests: digests)
         try DurableFile.syncTree(directory)
         try manifest.write(in: directory)
         return manifest

@@ -45,7 +45,7 @@ extension DisplayedRowChange {
     init(_ change: RowChange, table: TableDefinition?) {
         let columns =
             table.flatMap { $0.matches(change.table) ? $0.columns : nil }
-            ?? change.table.columns.indices.map { ColumnDefinition(name: "@\($0 + 1)", dataType: "") }
+            ?? change.table.columns.indices.map { TableColumnDefinition(name: "@\($0 + 1)", dataType: "") }
         func display(_ row: [BinlogColumnValue]) -> [String] { zip(columns, row).map { $0.display($1) } }
         self.init(
             table: change.table.name.dotted.shortened(to: 200), columns: columns.map { $0.name.shortened(to: 64) },

@@ -123,7 +123,7 @@ package struct OrphanTransactionSender {
     private func ask(_ transfer: OrphanApplyRequest) async throws -> OrphanApplyRequest.Answer? {
         let leader = environment.cluster.leaderMember?.id ?? "the leader"
         let request = PeerRequest.orphans(id: environment.identity.nodeID, transfer)
-        switch try await environment.peers.askLeader(request, within: OrphanTransactionReceiver.chunkTimeMax).get() {
+        switch try await environment.peers.askLeader(request, within: OrphanApplyReceiver.chunkTimeMax).get() {
         case .orphans(let answer): return answer
         case .refused(let reason) where reason.contains("does not know the request"): return nil
         case .refused(let reason), .tryLater(let reason): throw AgentError("\(leader) answers: \(reason)")

@@ -8,7 +8,7 @@ package struct TableDefinition {
     /// The `TABLE_TYPE` in `information_schema`, such as `BASE TABLE`.
     var type: String
     var engine: String
-    var columns: [ColumnDefinition]
+    var columns: [TableColumnDefinition]
     /// The columns of each unique key, the primary key first.
     var uniqueKeys: [[Int]]
     var hasTriggers: Bool
@@ -99,7 +99,7 @@ package struct TableDefinitionCache {
             "COLUMN_NAME, DATA_TYPE, COLUMN_TYPE, CHARACTER_SET_NAME, CHARACTER_OCTET_LENGTH, EXTRA", "COLUMNS",
             "ORDER BY ORDINAL_POSITION"
         ).map { row in
-            ColumnDefinition(
+            TableColumnDefinition(
                 name: row[0] ?? "", dataType: row[1] ?? "", columnType: row[2] ?? "", characterSet: row[3],
                 octets: row[4].flatMap { Int($0) } ?? 0, isGenerated: row[5]?.contains(" GENERATED") == true)
         }

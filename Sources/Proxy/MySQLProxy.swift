@@ -111,7 +111,7 @@ public final class MySQLProxy: Service {
     public func run() async throws {
         let listener: any Channel
         do { listener = try await bind() } catch {
-            throw ProxyError.bind(
+            throw ProxySetupError.bind(
                 "the proxy can't listen on \(configuration.host):\(configuration.port): \(error); stop what uses it, or set "
                     + "proxy.bind_address")
         }

@@ -15,8 +15,8 @@ import WANLink
 /// Code above this interface works with any backend. The default implementations describe a node without a database:
 /// they report nothing, and refuse each command with the reason.
 @NodeLoop
-package protocol DatabaseBackend: LogApplier {
-    var traits: BackendTraits { get }
+package protocol DatabaseBackend: AppliedLSNProvider {
+    var traits: DatabaseBackendTraits { get }
     func start()
     /// Compares the actual state of the database with the required one. Called twice a second.
     func reconcile()
@@ -48,11 +48,11 @@ package protocol DatabaseBackend: LogApplier {
     /// The age of the oldest transaction that the database has not applied; nil if unknown.
     var lagSeconds: Double? { get }
     var status: NodeStatus.Database { get }
-    var health: HealthCheckResult { get }
+    var health: NodeRoleHealth { get }
     /// Nil while the database is healthy.
     var problem: MemberProblem? { get }
     var warnings: [String] { get }
-    var details: BackendStatusDetails { get }
+    var details: BackendSpecificStatus { get }
     /// The server variables that affect query results; nil until the database has been probed.
     var resultSettings: ResultAffectingVariables? { get }
 
@@ -87,13 +87,13 @@ package protocol DatabaseBackend: LogApplier {
     /// A forced recovery is discarding the tail of this node's log, which is saved in `export`.
     func logAbandoned(_ export: OrphanExport)
     var comparison: (any DataVerificationBackend)? { get }
-    var jobDatabase: (any BackupRestoreDatabase)? { get }
+    var jobDatabase: (any BackupCapableDatabase)? { get }
     var serverRepair: (any ServerRepairOperations)? { get }
     var siteRepair: (any SiteRepairOperations)? { get }
 }
 
 /// The fixed properties of a kind of backend on which shared code depends.
-package struct BackendTraits: Sendable {
+package struct DatabaseBackendTraits: Sendable {
     /// The database keeps taking writes while its agent restarts, so an agent's exit causes no failover.
     package var outlivesAgent = false
     /// A member that falls behind the log's retention is rebuilt automatically, so the log need not wait for it.
@@ -107,7 +107,7 @@ package struct BackendTraits: Sendable {
 }
 
 /// The parts of `/status` and `/metrics` that only some backends fill in.
-package struct BackendStatusDetails: Sendable {
+package struct BackendSpecificStatus: Sendable {
     /// Whether a commit has completed without its quorum.
     package var isGuaranteeBroken = false
     /// How long writes have waited for a global lock.
@@ -145,7 +145,7 @@ package struct MemberProblem {
 }
 
 extension DatabaseBackend {
-    package var traits: BackendTraits { BackendTraits() }
+    package var traits: DatabaseBackendTraits { DatabaseBackendTraits() }
     package func prepareToStop() async {}
 
     package var isPrimary: Bool { state == .primary }
@@ -161,10 +161,10 @@ extension DatabaseBackend {
     package var status: NodeStatus.Database {
         .init(mode: "none", state: state.rawValue, endpoint: nil, gtid: nil, writable: false)
     }
-    package var health: HealthCheckResult { .ok }
+    package var health: NodeRoleHealth { .ok }
     package var problem: MemberProblem? { environment.logDisk.fault.map { MemberProblem(stall: $0, leads: false) } }
     package var warnings: [String] { [] }
-    package var details: BackendStatusDetails { BackendStatusDetails() }
+    package var details: BackendSpecificStatus { BackendSpecificStatus() }
     package var resultSettings: ResultAffectingVariables? { nil }
 
     package func fill(_ report: inout PeerStatusReport) {}
@@ -184,14 +184,14 @@ extension DatabaseBackend {
     package var orphans: OrphanExport? { nil }
     package func logAbandoned(_ export: OrphanExport) {}
     package var comparison: (any DataVerificationBackend)? { nil }
-    package var jobDatabase: (any BackupRestoreDatabase)? { nil }
+    package var jobDatabase: (any BackupCapableDatabase)? { nil }
     package var serverRepair: (any ServerRepairOperations)? { nil }
     package var siteRepair: (any SiteRepairOperations)? { nil }
 }
 
 /// What backups, restores and imports need from the local database.
 @NodeLoop
-package protocol BackupRestoreDatabase: AnyObject, Sendable {
+package protocol BackupCapableDatabase: AnyObject, Sendable {
     var isPrimary: Bool { get }
     /// The agent's own login.
     var login: SQLConfiguration { get }

@@ -7,7 +7,7 @@ import Replication
 
 /// Passes changes of leadership from Raft to the backend, and runs planned switchovers.
 @NodeLoop
-package final class LeadershipCoordinator: NodeComponent, LeadershipControl {
+package final class LeadershipCoordinator: NodeComponent, LeaderCandidacy {
     package let environment: NodeEnvironment
     package let consensus: Consensus
     package let drain: ProxyDrain

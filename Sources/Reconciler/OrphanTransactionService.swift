@@ -14,7 +14,7 @@ import Replication
 package final class OrphanTransactionService: NodeComponent {
     package let environment: NodeEnvironment
     private let backend: any DatabaseBackend
-    private lazy var intake = OrphanTransactionReceiver(clock: clock)
+    private lazy var intake = OrphanApplyReceiver(clock: clock)
     private var isBusy = false
     private lazy var rejoining = jobs.makeJob("rejoin")
 

@@ -31,7 +31,7 @@ extension RoleActionExecutor {
 
 /// What a ``RoleReconciler`` needs from consensus.
 @NodeLoop
-package protocol LeadershipControl: AnyObject, Sendable {
+package protocol LeaderCandidacy: AnyObject, Sendable {
     /// Whether Raft may elect this node as a leader that serves clients.
     var mayLead: Bool { get set }
     func resign(_ reason: String)
@@ -44,14 +44,14 @@ package final class RoleReconciler<Machine: RoleMachine> {
     package private(set) var machine: Machine
     /// The backend that performs the actions. It owns this reconciler, and sets itself here before any event.
     package weak var executor: (any RoleActionExecutor<Machine>)?
-    private let leadership: any LeadershipControl
+    private let leadership: any LeaderCandidacy
     private let logger: Logger
     private var action: Task<Void, Never>?
     private var raftLeadership: LocalLeadershipState?
     /// Whether the state machine considers the database fit to be the primary.
     private var canLead = false
 
-    package init(_ machine: Machine, leadership: any LeadershipControl, logger: Logger) {
+    package init(_ machine: Machine, leadership: any LeaderCandidacy, logger: Logger) {
         self.machine = machine
         self.leadership = leadership
         self.logger = logger

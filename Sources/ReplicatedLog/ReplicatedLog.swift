@@ -49,13 +49,13 @@ public final class ReplicatedLog {
         public var pump: [NodeNumber] = []
         /// The new commit index, if it advanced.
         public var committed: LSN?
-        public var notices: [RaftNotice] = []
+        public var notices: [RaftOperatorNotice] = []
         /// Whether entries were queued for writing. If so, the caller must call ``Log/wake()``.
         public var hasUnwritten = false
     }
 
     /// - Parameter codec: The compression for entries that this node proposes.
-    public init(_ stored: OpenedRaftLog, timing: RaftConfiguration, codec: CompressionCodec, now: Instant)
+    public init(_ stored: OpenedRaftLog, timing: RaftSettings, codec: CompressionCodec, now: Instant)
         throws(WALError)
     {
         var timing = timing

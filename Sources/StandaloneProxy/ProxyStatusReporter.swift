@@ -17,7 +17,7 @@ package struct ProxyStatusReporter: ProxyStatusProvider {
         self.tls = tls
     }
 
-    package func health() async -> HealthCheckResult {
+    package func health() async -> NodeRoleHealth {
         let view = proxy.view
         guard view.leader == nil, view.replicas.isEmpty else { return .ok }
         return .failing(reason: view.reason)

@@ -64,7 +64,7 @@ package final class ProxyTopologyPoller: Service {
         (discovered, discoveries) = AsyncStream.makeStream(
             of: String.self, bufferingPolicy: .bufferingOldest(ProxyRoutingTable.membersMax))
         let usesTLS = configuration.api.tls || configuration.api.tlsCA != nil
-        discover(proxy.members.map { usesTLS ? APIAddress.url($0, tls: true) : $0 })
+        discover(proxy.members.map { usesTLS ? APIBaseURL.url($0, tls: true) : $0 })
     }
 
     /// The known members, and whether their APIs respond.
@@ -112,7 +112,7 @@ package final class ProxyTopologyPoller: Service {
         let headers = ["accept": "application/json", "authorization": token.map { "Bearer \($0)" }]
         let path = "/cluster/route?proxy=\(id)&drained=\(await completedDrain() ?? 0)"
         let (answer, body) = try await client.call(
-            AgentHTTPClient.Request("GET", path, headers: headers), at: .url(APIAddress.url(member)),
+            AgentHTTPClient.Request("GET", path, headers: headers), at: .url(APIBaseURL.url(member)),
             timeout: Self.timeout, bytesMax: Self.answerBytesMax)
         switch answer.status {
         case .ok: return try JSONDecoder().decode(NodeRoutingInfo.self, from: Data(body.readableBytesView))

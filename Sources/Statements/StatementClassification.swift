@@ -114,7 +114,7 @@ public struct StatementClassification: Equatable, Sendable {
 }
 
 /// A statement's unquoted words, parameter count and classification.
-public struct SQLText {
+public struct TokenizedStatement {
     public let summary: StatementClassification
     /// The statement's words in upper case and in order, without quoted names and strings.
     public private(set) var words: [String] = []

@@ -30,7 +30,7 @@ enum SchemaDefinitionQueries {
     ].sorted { $0.value < $1.value }
 
     static func accounts(except users: [String]) -> [Select] {
-        let owner = SystemTable.accountOwner
+        let owner = MySQLSchemaTable.accountOwner
         let names = users.map(TableNameRange.literal)
         let condition = names.isEmpty ? "TRUE" : "User NOT IN (\(names.joined(separator: ", ")))"
         func part(_ name: String, _ text: String, _ table: String, _ more: String = "TRUE") -> Select {
@@ -67,7 +67,7 @@ enum SchemaDefinitionQueries {
                 "'proxy for ', Proxied_user, '@', Proxied_host",
                 "IF(With_grant, 'granted with GRANT OPTION', 'granted')", "proxies_priv", "Proxied_user <> ''"),
             (
-                SystemTable.serverOwner,
+                MySQLSchemaTable.serverOwner,
                 "CONCAT_WS(' ', Wrapper, Host, Port, Socket, Db, Username, LEFT(MD5(Password), 12), Owner)",
                 "mysql.servers"
             ),
@@ -80,7 +80,7 @@ enum SchemaDefinitionQueries {
 
     static let routines: [Select] = [
         (
-            SystemTable.routineOwner,
+            MySQLSchemaTable.routineOwner,
             """
             CONCAT_WS('\\n', definer, security_type, sql_data_access, is_deterministic, language, sql_mode, \(charsets), \
             comment, aggregate, CONVERT(param_list USING utf8mb4), CONVERT(returns USING utf8mb4), \
@@ -88,7 +88,7 @@ enum SchemaDefinitionQueries {
             """, "mysql.proc WHERE db NOT IN ('mysql', 'sys')"
         ),
         (
-            SystemTable.eventOwner,
+            MySQLSchemaTable.eventOwner,
             """
             CONCAT_WS('\\n', definer, execute_at, interval_value, interval_field, starts, ends, on_completion, sql_mode, \
             comment, time_zone, \(charsets), CONVERT(body_utf8 USING utf8mb4))

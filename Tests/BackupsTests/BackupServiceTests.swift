@@ -126,7 +126,7 @@ import WANLink
     }
 }
 
-@NodeLoop private final class FakeJobDatabase: BackupRestoreDatabase {
+@NodeLoop private final class FakeJobDatabase: BackupCapableDatabase {
     let isPrimary = true
     let isFitForBackup = true
     let login = SQLConfiguration(address: .unix("/nonexistent"), user: "", password: "")

@@ -14,7 +14,7 @@ import Testing
         init() { take(role.begin()) }
 
         mutating func on(_ event: DatabaseRoleInput) { take(role.handle(event)) }
-        mutating func finish(_ outcome: DatabaseActionResult = .done) {
+        mutating func finish(_ outcome: RoleActionResult = .done) {
             guard let current else { return }
             self.current = nil
             on(.finished(current.id, outcome))

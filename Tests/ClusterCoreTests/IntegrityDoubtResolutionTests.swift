@@ -2,8 +2,8 @@ import ClusterCore
 import Testing
 
 @Suite struct IntegrityDoubtResolutionTests {
-    private func resolve(_ doubts: DataIntegrityRisk?..., offline: Set<UInt16> = []) -> SuspectDatabasePolicy {
-        SuspectDatabasePolicy(
+    private func resolve(_ doubts: DataIntegrityRisk?..., offline: Set<UInt16> = []) -> DatabaseTrustDecision {
+        DatabaseTrustDecision(
             zip(UInt16(1)..., doubts).map {
                 .init(number: NodeNumber($0), doubt: $1, applied: LSN(UInt64($0)), isOnline: !offline.contains($0))
             })
@@ -31,7 +31,7 @@ import Testing
 
 @Suite struct StallDetectorTests {
     @Test func onlyOneOperationThatWaitsWithoutAnyProgressCounts() {
-        var detector = StallDetector()
+        var detector = OperationStallDetector()
         let checks: [(UInt64?, Bool)] = [
             (nil, false), (nil, false), (1, false), (1, false), (1, false), (1, true), (1, false), (2, false),
         ]

@@ -25,8 +25,8 @@ struct MembershipTests {
         #expect(candidate.role == .learner && candidate.promoteTo == .voter)
         #expect(try candidate.changing(to: .learner) == member(1, .learner))
         #expect(try member(1).changing(to: .voter) == member(1))
-        #expect(throws: RoleChangeRefusal.self) { try member(1, .witness).changing(to: .voter) }
-        #expect(throws: RoleChangeRefusal.self) { try member(1).changing(to: .witness) }
+        #expect(throws: MemberRoleChangeRefusal.self) { try member(1, .witness).changing(to: .voter) }
+        #expect(throws: MemberRoleChangeRefusal.self) { try member(1).changing(to: .witness) }
     }
 
     @Test("One step adds or removes one voter at most")

@@ -22,7 +22,7 @@ package final class FakeServer: DatabaseBackend, RoleActionExecutor {
     package var stalledAt: LSN?
     package var vetoesLeadership = false
     /// Runs before each action. It may throw, or return an outcome in place of the action's.
-    package var onAction: @NodeLoop (DatabaseAction) async throws -> DatabaseActionResult? = { _ in nil }
+    package var onAction: @NodeLoop (DatabaseAction) async throws -> RoleActionResult? = { _ in nil }
     package var onNotice: @NodeLoop (DatabaseNotice) -> Void = { _ in }
 
     package init(_ node: TestNode) {
@@ -42,13 +42,13 @@ package final class FakeServer: DatabaseBackend, RoleActionExecutor {
     package func stepDown(to target: NodeNumber?, abandoning: Bool) { reconciler.handle(.stepDown(target: target)) }
 
     package func willApply(_ effects: DatabaseEffects) {}
-    package func failed(_ action: DatabaseAction, _ error: any Error) -> DatabaseActionResult {
+    package func failed(_ action: DatabaseAction, _ error: any Error) -> RoleActionResult {
         .failed(reason: "\(error)")
     }
     package func report(_ notice: DatabaseNotice) { onNotice(notice) }
     package func handOver(to target: NodeNumber?) { leadership.transfer(to: target) }
 
-    package func perform(_ action: DatabaseAction) async throws -> DatabaseActionResult {
+    package func perform(_ action: DatabaseAction) async throws -> RoleActionResult {
         try await clock.sleep(for: action == .pause ? .seconds(1) : .milliseconds(5))
         if let outcome = try await onAction(action) { return outcome }
         defer { actions.append(action) }

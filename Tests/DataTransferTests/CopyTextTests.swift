@@ -25,7 +25,7 @@ import Testing
 
     @Test func binaryDefaultsBecomeHexadecimal() throws {
         let shown = Array("(`it's` binary(4) DEFAULT '".utf8) + [0xFF] + Array(#"\0''\\' COMMENT 'ä''s')"#.utf8)
-        let text = try CreateTableStatement.text(of: shown) { _ in nil }
+        let text = try ShowCreateTableReader.text(of: shown) { _ in nil }
         #expect(text == "(`it's` binary(4) DEFAULT X'ff00275c' COMMENT 'ä''s')")
     }
 
@@ -38,8 +38,8 @@ import Testing
               KEY `k` (`s`) COMMENT ' DEFAULT ''?'
             )
             """
-        var asked: [CreateTableStatement.Literal] = []
-        let text = try CreateTableStatement.text(of: Array(shown.utf8)) { literal in
+        var asked: [ShowCreateTableReader.Literal] = []
+        let text = try ShowCreateTableReader.text(of: Array(shown.utf8)) { literal in
             asked.append(literal)
             return ["why?", "it's😀", "😁", "😂"][asked.count - 1]
         }

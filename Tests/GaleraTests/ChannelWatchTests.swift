@@ -24,7 +24,7 @@ func instant(seconds: Double) -> Instant { Instant(nanoseconds: UInt64(seconds *
     private let stopped = ReplicaStatusRow(["Slave_IO_Running": "Yes", "Slave_SQL_Running": "No"])
 
     @Test func anApplierThatKeepsStoppingWithoutAnErrorNamesTheWriteSetLimit() {
-        var stops = ReplicaStopTracker()
+        var stops = RepeatedReplicaErrorTracker()
         let node = galeraNode(replicated: "1-101-7")
         let found = (1...3).map { _ in stops.record(stopped, of: node, at: "b1", hasBacklog: true) }
         #expect(found.map(\.isPersistent) == [false, false, true])
@@ -34,7 +34,7 @@ func instant(seconds: Double) -> Instant { Instant(nanoseconds: UInt64(seconds *
     }
 
     @Test func stopsAreHarmlessWithProgressBetweenThemOrWithNothingToApply() {
-        var stops = ReplicaStopTracker()
+        var stops = RepeatedReplicaErrorTracker()
         for sequence in 1...5 {
             let moving = stops.record(
                 stopped, of: galeraNode(replicated: "1-101-\(sequence)"), at: "b1", hasBacklog: true)

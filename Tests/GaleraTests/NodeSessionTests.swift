@@ -20,12 +20,12 @@ import Testing
     private static func openLargeSessions(_ login: SQLConfiguration) throws {
         let observer = try SQLSession(login)
         try observer.query("SET GLOBAL max_allowed_packet = 1048576")
-        let large = try LargePacketSession.open(login)
+        let large = try MaxAllowedPacketConnector.open(login)
         #expect(try large.query("SELECT @@session.max_allowed_packet").scalar == "1073741824")
         #expect(try observer.query("SELECT @@global.max_allowed_packet").scalar == "1048576")
         var failing = login
         failing.initStatements = ["SET nonsense = 1"]
-        #expect(throws: SQLError.self) { try LargePacketSession.open(failing) }
+        #expect(throws: SQLError.self) { try MaxAllowedPacketConnector.open(failing) }
         #expect(try observer.query("SELECT @@global.max_allowed_packet").scalar == "1048576")
     }
 

@@ -55,12 +55,14 @@ import Testing
     }
 
     /// `wolfscale rebuild` gives up as soon as the member reports a failure.
-    @Test func anInterruptedCopyIsRetriedWithAnotherDonorWithoutReportingFailure() async throws {
+    @Test(arguments: [false, true])
+    func anInterruptedCopyIsRetriedAndReportedOnlyIfItsDonorWasNamed(isNamed: Bool) async throws {
         try await withMembers { leader, member, other in
             other.copyFailure = "the donor's database is changing its role"
-            try leader.requestRebuild(of: member, from: other)
+            try leader.requestRebuild(of: member, from: isNamed ? other : nil)
             try await member.finishAttempt()
-            #expect(member.replacements == 0 && member.rebuild.progress?.failure == nil)
+            #expect(member.replacements == 0)
+            #expect((member.rebuild.progress?.failure != nil) == isNamed)
             try await member.finishAttempt()
             #expect(member.replacements == 1 && other.copiesSent == 1 && leader.copiesSent == 1)
         }

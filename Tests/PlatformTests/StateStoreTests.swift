@@ -89,7 +89,7 @@ import Testing
         #expect(try store.events(last: 9).map(\.details) == [["from": "1"]])
         #expect(
             MemberCertificateRevoker(
-                history: NodeHistoryRecorder(store, logger: Logger(label: "test")), logger: Logger(label: "test")
+                history: NodeEventAndStateWriter(store, logger: Logger(label: "test")), logger: Logger(label: "test")
             ).all.keys.sorted() == ["db3"])
         let new = try NodeStateStore(path: folder + "/new.sqlite")
         try new.forgetPreviousLog()

@@ -30,8 +30,8 @@ import Testing
 
     func willBecomeIneligible() { eligibilityWhenNotified.append(server.cluster.mayLead) }
     func willApply(_ effects: DatabaseEffects) {}
-    func perform(_ action: DatabaseAction) async throws -> DatabaseActionResult { try await server.perform(action) }
-    func failed(_ action: DatabaseAction, _ error: any Error) -> DatabaseActionResult { server.failed(action, error) }
+    func perform(_ action: DatabaseAction) async throws -> RoleActionResult { try await server.perform(action) }
+    func failed(_ action: DatabaseAction, _ error: any Error) -> RoleActionResult { server.failed(action, error) }
     func report(_ notice: DatabaseNotice) {}
     func handOver(to target: NodeNumber?) {}
 }

@@ -127,7 +127,7 @@ import WANLink
                 [.transaction(GTID(domain: 0, server: 1, sequence: lsn), events: ByteBuffer(repeating: 1, count: 9))],
                 first: LSN(lsn), term: Term(1), codec: .none)
         }
-        var feed = PeerSendState()
+        var feed = PeerReplicationProgress()
         let size = UInt64(try batch(1).bytes.readableBytes)
         feed.sent(try [batch(1), batch(2)])
         feed.sent(try [batch(2), batch(3)])

@@ -90,8 +90,8 @@ import Testing
     }
 
     @Test func theLeadersRowsAreLoggedInAFormThatChangesNothingThere() throws {
-        let table = try #require(SystemTable.tables(of: "account o'b@%").first { $0.name == "roles_mapping" })
-        let owner = SystemTable.accountOwner
+        let table = try #require(MySQLSchemaTable.tables(of: "account o'b@%").first { $0.name == "roles_mapping" })
+        let owner = MySQLSchemaTable.accountOwner
         // With an index that finds nothing, the server would log nothing.
         #expect(table.deletion(of: "account o'b@%", except: []).hasSuffix("WHERE \(owner) = 'account o''b@%'"))
         #expect(
@@ -101,8 +101,8 @@ import Testing
             table.insertion(["X'25', X'61', X'72', X'59'"]).hasSuffix(
                 "VALUES (X'25', X'61', X'72', X'59') ON DUPLICATE KEY UPDATE Admin_option = VALUES(Admin_option)"))
         // An event that runs at the leader does not at followers.
-        let event = try #require(SystemTable.tables(of: "event shop.e").first)
+        let event = try #require(MySQLSchemaTable.tables(of: "event shop.e").first)
         #expect(event.select.contains("'SLAVESIDE_DISABLED'") && !event.insertion([""]).contains("status = VALUES"))
-        #expect(!SystemTable.holds("table shop.t") && SystemTable.holds("package body shop.p"))
+        #expect(!MySQLSchemaTable.holds("table shop.t") && MySQLSchemaTable.holds("package body shop.p"))
     }
 }

@@ -46,9 +46,10 @@ import Testing
                         mayLead: flag())),
                 .timeoutNow(TimeoutNow(term: term())),
                 .standby(
-                    LogForwardingMessage(term: term(), .order(feeder: flag() ? NodeNumber(1_023) : nil, commit: lsn()))),
-                .standby(LogForwardingMessage(term: term(), .answer(isFed: flag()))),
-                .standby(LogForwardingMessage(term: term(), .fetch(after: lsn(), restarts: flag()))),
+                    LogForwardingControlMessage(
+                        term: term(), .order(feeder: flag() ? NodeNumber(1_023) : nil, commit: lsn()))),
+                .standby(LogForwardingControlMessage(term: term(), .answer(isFed: flag()))),
+                .standby(LogForwardingControlMessage(term: term(), .fetch(after: lsn(), restarts: flag()))),
             ]
         }
 

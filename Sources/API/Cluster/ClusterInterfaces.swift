@@ -5,10 +5,10 @@ import Probes
 
 /// The node and cluster state that the HTTP API reads. Every method but ``waitForWrite(gtid:)`` must return at once,
 /// from what the agent already knows.
-public protocol ClusterStateProvider: Sendable {
+public protocol APIClusterStateProvider: Sendable {
     func status() async -> NodeStatus
     func cluster() async -> ClusterStatus
-    func health() async -> HealthCheckResult
+    func health() async -> NodeRoleHealth
     /// Up to `limit` recent cluster events, newest first.
     func events(limit: Int) async -> [ClusterEventRecord]
     /// The health of each Galera node. Empty unless this node is part of a Galera bridge.
@@ -79,7 +79,7 @@ public enum AdminAPIOperation: Sendable {
     case addMember(AddMemberRequest)
     case removeMember(id: String)
     /// Returns when the role change is committed. A promoted learner votes once it has caught up.
-    case changeRole(id: String, RoleChangeRequest)
+    case changeRole(id: String, MemberRoleChangeRequest)
     /// Transfers leadership to the requested member or to the best candidate. Returns when the new leader is known.
     case switchover(SwitchoverRequest)
     /// Starts replacing a member's database with a copy of another member's. Returns when the member has been notified.

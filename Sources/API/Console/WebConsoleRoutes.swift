@@ -78,7 +78,7 @@ actor WebConsoleFeed: Service {
     static let pointsMax = 360
     static let listenersMax = 500
 
-    private let cluster: any ClusterStateProvider
+    private let cluster: any APIClusterStateProvider
     private let logger: Logger
     private var listeners: [AsyncStream<ByteBuffer>.Continuation] = []
     private var points: [WebConsoleChartPoint] = []
@@ -87,7 +87,7 @@ actor WebConsoleFeed: Service {
     private var counters: [ClusterTrafficSample] = []
     private var last: (snapshot: WebConsoleSnapshot, event: ByteBuffer)?
 
-    init(cluster: any ClusterStateProvider, logger: Logger) {
+    init(cluster: any APIClusterStateProvider, logger: Logger) {
         self.cluster = cluster
         self.logger = logger
     }

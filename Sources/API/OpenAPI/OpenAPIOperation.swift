@@ -237,7 +237,7 @@ extension OpenAPIOperation {
         OpenAPIOperation(
             method: "POST", path: "/bridge/retry", access: .administer,
             summary: "Resume this node's stopped bridge site",
-            body: "BridgeRetryResult", needsBody: false, response: "BridgeRetryResult",
+            body: "BridgeRetry", needsBody: false, response: "BridgeRetryResult",
             errorCodes: [409, 413, 415, 503]),
         OpenAPIOperation(
             method: "GET", path: "/bridge/reload", access: .status,

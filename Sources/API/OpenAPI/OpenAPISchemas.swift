@@ -154,7 +154,7 @@ enum OpenAPISchemas {
             "behind_seconds":{"type":"number"},"failure":{"type":"string"},
             "notes":{"type":"array","items":{"type":"string"}}}},
         "Rebuild": {"type":"object","properties":{"from":{"type":"string"},"rate_mb":{"type":"number"}}},
-        "BridgeRetryResult": {"type":"object","properties":{"accept_orphans":{"type":"boolean"}}},
+        "BridgeRetry": {"type":"object","properties":{"accept_orphans":{"type":"boolean"}}},
         "SiteReloadRequest": {"type":"object","properties":{"dry_run":{"type":"boolean"}}},
         "SiteReload": {"type":"object","properties":{"state":{"type":"string","enum":["none","running","finished","failed"]},
             "step":{"type":"string"},"copied_bytes":{"type":"integer"},"total_bytes":{"type":"integer"},

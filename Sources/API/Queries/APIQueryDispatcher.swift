@@ -7,10 +7,10 @@ public struct APIQueryDispatcher: Sendable {
     /// The maximum size of a result row. A session buffers one row at a time.
     public static let rowBytesMax = 32 << 20
 
-    let cluster: any ClusterStateProvider
+    let cluster: any APIClusterStateProvider
     let settings: APIReadWriteSettings
 
-    enum QueryDispatch: Sendable {
+    enum DispatchOutcome: Sendable {
         case here(APIQueryHandle)
         case forward(LeaderAPITarget)
     }
@@ -19,7 +19,7 @@ public struct APIQueryDispatcher: Sendable {
     func dispatch(
         _ request: APIQueryRequest, _ format: QueryResponseFormat, integers: JSONBigIntEncoding, wasForwarded: Bool,
         onRunning: @Sendable (APIQueryHandle) -> Void
-    ) async throws(HTTPProblem) -> QueryDispatch {
+    ) async throws(HTTPProblem) -> DispatchOutcome {
         let targets = await cluster.readTargets()
         let consistency = request.consistency(nodeDefault: settings.readConsistency)
         let availability = APIQueryDestination.ReadAvailability(
@@ -46,7 +46,7 @@ public struct APIQueryDispatcher: Sendable {
         }
     }
 
-    private func forward(_ targets: APIReadTargets, _ wasForwarded: Bool) throws(HTTPProblem) -> QueryDispatch {
+    private func forward(_ targets: APIReadTargets, _ wasForwarded: Bool) throws(HTTPProblem) -> DispatchOutcome {
         guard let leader = targets.leader, !wasForwarded else { throw unavailable(targets, wasForwarded) }
         return .forward(leader)
     }

@@ -148,7 +148,7 @@ struct APIQueryExecutor: Sendable {
             }
         }
 
-        private mutating func add(_ row: borrowing SQLBoundRow) throws(SQLError) -> Bool {
+        private mutating func add(_ row: borrowing SQLBinaryResultRow) throws(SQLError) -> Bool {
             run.format.separate(isFirst: rows == 0, &bytes)
             run.encoder.encode(row, to: &bytes)
             run.format.endRow(&bytes)

@@ -70,7 +70,7 @@ struct ReadOnlyStatement: Sendable, Hashable {
 
     init(_ sql: String, parameterCount: Int) throws(HTTPProblem) {
         if let reason = ReadOnlyStatement.refusal(sql, dialect: []) { throw .badRequest(reason) }
-        let text = SQLText(sql, dialect: [])
+        let text = TokenizedStatement(sql, dialect: [])
         guard text.parameterCount == parameterCount else {
             throw .badRequest(
                 "The statement has \(text.parameterCount) '?', and 'params' has \(parameterCount) values.")
@@ -82,7 +82,7 @@ struct ReadOnlyStatement: Sendable, Hashable {
     /// Why `POST /query` rejects `sql`; nil if it is allowed.
     /// - Parameter dialect: The session's SQL dialect, which determines where string literals end.
     static func refusal(_ sql: String, dialect: SQLDialect) -> String? {
-        let text = SQLText(sql, dialect: dialect)
+        let text = TokenizedStatement(sql, dialect: dialect)
         guard let verb = text.firstWord else { return "The field 'sql' holds no statement." }
         guard verbs.contains(verb) else {
             return

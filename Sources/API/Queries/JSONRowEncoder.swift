@@ -60,7 +60,7 @@ struct JSONRowEncoder {
         bytes.writeString(JSONValue.array(described).text)
     }
 
-    func encode(_ row: borrowing SQLBoundRow, to bytes: inout ByteBuffer) {
+    func encode(_ row: borrowing SQLBinaryResultRow, to bytes: inout ByteBuffer) {
         bytes.writeString("[")
         for index in row.columns.indices {
             if index > 0 { bytes.writeString(",") }
@@ -69,7 +69,7 @@ struct JSONRowEncoder {
         bytes.writeString("]")
     }
 
-    private func encode(_ row: borrowing SQLBoundRow, _ index: Int, to bytes: inout ByteBuffer) {
+    private func encode(_ row: borrowing SQLBinaryResultRow, _ index: Int, to bytes: inout ByteBuffer) {
         if row.isNull(index) {
             bytes.writeString("null")
             return

@@ -110,11 +110,11 @@ extension HTTPProblem {
         var headers: HTTPFields = [.contentType: "application/problem+json"]
         if let retryAfterSeconds { headers[.retryAfter] = String(retryAfterSeconds) }
         if status == 401 { headers[.wwwAuthenticate] = "Bearer realm=\"wolfscale\"" }
-        return APIResponse.json(self, status: HTTPResponse.Status(code: status), headers: headers)
+        return JSONResponseBuilder.json(self, status: HTTPResponse.Status(code: status), headers: headers)
     }
 }
 
-enum APIResponse {
+enum JSONResponseBuilder {
     /// A JSON response with sorted keys, so that responses are easy to read and compare.
     static func json(
         _ value: some Encodable, status: HTTPResponse.Status = .ok, headers: HTTPFields = [:]

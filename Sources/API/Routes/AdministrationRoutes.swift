@@ -103,7 +103,7 @@ struct AdministrationRoutes {
             try validate(command)
             do throws(AdministrationError) {
                 let result = try await administration.perform(command)
-                return APIResponse.json(result)
+                return JSONResponseBuilder.json(result)
             } catch {
                 guard case .notLeader(let target?) = error else { throw HTTPProblem(error) }
                 return try await forward(request, body: body, to: target)

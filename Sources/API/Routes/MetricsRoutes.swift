@@ -4,7 +4,7 @@ import Synchronization
 
 /// `GET /metrics`, for Prometheus.
 struct MetricsRoutes {
-    let cluster: any ClusterStateProvider
+    let cluster: any APIClusterStateProvider
     let metrics: APIMetrics
     let tokens: LockedAPITokenRegistry
 

@@ -6,12 +6,12 @@ import Hummingbird
 struct StatusRoutes {
     static let eventsMax = 1000
 
-    let cluster: any ClusterStateProvider
+    let cluster: any APIClusterStateProvider
 
     func add(to router: RouterGroup<APIRequestContext>) {
-        router.get("/status") { _, _ in APIResponse.json(await cluster.status()) }
-        router.get("/cluster") { _, _ in APIResponse.json(await cluster.cluster()) }
-        router.get("/cluster/nodes") { _, _ in APIResponse.json(await cluster.cluster().members) }
+        router.get("/status") { _, _ in JSONResponseBuilder.json(await cluster.status()) }
+        router.get("/cluster") { _, _ in JSONResponseBuilder.json(await cluster.cluster()) }
+        router.get("/cluster/nodes") { _, _ in JSONResponseBuilder.json(await cluster.cluster().members) }
         router.get("/cluster/route") { request, _ in
             let query = request.uri.queryParameters
             if let proxy = query["proxy"].flatMap({ UInt32($0) }) {
@@ -20,7 +20,7 @@ struct StatusRoutes {
             guard let route = await cluster.route() else {
                 throw HTTPProblem(.notFound, status: 404, "This node has no routing information for proxies.")
             }
-            return APIResponse.json(route)
+            return JSONResponseBuilder.json(route)
         }
         router.get("/events") { request, _ in
             var limit = 100
@@ -30,7 +30,7 @@ struct StatusRoutes {
                 }
                 limit = min(number, StatusRoutes.eventsMax)
             }
-            return APIResponse.json(await cluster.events(limit: limit))
+            return JSONResponseBuilder.json(await cluster.events(limit: limit))
         }
     }
 }
@@ -38,7 +38,7 @@ struct StatusRoutes {
 /// `GET /health` and `GET /health/galera`. They need no token, so that load balancers can use them. The reason for a
 /// failure is shown only to callers who may read the status.
 struct HealthRoutes {
-    let cluster: any ClusterStateProvider
+    let cluster: any APIClusterStateProvider
     let policy: APIAccessPolicy
 
     func add(to router: Router<APIRequestContext>) {
@@ -60,16 +60,16 @@ struct HealthRoutes {
                 for index in endpoints.indices { endpoints[index].reason = nil }
             }
             let isHealthy = endpoints.contains(where: \.healthy)
-            return APIResponse.json(endpoints, status: isHealthy ? .ok : .serviceUnavailable)
+            return JSONResponseBuilder.json(endpoints, status: isHealthy ? .ok : .serviceUnavailable)
         }
     }
 
-    static func response(_ health: HealthCheckResult, showsReason: Bool) -> Response {
+    static func response(_ health: NodeRoleHealth, showsReason: Bool) -> Response {
         switch health {
-        case .ok: return APIResponse.json(["status": "ok"])
+        case .ok: return JSONResponseBuilder.json(["status": "ok"])
         case .failing(let reason):
             let body = showsReason ? ["status": "failing", "reason": reason] : ["status": "failing"]
-            return APIResponse.json(body, status: .serviceUnavailable)
+            return JSONResponseBuilder.json(body, status: .serviceUnavailable)
         }
     }
 }

@@ -2,7 +2,7 @@ import Hummingbird
 
 /// `POST /write/{insert,update,delete,ddl,transaction}`. Other nodes forward them to the leader.
 struct WriteAPIRoutes {
-    let cluster: any ClusterStateProvider
+    let cluster: any APIClusterStateProvider
     let intake: HTTPRequestBodyReader
     let executor: APIWriteExecutor
 
@@ -38,14 +38,14 @@ struct WriteAPIRoutes {
         switch reply {
         case .single(var response):
             if integers == .string { response.id = response.id?.asText }
-            return APIResponse.json(response, headers: headers(response.replayed))
+            return JSONResponseBuilder.json(response, headers: headers(response.replayed))
         case .transaction(var response):
             if integers == .string {
                 for index in response.results.indices {
                     response.results[index].id = response.results[index].id?.asText
                 }
             }
-            return APIResponse.json(response, headers: headers(response.replayed))
+            return JSONResponseBuilder.json(response, headers: headers(response.replayed))
         }
     }
 
@@ -58,7 +58,7 @@ struct WriteAPIRoutes {
 struct SnowflakeIDRoutes {
     static let countMax = 10_000
 
-    let cluster: any ClusterStateProvider
+    let cluster: any APIClusterStateProvider
 
     func add(to router: RouterGroup<APIRequestContext>) {
         router.post("/ids") { request, _ in
@@ -75,8 +75,8 @@ struct SnowflakeIDRoutes {
                 throw HTTPProblem.unavailable("No identifiers could be made: \(error)", retryAfterSeconds: 1)
             }
             switch integers {
-            case .number: return APIResponse.json(["ids": ids])
-            case .string: return APIResponse.json(["ids": ids.map { String($0) }])
+            case .number: return JSONResponseBuilder.json(["ids": ids])
+            case .string: return JSONResponseBuilder.json(["ids": ids.map { String($0) }])
             }
         }
     }

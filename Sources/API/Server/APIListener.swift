@@ -75,7 +75,7 @@ public struct APIListenError: Error, Sendable, CustomStringConvertible {
 }
 
 /// HTTP/1.1 over TLS. Each new connection uses the current certificate, so it can be replaced without a restart.
-struct HTTPSChannel: ServerChildChannel {
+struct HTTPSServerChannel: ServerChildChannel {
     typealias Value = HTTP1Channel.Value
 
     let plain: HTTP1Channel
@@ -99,7 +99,7 @@ extension HTTPServerBuilder {
                 configuration: HTTP1Channel.Configuration(
                     additionalChannelHandlers: [ExpectContinueHandler()], idleTimeout: .seconds(120)))
             guard let security else { return plain }
-            return HTTPSChannel(plain: plain, security: security)
+            return HTTPSServerChannel(plain: plain, security: security)
         }
     }
 }
@@ -149,7 +149,7 @@ public struct StandaloneProxyAPI: Service, CustomStringConvertible {
             middleware: AccessMiddleware(policy: policy, permission: .read, audit: APIAuditLog(), limiter: nil))
         reading.get("/status") { [proxy] _, _ in
             let status = await proxy.status()
-            return APIResponse.json(status)
+            return JSONResponseBuilder.json(status)
         }
         reading.get("/metrics") { [proxy] _, _ in MetricsRoutes.response(await proxy.metrics() + metrics.families) }
     }
@@ -158,7 +158,7 @@ public struct StandaloneProxyAPI: Service, CustomStringConvertible {
 /// The state that a standalone proxy exposes through ``StandaloneProxyAPI``. Every method must return at once.
 public protocol ProxyStatusProvider: Sendable {
     /// Reports failure if the proxy has no database to send statements to.
-    func health() async -> HealthCheckResult
+    func health() async -> NodeRoleHealth
     /// The response body of `GET /status`.
     func status() async -> any Encodable & Sendable
     /// The proxy's Prometheus metrics, excluding those of the HTTP API.

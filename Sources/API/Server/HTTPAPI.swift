@@ -7,7 +7,7 @@ import TLS
 /// The HTTP API server. On graceful shutdown it finishes the requests in flight and then returns.
 public struct HTTPAPI: Service, CustomStringConvertible {
     private let listener: APIListener
-    private let cluster: any ClusterStateProvider
+    private let cluster: any APIClusterStateProvider
     private let administration: any ClusterAdministration
     private let consoleFeed: WebConsoleFeed
     public var description: String { listener.description }
@@ -15,7 +15,7 @@ public struct HTTPAPI: Service, CustomStringConvertible {
     /// - Parameter group: The event loops for HTTP connections. Must not be the replication loop.
     /// - Parameter onListening: Called once, with the port that was bound.
     public init(
-        _ configuration: HTTPAPIConfiguration, cluster: any ClusterStateProvider,
+        _ configuration: HTTPAPIConfiguration, cluster: any APIClusterStateProvider,
         administration: any ClusterAdministration, group: any EventLoopGroup, logger: Logger,
         onListening: @escaping @Sendable (_ port: Int) async -> Void = { _ in }
     ) {

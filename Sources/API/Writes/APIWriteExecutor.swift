@@ -4,7 +4,7 @@ import Probes
 
 /// Executes HTTP write requests on the leader's database.
 struct APIWriteExecutor: Sendable {
-    let cluster: any ClusterStateProvider
+    let cluster: any APIClusterStateProvider
     let metadata: PrimaryKeyMetadataCache
     /// How long a client waits for its write. A write that is unconfirmed by then continues without the client.
     let timeout: Duration

@@ -157,7 +157,7 @@ struct IdempotencyCleaner: Sendable {
     /// The pause between two delete batches, so that other writes are not starved.
     static let pause = Duration.milliseconds(50)
 
-    let cluster: any ClusterStateProvider
+    let cluster: any APIClusterStateProvider
     let hours: Int
     let logger: Logger
 

@@ -10,7 +10,7 @@ struct InsertStatementBuilder: Sendable {
         var usedCache: Bool
     }
 
-    let cluster: any ClusterStateProvider
+    let cluster: any APIClusterStateProvider
     let metadata: PrimaryKeyMetadataCache
 
     /// Errors that suggest stale table metadata: unknown column, no such table, and column without a default.

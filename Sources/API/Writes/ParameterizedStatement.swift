@@ -44,7 +44,7 @@ struct DMLStatement: Sendable, Hashable {
 
     init(_ sql: String, parameters: [SQLValue]) throws(HTTPProblem) {
         if let reason = DMLStatement.refusal(sql, dialect: []) { throw .badRequest(reason) }
-        let marks = SQLText(sql, dialect: []).parameterCount
+        let marks = TokenizedStatement(sql, dialect: []).parameterCount
         guard marks == parameters.count else {
             throw .badRequest("The statement has \(marks) '?', and 'params' has \(parameters.count) values.")
         }
@@ -55,7 +55,7 @@ struct DMLStatement: Sendable, Hashable {
     /// Why `POST /write/transaction` rejects `sql`; nil if it is allowed.
     /// - Parameter dialect: The session's SQL dialect, which determines where string literals end.
     static func refusal(_ sql: String, dialect: SQLDialect) -> String? {
-        let text = SQLText(sql, dialect: dialect)
+        let text = TokenizedStatement(sql, dialect: dialect)
         guard let verb = text.firstWord else { return "The field 'sql' holds no statement." }
         if let reason = reasons[verb] { return "\(verb) is not possible here: \(reason)." }
         guard verbs.contains(verb) else {

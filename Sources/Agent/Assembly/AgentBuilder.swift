@@ -152,7 +152,7 @@ extension AgentBuilder {
         let (writes, queries) = try makePools()
         return HTTPAPI(
             settings,
-            cluster: NodeStateProvider(node: node, pool: writes, queries: queries, secret: secret, proxy: proxy),
+            cluster: NodeAPIAdapter(node: node, pool: writes, queries: queries, secret: secret, proxy: proxy),
             administration: AdminAPIHandler(node: node, secret: secret),
             group: MultiThreadedEventLoopGroup.singleton, logger: logger
         ) { _ in readiness.reached(.api) }
@@ -184,7 +184,7 @@ extension AgentBuilder {
             database: { [weak node] in if let ownDatabase { ownDatabase } else { await node?.backend.administration } },
             waitUntilApplied: { [weak node] in await node?.learnAccounts() },
             elsewhere: { [weak node] user in try await node?.leadersAccounts(named: user) ?? [] })
-        var settings = try ProxySettings.make(
+        var settings = try ProxyConfigurationFactory.make(
             configuration, tls: node.credentials.tls, number: node.environment.identity.number.rawValue)
         settings.journal = await node.history.accessLog
         let proxy = MySQLProxy(

@@ -92,7 +92,7 @@ package func runStandaloneProxy(configuration: Configuration) async throws {
     await tls.register(with: reloader)
     await reloader.start(on: jobs)
     // The proxy's number appears only in connection IDs. A high one avoids those of members, which start at 1.
-    var settings = try ProxySettings.make(configuration, tls: tls, number: UInt16.random(in: 512...1_023))
+    var settings = try ProxyConfigurationFactory.make(configuration, tls: tls, number: UInt16.random(in: 512...1_023))
     settings.resolvesLoopback = false
     let accounts = try StandaloneProxyAccounts(configuration)
     let readiness = ServiceReadiness(awaiting: configuration.standaloneAPI == nil ? [.proxy] : [.proxy, .api]) {

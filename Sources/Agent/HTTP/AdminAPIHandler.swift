@@ -106,7 +106,7 @@ struct AdminAPIHandler: ClusterAdministration {
             )
         }
         let changed: Member
-        do throws(RoleChangeRefusal) { changed = try member.changing(to: role) } catch {
+        do throws(MemberRoleChangeRefusal) { changed = try member.changing(to: role) } catch {
             throw .refused(reason: error.reason)
         }
         if !changed.role.votes { try checkRemovable(member) }

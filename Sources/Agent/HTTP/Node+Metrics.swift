@@ -85,7 +85,7 @@ extension Node {
         let members = clusterStatus.members
         return [
             .each(
-                .gauge, "wolfscale_members", "Members by state, as this node sees them.", MemberState.allCases
+                .gauge, "wolfscale_members", "Members by state, as this node sees them.", MemberHealthState.allCases
             ) { state in (["state": state.rawValue], Double(members.filter { $0.state == state }.count)) },
             .each(
                 .gauge, "wolfscale_member_match_lsn", "Last entry that the member has on disk; on the leader only.",
@@ -172,9 +172,9 @@ extension Node {
         ]
     }
 
-    private func linkMetrics(_ links: [ReplicationLinkStatus]) -> [MetricFamily] {
+    private func linkMetrics(_ links: [MemberLinkStatus]) -> [MetricFamily] {
         func each(
-            _ kind: MetricFamily.Kind, _ name: String, _ help: String, _ value: (ReplicationLinkStatus) -> Double?
+            _ kind: MetricFamily.Kind, _ name: String, _ help: String, _ value: (MemberLinkStatus) -> Double?
         ) -> MetricFamily {
             .each(kind, "wolfscale_link_\(name)", help, links) { link in value(link).map { (["peer": link.peer], $0) } }
         }
@@ -182,7 +182,7 @@ extension Node {
             each(.gauge, "up", "1 while connected.") { $0.state == .down ? 0 : 1 },
             .each(
                 .gauge, "wolfscale_link_state", "1 for the current state of the link.",
-                links.flatMap { link in ReplicationLinkStatus.State.allCases.map { (link, $0) } }
+                links.flatMap { link in MemberLinkStatus.State.allCases.map { (link, $0) } }
             ) { (["peer": $0.0.peer, "state": $0.1.rawValue], $0.0.state == $0.1 ? 1 : 0) },
             each(.gauge, "rtt_seconds", "Round trip.") { $0.rttMS.map { $0 / 1_000 } },
             each(.counter, "sent_raw_bytes_total", "Bytes sent, before the link's compression.") {

@@ -95,11 +95,11 @@ extension Node: PeerMessengerDelegate {
 
 /// The status of the links to the other members.
 extension Node {
-    var linkRecords: [ReplicationLinkStatus] {
+    var linkRecords: [MemberLinkStatus] {
         let catchUps = flow.catchUps
         return cluster.membership.members.compactMap { member in
             guard let link = peers.linkState(of: member.number) else { return nil }
-            var status = ReplicationLinkStatus(peer: member.id, state: state(of: link, to: member.number))
+            var status = MemberLinkStatus(peer: member.id, state: state(of: link, to: member.number))
             status.rttMS = link.roundTrip.map { ($0 / .microseconds(1)).rounded() / 1_000 }
             if let level = link.compressionLevel { (status.compression, status.level) = ("zstd", level) }
             (status.congestion, status.congestionRefused) = (link.congestion?.name, link.congestion?.refusal)
@@ -114,7 +114,7 @@ extension Node {
         }
     }
 
-    private func state(of link: PeerLinkStatus, to peer: NodeNumber) -> ReplicationLinkStatus.State {
+    private func state(of link: PeerLinkStatus, to peer: NodeNumber) -> MemberLinkStatus.State {
         if cluster.progress(of: peer)?.state == .needsProvision { return .needsProvision }
         if link.connectedSince == nil { return .down }
         if !link.peerObstacle.isEmpty { return .paused }

@@ -60,7 +60,7 @@ extension Node {
     }
 
     /// The unresolved export of orphans. It is listed until `wolfscale orphans` resolves it, or its folder is removed.
-    var orphanRecords: [OrphanTransactionRecord] {
+    var orphanRecords: [OrphanExportRecord] {
         guard let orphans = backend.orphans, FileManager.default.fileExists(atPath: orphans.directory) else {
             return []
         }
@@ -68,7 +68,7 @@ extension Node {
             return []
         }
         return [
-            OrphanTransactionRecord(
+            OrphanExportRecord(
                 gtids: orphans.gtids, transactions: orphans.count, sqlFile: orphans.directory + "/orphans.sql",
                 exportedAt: orphans.exportedAt)
         ]
@@ -101,7 +101,7 @@ extension Node {
         return warnings
     }
 
-    var health: HealthCheckResult {
+    var health: NodeRoleHealth {
         guard cluster.leader != nil else { return .failing(reason: "no leader is known") }
         if let obstacle = flow.obstacle ?? environment.logDisk.fault { return .failing(reason: obstacle) }
         if cluster.isLeftBehind { return .failing(reason: "the log no longer reaches back to what this node has") }
@@ -181,14 +181,14 @@ extension Node {
         report.logAgeSeconds.map { max($0, report.lagSeconds ?? 0) }
     }
 
-    private var ownState: MemberState {
+    private var ownState: MemberHealthState {
         if cluster.isLeftBehind, backend.state != .rebuilding { return .needsProvision }
         return state(ofDatabase: backend.state, behind: cluster.committed - backend.appliedLSN)
     }
 
     private func state(
         of member: Member, _ progress: PeerProgress?, _ report: ReceivedPeerReport?, _ contact: Duration?
-    ) -> MemberState {
+    ) -> MemberHealthState {
         // A member of a standby site stays a learner by design, so it does not count as joining.
         let isJoining = member.promoteTo != nil && !cluster.membership.isStandbySite(member.site)
         guard let report, let contact, contact < .milliseconds(2_500) else {
@@ -201,7 +201,7 @@ extension Node {
         return state(ofDatabase: report.content.database, behind: cluster.committed - report.content.applied)
     }
 
-    private func state(ofDatabase state: DatabaseServingState, behind: UInt64) -> MemberState {
+    private func state(ofDatabase state: DatabaseServingState, behind: UInt64) -> MemberHealthState {
         switch state {
         case .diverged, .faulted: .diverged
         case .provisioning: .needsProvision

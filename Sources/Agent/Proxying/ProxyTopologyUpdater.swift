@@ -168,7 +168,7 @@ struct DatabaseTunnelDialler: BackendDialler {
 }
 
 /// Derives the proxy's settings from the configuration file.
-enum ProxySettings {
+enum ProxyConfigurationFactory {
     static func make(_ configuration: Configuration, tls: ListenerCertificates, number: UInt16) throws
         -> ProxyConfiguration
     {

@@ -18,7 +18,7 @@ package final class BackupService: NodeComponent {
     package let keys: BackupKeyTracker
     /// The number of failures since the agent started.
     package private(set) var failures: UInt64 = 0
-    let database: any BackupRestoreDatabase
+    let database: any BackupCapableDatabase
     /// Opens the destination, and starts the other jobs when they are due.
     let scheduler: Job
     let archiver: RaftLogArchiver
@@ -42,7 +42,7 @@ package final class BackupService: NodeComponent {
 
     /// Returns nil if no backup destination is configured.
     package init?(
-        _ environment: NodeEnvironment, _ database: any BackupRestoreDatabase, _ coordinator: BackupCoordinator
+        _ environment: NodeEnvironment, _ database: any BackupCapableDatabase, _ coordinator: BackupCoordinator
     ) {
         let settings = environment.configuration.backup
         guard settings.destination != nil, let schedule = BackupSchedule(settings.schedule) else { return nil }

@@ -50,7 +50,7 @@ final class BaseBackupJob: NodeComponent {
     }
 
     /// - Parameter limit: How long a backup that is spooled to the local disk waits for an unreachable destination.
-    func run(_ catalog: BackupCatalog, of database: any BackupRestoreDatabase, retryingFor limit: Duration) async throws
+    func run(_ catalog: BackupCatalog, of database: any BackupCapableDatabase, retryingFor limit: Duration) async throws
         -> BaseBackupMetadata
     {
         defer {

@@ -59,7 +59,7 @@ struct TableRestoreDDLBuilder {
         }
         let kind = item.isSequence ? "SEQUENCE" : "TABLE"
         try session.query("USE \(SQLSession.quoted(source.schema))")
-        let statement = try CreateTableStatement.read(source.quoted, isSequence: item.isSequence, session)
+        let statement = try ShowCreateTableReader.read(source.quoted, isSequence: item.isSequence, session)
         let text = Self.renamed(statement, kind, source.name, name.quoted)
         // Column defaults name sequences with their schema, and the sequences are restored into the new one.
         guard case .schema = request.selection else { return text }

@@ -87,7 +87,7 @@ extension TableName: CustomStringConvertible {
     public var description: String { "\(schema).\(name)" }
 }
 
-extension BackupRestoreDatabase {
+extension BackupCapableDatabase {
     private nonisolated static var restoreUser: String { "wolfscale_restore_" }
     private nonisolated static var restoreSecondsMax: Int { 7 * 86_400 }
 

@@ -37,13 +37,13 @@ struct AdoptedServerOptions {
             let names = [option.name, stem] + Self.optionNames.filter { $0.value == stem }.keys
             if let variable = names.first(where: { old.variables[$0] != nil }) {
                 named.insert(variable)
-            } else if ServerVariableOwner(stem) == .administrator {
+            } else if ManagedVariablePolicy(stem) == .administrator {
                 verbatim.append(option)
-            } else if ServerVariableOwner(stem) != .layout {
+            } else if ManagedVariablePolicy(stem) != .layout {
                 dropped.append(option)
             }
         }
-        pinned = named.filter { isOption($0) && [.administrator, .agentDefault].contains(ServerVariableOwner($0)) }
+        pinned = named.filter { isOption($0) && [.administrator, .agentDefault].contains(ManagedVariablePolicy($0)) }
     }
 
     func isOption(_ variable: String) -> Bool { knownOptions.contains(Self.optionName(of: variable)) }
@@ -107,7 +107,7 @@ struct AdoptedServerOptions {
 }
 
 /// Who decides the value of a variable or option in a managed server.
-enum ServerVariableOwner {
+enum ManagedVariablePolicy {
     case administrator
     /// The agent has its own default, and keeps a value that was set explicitly.
     case agentDefault

@@ -25,7 +25,8 @@ struct AdoptionSettingsComparison {
         var tried = options.pinned
         while true {
             var added = Set(
-                differing(in: trial).keys.filter { ServerVariableOwner($0) == .administrator && options.isOption($0) })
+                differing(in: trial).keys.filter { ManagedVariablePolicy($0) == .administrator && options.isOption($0) }
+            )
             added.subtract(tried)
             guard !added.isEmpty else { break }
             options.pinned.formUnion(added)
@@ -45,7 +46,7 @@ struct AdoptionSettingsComparison {
     /// The variables that differ from the running server's, with the values that they will have on the leader.
     private func differing(in new: MariaDBSettingsSnapshot) -> [String: String] {
         var changed: [String: String] = [:]
-        for name in server.profile.variables.keys where ServerVariableOwner(name) != .layout {
+        for name in server.profile.variables.keys where ManagedVariablePolicy(name) != .layout {
             guard !AdoptionTrialServer.replacedPrefixes.contains(where: name.hasPrefix) else { continue }
             let value = new.variables[name].map { ServerRoleRequirements.correction(of: name, $0) ?? $0 } ?? "unknown"
             if value != options.value(of: name, for: paths) { changed[name] = value }
@@ -53,8 +54,8 @@ struct AdoptionSettingsComparison {
         return changed
     }
 
-    private func describe(_ changed: [String: String], of owners: ServerVariableOwner...) -> [String] {
-        changed.filter { owners.contains(ServerVariableOwner($0.key)) }.sorted(by: <).map { name, value in
+    private func describe(_ changed: [String: String], of owners: ManagedVariablePolicy...) -> [String] {
+        changed.filter { owners.contains(ManagedVariablePolicy($0.key)) }.sorted(by: <).map { name, value in
             guard !name.contains(/filekey|token|_auth$|_password$/) else { return "\(name) changes" }
             let values = [server.profile.variables[name] ?? "", value].map { $0.isEmpty ? "empty" : $0 }
             return "\(name): \(values[0]) becomes \(values[1])"

@@ -31,7 +31,7 @@ struct MembersCommand: AsyncParsableCommand {
         func run() async throws {
             guard let role = Role(rawValue: role) else { throw ValidationError("\(role): voter or learner") }
             let path = LocalAgentClient.path(ofMember: id) + "/role"
-            try await options.show(.post, path, body: RoleChangeRequest(role: role)) {
+            try await options.show(.post, path, body: MemberRoleChangeRequest(role: role)) {
                 (change: MembershipChangeResult) in
                 let member = change.member
                 return member.promoteTo == nil

@@ -85,7 +85,7 @@ enum NodeStatusFormatter {
         return parts.joined(separator: ", ")
     }
 
-    private static func orphans(_ orphans: OrphanTransactionRecord) -> String {
+    private static func orphans(_ orphans: OrphanExportRecord) -> String {
         "\(orphans.gtids) (\(orphans.transactions) \(orphans.transactions == 1 ? "transaction" : "transactions"), "
             + "in \(orphans.sqlFile)): only this host had that. Run `wolfscale orphans show`, then `apply` or `discard`"
     }
@@ -124,7 +124,7 @@ enum NodeStatusFormatter {
 enum PeerLinkStatusFormatter {
     private static let barWidth = 20
 
-    static func line(_ link: ReplicationLinkStatus) -> String {
+    static func line(_ link: MemberLinkStatus) -> String {
         var parts = ["\(link.peer): \(link.state.rawValue)"]
         if let rtt = link.rttMS { parts.append("\(rtt) ms") }
         if link.streams > 1 { parts.append("\(link.streams) streams") }

@@ -4,7 +4,7 @@ import Platform
 
 /// A user of the operating system, for commands that root runs on the agent's behalf.
 struct UnixUser {
-    enum Access: String { case read = "-r", write = "-w" }
+    enum FilePermission: String { case read = "-r", write = "-w" }
 
     /// The user of the packaged service.
     static let service = "wolfscale"
@@ -12,7 +12,7 @@ struct UnixUser {
     let name: String
 
     /// Tests file access by running `test` as this user, so that groups, ACLs and parent folders count.
-    func may(_ access: Access, _ path: String) -> Bool {
+    func may(_ access: FilePermission, _ path: String) -> Bool {
         var command = ["/usr/bin/test", access.rawValue, path]
         if geteuid() == 0, let setpriv = MariaDBExecutable.find("setpriv"), let group = getpwnam(name)?.pointee.pw_gid {
             command = [setpriv, "--reuid=\(name)", "--regid=\(group)", "--init-groups"] + command

@@ -17,7 +17,7 @@ struct UpgradePlan: Equatable, Sendable {
         var id: String
         var role: Role
         var leads: Bool
-        var state: MemberState
+        var state: MemberHealthState
         /// The member's software versions; nil if it does not report them.
         var software: MemberSoftwareVersions?
         var steps: [Step]
@@ -167,7 +167,7 @@ extension MemberSoftwareVersions {
     }
 }
 
-extension MemberState {
+extension MemberHealthState {
     /// Whether a member in this state becomes active without intervention.
     fileprivate var isTransient: Bool {
         switch self {

@@ -28,7 +28,7 @@ public enum BridgeRoleInput: RoleMachineInput, Sendable, Hashable {
 }
 
 public typealias BridgeEffects = RoleMachineEffects<BridgeAction, BridgeNoticeKind>
-public typealias BridgeNotice = RoleHistoryNotice<BridgeNoticeKind>
+public typealias BridgeNotice = RoleEventHistoryEntry<BridgeNoticeKind>
 
 /// What happened to the Galera site. The raw values appear in the event history.
 public enum BridgeNoticeKind: String, Sendable, Hashable {
@@ -77,12 +77,12 @@ public enum BridgeAction: Sendable, Hashable {
 
 public enum BridgeActionResult: Sendable, Hashable {
     case done
-    case compared(SiteLogComparison)
+    case compared(SiteToLogComparison)
     case failed(reason: String)
 }
 
 /// How a site's history relates to the committed log.
-public enum SiteLogComparison: Sendable, Hashable {
+public enum SiteToLogComparison: Sendable, Hashable {
     /// All of the site's transactions are in the log, or can still be captured. `complete` means that the site has the
     /// log through the requested LSN.
     case contained(complete: Bool)

@@ -39,7 +39,7 @@ extension BridgeRoleMachine {
         }
     }
 
-    private mutating func compared(_ comparison: SiteLogComparison, _ id: GaleraNodeID) {
+    private mutating func compared(_ comparison: SiteToLogComparison, _ id: GaleraNodeID) {
         switch comparison {
         case .contained:
             isCompared = true

@@ -10,7 +10,7 @@
 /// - B6: A site that lost captured transactions takes no writes, because they would reuse those GTIDs.
 ///
 /// ``SiteWriteLease`` keeps B7: with automatic failover, two sites are never writable at once.
-public struct BridgeRoleMachine: RoleMachine, RoleTransitionHelpers, Hashable {
+public struct BridgeRoleMachine: RoleMachine, EffectBufferingRoleMachine, Hashable {
     public internal(set) var state = BridgeRoleState.waiting
     public private(set) var leadership: LocalLeadershipState = .unknown(term: .zero)
     /// Whether this agent allows the site's Galera nodes to take writes.

@@ -104,7 +104,7 @@ public struct SemiSyncCommitGate: Sendable {
 
     public struct Transaction: Sendable, Hashable {
         public var gtid: GTID
-        public var part: CapturedTransactionPart
+        public var part: CapturedPartKind
         /// The binlog position at which the transaction ends.
         public var position: SourceBinlogPosition
         /// Whether the server requested a semi-sync ACK for the transaction.
@@ -112,7 +112,7 @@ public struct SemiSyncCommitGate: Sendable {
         public var bytes: Int
 
         public init(
-            gtid: GTID, part: CapturedTransactionPart, position: SourceBinlogPosition, ackWanted: Bool, bytes: Int
+            gtid: GTID, part: CapturedPartKind, position: SourceBinlogPosition, ackWanted: Bool, bytes: Int
         ) {
             (self.gtid, self.part, self.position) = (gtid, part, position)
             (self.ackWanted, self.bytes) = (ackWanted, bytes)
@@ -251,7 +251,7 @@ public struct SemiSyncCommitGate: Sendable {
 }
 
 /// The kind of item that the binlog capture has read: a whole transaction, a fragment or a marker.
-public enum CapturedTransactionPart: Sendable, Hashable {
+public enum CapturedPartKind: Sendable, Hashable {
     /// A complete transaction.
     case whole
     /// A large transaction comes as `first`, any number of `middle`, `last`, with the same GTID and with nothing between.

@@ -15,7 +15,7 @@ public enum DataIntegrityRisk: String, Codable, Sendable {
 ///
 /// Every member computes this from the members' reports. A database is trusted automatically only when all members
 /// report, so all of them arrive at the same one.
-public enum SuspectDatabasePolicy: Equatable, Sendable {
+public enum DatabaseTrustDecision: Equatable, Sendable {
     /// Some database is intact, or may still prove to be. The others are rebuilt from it.
     case awaitCopy
     /// This member's database is accepted as complete. The others are rebuilt from it.

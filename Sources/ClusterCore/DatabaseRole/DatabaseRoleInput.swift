@@ -1,6 +1,6 @@
 public enum DatabaseRoleInput: RoleMachineInput, Sendable, Hashable {
     case leadership(LocalLeadershipState)
-    case finished(UInt64, DatabaseActionResult)
+    case finished(UInt64, RoleActionResult)
     /// The server process exited or hung, without the agent having stopped it.
     case serverLost(reason: String)
     /// The binlog dump connection closed while the server is still running.
@@ -27,11 +27,11 @@ public enum DatabaseRoleInput: RoleMachineInput, Sendable, Hashable {
     case stop
 }
 
-public typealias DatabaseEffects = RoleMachineEffects<DatabaseAction, DatabaseNoticeKind>
-public typealias DatabaseNotice = RoleHistoryNotice<DatabaseNoticeKind>
+public typealias DatabaseEffects = RoleMachineEffects<DatabaseAction, DatabaseHistoryEventKind>
+public typealias DatabaseNotice = RoleEventHistoryEntry<DatabaseHistoryEventKind>
 
 /// What happened to the MariaDB server. The raw values appear in the event history.
-public enum DatabaseNoticeKind: String, Sendable, Hashable {
+public enum DatabaseHistoryEventKind: String, Sendable, Hashable {
     case started, adopted, lost, fenced, following, promoted, promotionFailed, drained, drainFailed, diverged,
         needsProvision, guaranteeBroken, repairing, rebuilding, rebuilt, rebuildFailed, restarting
 }
@@ -72,15 +72,15 @@ public enum DatabaseAction: Sendable, Hashable {
     case pause
 }
 
-public enum DatabaseActionResult: Sendable, Hashable {
+public enum RoleActionResult: Sendable, Hashable {
     case done
-    case started(ServerStartOutcome)
+    case started(ServerStateAtStart)
     case killed
     case inspected(DatabaseLogComparison)
     case failed(reason: String)
 }
 
-public enum ServerStartOutcome: Sendable, Hashable {
+public enum ServerStateAtStart: Sendable, Hashable {
     /// A new, read-only server process has started. Crash recovery has truncated its unacknowledged transactions.
     case fresh
     /// The server was already running, read-only and with semi-sync off.

@@ -6,11 +6,11 @@
 /// - I5: A server in which commits may be waiting is killed, never shut down cleanly.
 /// - I6: The server replicates only after its history is known to be contained in the log.
 /// - I8: The server becomes writable only with everything that the log has committed.
-public struct DatabaseRoleMachine: RoleMachine, RoleTransitionHelpers, Hashable {
+public struct DatabaseRoleMachine: RoleMachine, EffectBufferingRoleMachine, Hashable {
     public internal(set) var state: DatabaseRoleState
     public private(set) var leadership: LocalLeadershipState = .unknown(term: .zero)
 
-    var output = RoleEffectsBuffer<DatabaseAction, DatabaseNoticeKind>()
+    var output = RoleEffectsBuffer<DatabaseAction, DatabaseHistoryEventKind>()
     /// How often an adopted primary has waited for leadership to be known.
     private var adoptedWaits = 0
     /// After this many pauses an adopted primary is fenced. It commits nothing, but its reads grow stale. (I4)
@@ -105,7 +105,7 @@ public struct DatabaseRoleMachine: RoleMachine, RoleTransitionHelpers, Hashable 
 
     // MARK: Outcomes
 
-    private mutating func finished(_ action: DatabaseAction, _ outcome: DatabaseActionResult) {
+    private mutating func finished(_ action: DatabaseAction, _ outcome: RoleActionResult) {
         switch (state, outcome) {
         case (.starting, .started(let start)): started(start)
         case (.starting, .failed(let reason)): startFailed(reason)
@@ -151,7 +151,7 @@ public struct DatabaseRoleMachine: RoleMachine, RoleTransitionHelpers, Hashable 
         }
     }
 
-    private mutating func started(_ outcome: ServerStartOutcome) {
+    private mutating func started(_ outcome: ServerStateAtStart) {
         switch outcome {
         case .fresh, .adoptedReplica:
             note(outcome == .fresh ? .started : .adopted, "read-only, waiting to be compared with the log")
@@ -197,7 +197,7 @@ public struct DatabaseRoleMachine: RoleMachine, RoleTransitionHelpers, Hashable 
     }
 
     private mutating func finishedDraining(
-        _ step: PrimaryDrainStep, _ term: Term, _ target: NodeNumber?, _ outcome: DatabaseActionResult
+        _ step: PrimaryDrainStep, _ term: Term, _ target: NodeNumber?, _ outcome: RoleActionResult
     ) {
         if case .failed(let reason) = outcome {
             note(.drainFailed, reason)

@@ -55,15 +55,15 @@ public struct Member: Sendable, Hashable, Codable {
     }
 }
 
-public struct RoleChangeRefusal: Error, Hashable, Sendable {
+public struct MemberRoleChangeRefusal: Error, Hashable, Sendable {
     public let reason: String
 }
 
 extension Member {
     /// The same member with another role. A voter loses its vote at once; a learner gets one when it has caught up.
-    public func changing(to role: Role) throws(RoleChangeRefusal) -> Member {
+    public func changing(to role: Role) throws(MemberRoleChangeRefusal) -> Member {
         guard self.role != .witness, promoteTo != .witness, role != .witness else {
-            throw RoleChangeRefusal(
+            throw MemberRoleChangeRefusal(
                 reason: "a witness has no database: remove the host, and let it join again with an empty data_dir")
         }
         var changed = self

@@ -9,7 +9,7 @@ extension Raft {
     public var feeder: NodeNumber? { follower.standby.isFed ? follower.standby.feeder : nil }
 
     mutating func receive(
-        _ message: LogForwardingMessage, from peer: NodeNumber, _ now: Instant, _ effects: inout RaftEffects
+        _ message: LogForwardingControlMessage, from peer: NodeNumber, _ now: Instant, _ effects: inout RaftEffects
     ) {
         guard message.term == term else { return }
         switch message.content {
@@ -32,8 +32,9 @@ extension Raft {
         }
     }
 
-    private func send(_ content: LogForwardingMessage.Content, to peer: NodeNumber, _ effects: inout RaftEffects) {
-        effects.send(.standby(LogForwardingMessage(term: term, content)), to: peer)
+    private func send(_ content: LogForwardingControlMessage.Content, to peer: NodeNumber, _ effects: inout RaftEffects)
+    {
+        effects.send(.standby(LogForwardingControlMessage(term: term, content)), to: peer)
     }
 
     // MARK: The leader
@@ -151,7 +152,7 @@ extension Raft {
 }
 
 /// Coordinates log forwarding within a standby site. Older releases do not support these messages.
-public struct LogForwardingMessage: Sendable, Hashable {
+public struct LogForwardingControlMessage: Sendable, Hashable {
     public enum Content: Sendable, Hashable {
         /// From the leader: which member forwards the log at the site, and the commit index.
         case order(feeder: NodeNumber?, commit: LSN)

@@ -23,7 +23,7 @@ public struct Raft: Sendable {
     /// The last LSN that is synced to the local disk.
     public internal(set) var durable: LSN
     public internal(set) var committed: LSN
-    /// The LSN at which locally committed entries conflict with the leader's; see ``RaftNotice/diverged(at:leader:)``.
+    /// The LSN at which locally committed entries conflict with the leader's; see ``RaftOperatorNotice/diverged(at:leader:)``.
     public internal(set) var divergedAt: LSN?
     public internal(set) var mayLead = true
 
@@ -44,7 +44,7 @@ public struct Raft: Sendable {
     /// - Parameter committed: A lower bound of the commit index as of `hardState`'s term; may be zero.
     /// - Parameter now: Counts as contact with a leader, since there may have been one just before the restart.
     public init(
-        configuration: RaftConfiguration, hardState: HardState, log: LogTermMap, memberships: [MembershipRecord],
+        configuration: RaftSettings, hardState: HardState, log: LogTermMap, memberships: [MembershipRecord],
         committed: LSN, now: Instant
     ) {
         node = configuration.node

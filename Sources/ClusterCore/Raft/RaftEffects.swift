@@ -67,7 +67,7 @@ public struct RaftEffects: Sendable, Hashable {
     public var committed: LSN?
 
     /// 8. Notifications for logging, status and the database's state machine, in order.
-    public var notices: [RaftNotice] = []
+    public var notices: [RaftOperatorNotice] = []
 
     public init() {}
 
@@ -77,7 +77,7 @@ public struct RaftEffects: Sendable, Hashable {
         messages.append(OutboundRaftMessage(to: peer, message: message))
     }
 
-    mutating func note(_ notice: RaftNotice) { notices.append(notice) }
+    mutating func note(_ notice: RaftOperatorNotice) { notices.append(notice) }
 }
 
 public struct OutboundRaftMessage: Sendable, Hashable {

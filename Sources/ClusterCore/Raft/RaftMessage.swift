@@ -10,7 +10,7 @@ public enum RaftMessage: Sendable, Hashable {
     case heartbeat(RaftHeartbeat)
     case heartbeatReply(RaftHeartbeatReply)
     case timeoutNow(TimeoutNow)
-    case standby(LogForwardingMessage)
+    case standby(LogForwardingControlMessage)
 
     /// Whether the message is sent on the bulk session rather than the control connection.
     public var isBulk: Bool {

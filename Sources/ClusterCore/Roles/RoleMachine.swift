@@ -25,7 +25,7 @@ public protocol RoleMachineInput: Sendable {
 /// The result of one transition of a ``RoleMachine``. The reconciler applies the effects in the order of declaration.
 public struct RoleMachineEffects<Action: Sendable & Hashable, NoticeKind: Sendable & Hashable>: Sendable, Hashable {
     public typealias Action = Action
-    public typealias Notice = RoleHistoryNotice<NoticeKind>
+    public typealias Notice = RoleEventHistoryEntry<NoticeKind>
 
     /// Whether the nodes of a Galera site may take writes; nil if unchanged, and always for a single server.
     public var site: SiteWritePolicy?
@@ -41,7 +41,7 @@ public struct RoleMachineEffects<Action: Sendable & Hashable, NoticeKind: Sendab
 }
 
 /// An entry for the event history: what happened to the database, and why.
-public struct RoleHistoryNotice<Kind: Sendable & Hashable>: Sendable, Hashable {
+public struct RoleEventHistoryEntry<Kind: Sendable & Hashable>: Sendable, Hashable {
     public typealias Kind = Kind
 
     public var kind: Kind

@@ -69,8 +69,8 @@ extension Configuration {
         return peerBinding.isWildcard ? ProcessInfo.processInfo.hostName : peerBinding.host
     }
 
-    package func raftConfiguration(_ node: NodeNumber) -> RaftConfiguration {
-        RaftConfiguration(
+    package func raftConfiguration(_ node: NodeNumber) -> RaftSettings {
+        RaftSettings(
             node: node, electionTimeoutMin: .milliseconds(cluster.electionTimeoutMinMs),
             electionTimeoutMax: .milliseconds(cluster.electionTimeoutMaxMs),
             heartbeatInterval: .milliseconds(cluster.heartbeatIntervalMs),

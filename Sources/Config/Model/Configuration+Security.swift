@@ -105,7 +105,7 @@ extension Configuration {
 }
 
 /// Turns a member's API address (`host:port`, or `https://host:port` with TLS) into a base URL.
-package enum APIAddress {
+package enum APIBaseURL {
     package static func url(_ address: String, tls: Bool = false) -> String {
         address.contains("://") ? address : (tls ? "https://" : "http://") + address
     }
@@ -115,7 +115,7 @@ extension LeaderAPITarget {
     /// Targets the leader's API, which the membership lists as `host:port`, or as `https://host:port` with `api.tls`.
     package init(_ leader: Member, secret: String) {
         self.init(
-            baseURL: APIAddress.url(leader.api.isEmpty ? leader.address : leader.api), secret: secret,
+            baseURL: APIBaseURL.url(leader.api.isEmpty ? leader.address : leader.api), secret: secret,
             member: leader.number.rawValue)
     }
 }

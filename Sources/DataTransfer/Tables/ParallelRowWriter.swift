@@ -22,7 +22,7 @@ package final class ParallelRowWriter: @unchecked Sendable {
         sessions = try (0..<Self.count).map { _ throws(SQLError) in
             try BulkInsertSession(login, writeOversizedRow: writeOversizedRow)
         }
-        for session in sessions { WorkerThread("rows") { [self] in work(session) } }
+        for session in sessions { OneShotThread("rows") { [self] in work(session) } }
     }
 
     /// Queues an INSERT. Blocks while the queue is full.
@@ -145,14 +145,14 @@ package final class BulkInsertSession: @unchecked Sendable {
     package func close() { session.withLock { $0 }.close() }
 
     private func raisePacketLimit(for statement: [UInt8]) throws(SQLError) {
-        guard statement.count + Self.packetOverheadBytes <= LargePacketSession.packetBytesMax else {
+        guard statement.count + Self.packetOverheadBytes <= MaxAllowedPacketConnector.packetBytesMax else {
             let head = String(decoding: statement.prefix(300).prefix { $0 != UInt8(ascii: "(") }, as: UTF8.self)
             throw SQLError(kind: .client, message: "a row exceeds MariaDB's limit of 1 GiB for a statement: \(head)")
         }
-        let larger = try LargePacketSession.open(login)
+        let larger = try MaxAllowedPacketConnector.open(login)
         close()
         session.withLock { $0 = larger }
-        packetBytesMax = LargePacketSession.packetBytesMax
+        packetBytesMax = MaxAllowedPacketConnector.packetBytesMax
     }
 
     /// `wsrep_max_ws_size` and `wsrep_max_ws_rows` have no error numbers of their own.

@@ -93,7 +93,7 @@ package final class ConsistentReadSession: Sendable {
 
     /// The GTID position of a session's consistent snapshot.
     ///
-    /// - Parameter mayRaisePacketLimit: Whether a ``LargePacketSession`` may be used. `BINLOG_GTID_POS` returns NULL if the file holds
+    /// - Parameter mayRaisePacketLimit: Whether a ``MaxAllowedPacketConnector`` may be used. `BINLOG_GTID_POS` returns NULL if the file holds
     ///   an event above the session's `max_allowed_packet`.
     package static func position(of session: SQLSession, mayRaisePacketLimit: Bool = false) throws(SQLError)
         -> GTIDPosition?
@@ -109,7 +109,7 @@ package final class ConsistentReadSession: Sendable {
         guard mayRaisePacketLimit else { return nil }
         var login = session.configuration
         login.initStatements = [DataCopySessionSettings.statement]
-        let larger = try LargePacketSession.open(login)
+        let larger = try MaxAllowedPacketConnector.open(login)
         defer { larger.close() }
         return try larger.query(query).scalar.flatMap { GTIDPosition($0) }
     }

@@ -40,7 +40,7 @@ extension GaleraBackend: SiteRepairOperations {
     /// abandoned without an export and the administrator's consent. (I19)
     private func adoptNewCluster(acceptingOrphans: Bool) async throws(AdministrationError) {
         do {
-            let found = try await SiteReloadTarget.find(bridge)
+            let found = try await SiteDataReloadTarget.find(bridge)
             guard var known = site.galeraIdentity else {
                 throw AgentError("this agent is not a member of the bridge; run `wolfscale join` first")
             }

@@ -14,7 +14,7 @@ import WANLink
 
 /// The ``DatabaseBackend`` for the Galera cluster at one site of a bridge.
 @NodeLoop
-package final class GaleraBackend: DatabaseBackend, BridgeComponent {
+package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
     package let environment: NodeEnvironment
     let bridge: BridgeActionExecutor
     let verification: CrossSiteDataCheck
@@ -33,8 +33,8 @@ package final class GaleraBackend: DatabaseBackend, BridgeComponent {
         cluster.subscribe { [weak self] in self?.handle($0) }
     }
 
-    package var traits: BackendTraits {
-        var traits = BackendTraits()
+    package var traits: DatabaseBackendTraits {
+        var traits = DatabaseBackendTraits()
         traits.outlivesAgent = true
         traits.rebuildsAutomatically = false
         traits.gatewayRefusal = (
@@ -169,7 +169,7 @@ extension GaleraBackend {
             gtid: site.chosen?.observation?.position.description, writable: site.isWritable)
     }
 
-    package var health: HealthCheckResult {
+    package var health: NodeRoleHealth {
         if let problem = bridge.monitor.problem, !problem.isAlarm, !problem.isBrief {
             return .failing(reason: problem.reason)
         }
@@ -192,8 +192,8 @@ extension GaleraBackend {
         return MemberProblem(reason: problem.reason, action: problem.action, advice: problem.advice)
     }
 
-    package var details: BackendStatusDetails {
-        var details = BackendStatusDetails()
+    package var details: BackendSpecificStatus {
+        var details = BackendSpecificStatus()
         details.missesWrites = bridge.monitor.problem?.isAlarm ?? false
         let otherSites = cluster.others.compactMap { cluster.reports[$0.number]?.content.site }
         details.bridge = BridgeStatus(sites: [siteStatus] + otherSites, links: cluster.others.map(linkStatus))

@@ -19,7 +19,7 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
     private let leadership: LeadershipCoordinator
     private(set) lazy var exporter = SiteOrphanExporter(site)
     private(set) lazy var monitor = SiteMonitor(capture, channel)
-    private(set) lazy var events = ScheduledEventKeeper(site)
+    private(set) lazy var events = ScheduledEventReconciler(site)
     private(set) lazy var switchover = SiteSwitchover(leadership, site.reconciler, site: self)
     private lazy var strayWrites = StandbyWriteDetector(exporter)
     private lazy var measuring = jobs.makeJob("finding the applied position")
@@ -148,7 +148,7 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
 extension BridgeActionExecutor: GaleraSiteDelegate {
     var channelHolder: GaleraNodeID? { channel.holder }
 
-    var neededBinlogs: RequiredBinlogRange? {
+    var neededBinlogs: BinlogRangeNeededByReader? {
         switch site.state {
         case .promoting(.connecting, _), .promoting(.opening, _), .sourcing, .draining:
             (capture.isAttached ? capture.captured : capture.resumePosition).map(site.need)
@@ -186,11 +186,11 @@ extension BridgeActionExecutor: SwitchoverSiteView {
 
 /// A component that works on the site through its ``BridgeActionExecutor``.
 @NodeLoop
-protocol BridgeComponent: GaleraSiteComponent {
+protocol UsesBridgeActionExecutor: GaleraSiteComponent {
     var bridge: BridgeActionExecutor { get }
 }
 
-extension BridgeComponent {
+extension UsesBridgeActionExecutor {
     var site: GaleraSite { bridge.site }
 }
 

@@ -142,7 +142,7 @@ struct SiteCopyReader {
     private func creation(of table: TableCatalogEntry, _ session: SQLSession) throws(SQLError) -> NonTableSchemaObject {
         NonTableSchemaObject(
             name: "table \(table.schema).\(table.name)",
-            statement: try CreateTableStatement.read(table.quoted, isSequence: table.isSequence, session),
+            statement: try ShowCreateTableReader.read(table.quoted, isSequence: table.isSequence, session),
             // The defaults of TIMESTAMP columns were read in UTC.
             settings: ["USE \(SQLSession.quoted(table.schema))", "SET SESSION time_zone = '+00:00'"])
     }

@@ -9,7 +9,7 @@ import WANLink
 
 /// Serves copies of this site's data. Keeps one for each other site, so that it can resume after an outage.
 @NodeLoop
-final class SiteCopyServer: BridgeComponent {
+final class SiteCopyServer: UsesBridgeActionExecutor {
     let bridge: BridgeActionExecutor
     /// The current copies, by the `node.id` of the receiver.
     private var copies: [String: (id: String, spool: TransferSpoolFile)] = [:]
@@ -67,7 +67,7 @@ final class SiteCopyServer: BridgeComponent {
         let free = try DiskSpace(of: directory).availableBytes
         let spool = try TransferSpoolFile(in: directory, unsentBytesMax: free / 2, retainedBytes: Self.inFlightBytesMax)
         copies[id] = (request.id, spool)
-        WorkerThread("site-copy") { [logger, login = endpoint.login] in
+        OneShotThread("site-copy") { [logger, login = endpoint.login] in
             defer { spool.complete() }
             do {
                 try SiteCopyReader(login).run { try spool.append($0.encoded()) }

@@ -17,7 +17,7 @@ final class SiteCopyWriter: Sendable {
         var leftOut: [String] = []
     }
 
-    private let nodes: PerGaleraNodeSQLWriter
+    private let nodes: WsrepOffSQLWriter
     private let administrator: SQLSession
     private let ownUser: String
     private let rows: ParallelRowWriter
@@ -34,7 +34,7 @@ final class SiteCopyWriter: Sendable {
     ///   - node: Where the rows are written, as the agent's account.
     ///   - logins: All nodes of the cluster, for what Galera does not replicate.
     init(to node: SQLConfiguration, of logins: [SQLConfiguration]) throws {
-        let nodes = PerGaleraNodeSQLWriter(logins)
+        let nodes = WsrepOffSQLWriter(logins)
         self.nodes = nodes
         ownUser = node.user
         var login = node
@@ -168,7 +168,7 @@ private struct EOFOnDisconnectSource<Source: BlockingByteReader>: BlockingByteRe
 }
 
 /// Writes what Galera does not replicate to each node of the cluster separately, outside the binary logs.
-private final class PerGaleraNodeSQLWriter: Sendable {
+private final class WsrepOffSQLWriter: Sendable {
     private let logins: [SQLConfiguration]
     private let state = Mutex((rowSessions: [BulkInsertSession](), isClosed: false))
     /// Held while the row sessions are in use.

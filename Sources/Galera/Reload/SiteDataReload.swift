@@ -18,7 +18,7 @@ import Replication
 /// A marker table shows that a reload is unfinished, so that no agent applies the log to half a copy. The reload's own
 /// writes get GTIDs of this cluster, and are recorded as accepted, like accepted orphans.
 @NodeLoop
-final class SiteDataReload: BridgeComponent {
+final class SiteDataReload: UsesBridgeActionExecutor {
     let bridge: BridgeActionExecutor
     private let timeouts: Timeouts
     private let job: Job
@@ -164,9 +164,9 @@ final class SiteDataReload: BridgeComponent {
     }
 
     /// Waits until all nodes are ready, for example after a restart or a state transfer.
-    private func awaitCluster() async throws -> SiteReloadTarget {
+    private func awaitCluster() async throws -> SiteDataReloadTarget {
         while true {
-            do { return try await SiteReloadTarget.find(bridge) } catch let error as ServerControlError {
+            do { return try await SiteDataReloadTarget.find(bridge) } catch let error as ServerControlError {
                 job.step = "waiting: \(error)"
                 try await clock.sleep(for: timeouts.nodePoll)
             }
@@ -174,7 +174,7 @@ final class SiteDataReload: BridgeComponent {
     }
 
     /// The log's last sequence number in this cluster's GTID domain. New transactions must come after it.
-    private func lastOwnSequence(_ target: SiteReloadTarget) async throws -> UInt64 {
+    private func lastOwnSequence(_ target: SiteDataReloadTarget) async throws -> UInt64 {
         try await site.position(through: cluster.last)[target.domain]?.sequence ?? 0
     }
 
@@ -191,7 +191,7 @@ final class SiteDataReload: BridgeComponent {
         return bridge.exporter.latest
     }
 
-    private func exportOrphans(of target: SiteReloadTarget, unless exported: OrphanExport?) async throws
+    private func exportOrphans(of target: SiteDataReloadTarget, unless exported: OrphanExport?) async throws
         -> OrphanExport?
     {
         let endpoint = site.chosen ?? target.endpoint
@@ -222,7 +222,7 @@ final class SiteDataReload: BridgeComponent {
     }
 
     /// Fences a cluster with a new UUID, and exports all that it wrote itself.
-    func exportOwnWrites(of target: SiteReloadTarget) async throws {
+    func exportOwnWrites(of target: SiteDataReloadTarget) async throws {
         try await target.fence()
         let export = try await bridge.exporter.exportOrphans(from: target.endpoint, wasSetBack: true)
         history.record("bridge.retry", "the writes of the new cluster are exported to \(export.directory)")
@@ -292,7 +292,7 @@ final class SiteDataReload: BridgeComponent {
     // MARK: Receiving the copy
 
     /// Receives and writes the copy, reconnecting after each outage. Returns its GTID position.
-    private func fetch(from other: Member, into target: SiteReloadTarget) async throws -> GTIDPosition {
+    private func fetch(from other: Member, into target: SiteDataReloadTarget) async throws -> GTIDPosition {
         let writer = try await BlockingThread.run("site-copy") {
             [login = target.login, nodes = target.nodes] in
             try SiteCopyWriter(to: login, of: nodes)

@@ -14,7 +14,7 @@ import Replication
 @NodeLoop
 final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
     let site: GaleraSite
-    let intake: BinlogIntake
+    let intake: BinlogProposer
     private let batchEntriesMax: Int
     private let flushInterval: Duration
     /// The log size at which the capture pauses until the other members have caught up. (`wal.max_size_mb`)
@@ -36,7 +36,7 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
         flushInterval = .milliseconds(site.configuration.wal.flushIntervalMs)
         pacer = BridgeBatchPacer(delayMax: flushInterval)
         logBytesMax = UInt64(site.configuration.wal.maxSizeMB) << 20
-        intake = BinlogIntake(site.consensus, holdsCommits: false, batchEntriesMax: batchEntriesMax)
+        intake = BinlogProposer(site.consensus, holdsCommits: false, batchEntriesMax: batchEntriesMax)
         intake.onTransactions = { [weak self] in try self?.take($0) }
         intake.onEnd = { site.reconciler.handle(.captureLost(reason: $0)) }
     }
@@ -60,7 +60,7 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
     ///
     /// - Returns: Nil if the capture runs. Otherwise the cluster is behind the log, as after a restore, and the result
     ///   says what it needs.
-    func start(at endpoint: MonitoredGaleraNode) async throws -> SiteLogComparison? {
+    func start(at endpoint: MonitoredGaleraNode) async throws -> SiteToLogComparison? {
         let domain = try site.requireDomain()
         detach()
         let logged = try await site.position(through: cluster.last)

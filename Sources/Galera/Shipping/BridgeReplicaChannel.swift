@@ -24,7 +24,7 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
     var applied = LSN.zero
     /// When the current channel started; nil once it has stopped.
     private var startedAt: ClusterCore.Instant?
-    private(set) var stops = ReplicaStopTracker()
+    private(set) var stops = RepeatedReplicaErrorTracker()
     private var lagTracker: ReplicationLagTracker
 
     private nonisolated static let unreachableNodeDeadline = Duration.milliseconds(300)
@@ -211,7 +211,7 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
 }
 
 /// Distinguishes a replica channel that stopped once from one that keeps stopping at the same transaction.
-struct ReplicaStopTracker {
+struct RepeatedReplicaErrorTracker {
     private var last: (position: GTIDPosition, count: Int, reason: String)?
 
     /// How many errors at one position count as persistent. A certification conflict, or a node that leaves its

@@ -19,7 +19,7 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
 
     func remember(_ seen: GaleraObservation) { highWaterMark.advance(to: seen.position.restricted(to: site.domains)) }
 
-    func compare(_ endpoint: MonitoredGaleraNode, through lsn: LSN) async throws -> SiteLogComparison {
+    func compare(_ endpoint: MonitoredGaleraNode, through lsn: LSN) async throws -> SiteToLogComparison {
         let domain = try site.requireDomain()
         let seen = try await site.observe(endpoint, inSync: true)
         if try await IncompleteReloadMarker.isUnfinished(at: endpoint) {

@@ -50,8 +50,8 @@ extension GaleraSite {
     }
 
     /// The binary logs that a reader needs to resume after `position`.
-    func need(after position: GTIDPosition) -> RequiredBinlogRange {
-        RequiredBinlogRange(after: position, domains: domains.union(position.gtids.map(\.domain)))
+    func need(after position: GTIDPosition) -> BinlogRangeNeededByReader {
+        BinlogRangeNeededByReader(after: position, domains: domains.union(position.gtids.map(\.domain)))
     }
 
     /// How to read a node's binlog as a replica, from the transaction after `start`.

@@ -18,7 +18,7 @@ protocol GaleraSiteDelegate: AnyObject {
     /// The only node that may have the bridge's replica channel.
     var channelHolder: GaleraNodeID? { get }
     /// The transactions that the chosen node must have in its binary logs; nil if the bridge reads none.
-    var neededBinlogs: RequiredBinlogRange? { get }
+    var neededBinlogs: BinlogRangeNeededByReader? { get }
 }
 
 /// A component that works on this agent's ``GaleraSite``.
@@ -39,7 +39,7 @@ final class GaleraSite: NodeComponent {
     let reconciler: RoleReconciler<BridgeRoleMachine>
     let login: SQLLogin
     weak var delegate: (any GaleraSiteDelegate)?
-    private(set) lazy var lease = SiteLeaseKeeper(self)
+    private(set) lazy var lease = SiteWriteLeaseKeeper(self)
     /// Every node ever polled, indexed by ``GaleraNodeID``. Removed nodes keep their slots.
     private(set) var allEndpoints: [MonitoredGaleraNode] = []
     private(set) var choice = GaleraNodeChoice(id: nil, reason: "no endpoint has been probed yet")
@@ -214,7 +214,7 @@ final class GaleraSite: NodeComponent {
 
     // MARK: Choosing a node
 
-    func best(for need: RequiredBinlogRange?) -> GaleraNodeChoice {
+    func best(for need: BinlogRangeNeededByReader?) -> GaleraNodeChoice {
         GaleraNodeChoice.choose(endpoints.map { $0.candidate(for: need) }, current: choice.id, now: clock.now)
     }
 

@@ -69,7 +69,7 @@ final class MonitoredGaleraNode {
     var isWritable: Bool { verdict.isUsable && observation?.isReadOnly == false }
 
     /// - Parameter need: The transactions that must be in the node's binary logs; nil if none are read.
-    func candidate(for need: RequiredBinlogRange?) -> GaleraNodeCandidate {
+    func candidate(for need: BinlogRangeNeededByReader?) -> GaleraNodeCandidate {
         GaleraNodeCandidate(
             id: id, weight: weight, assessment: tracker.assessment, since: tracker.since,
             missing: need?.missing(whenLogsBeginAfter: observation?.binlogStart))

@@ -15,7 +15,7 @@ import Verification
 /// The standby pauses its applier, and the primary opens a snapshot. The standby applies the log exactly through that
 /// snapshot's transaction, opens a snapshot too, and resumes. Then both snapshots are compared. (docs/decisions/0028)
 @NodeLoop
-final class CrossSiteDataCheck: DataVerificationBackend, BridgeComponent {
+final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecutor {
     let bridge: BridgeActionExecutor
     /// Answers the primary site's requests while this site is a standby.
     let standby: StandbyChecksumResponder

@@ -6,7 +6,7 @@ import Replication
 
 /// The standby site's side of a verification: answers with checksums of its snapshot and of its definitions.
 @NodeLoop
-final class StandbyChecksumResponder: BridgeComponent {
+final class StandbyChecksumResponder: UsesBridgeActionExecutor {
     let bridge: BridgeActionExecutor
     private var snapshot: ConsistentReadSession?
     private var release: ScheduledTimer?

@@ -45,7 +45,7 @@ public struct SQLRow: ~Copyable {
 }
 
 /// One row of a streamed result, in the server's binary form; valid only inside the callback that receives it.
-public struct SQLBoundRow: ~Copyable {
+public struct SQLBinaryResultRow: ~Copyable {
     /// The buffer size per value. A longer value is fetched separately once its length is known. Numbers converted to
     /// text must fit at once, because libmariadb rounds them to the buffer.
     private static let slotBytes = 128

@@ -10,7 +10,8 @@ extension SQLSession {
             if let metadata = mysql_stmt_result_metadata(statement) {
                 result.columns = SQLSession.columnNames(of: metadata)
                 mysql_free_result(metadata)
-                let row = SQLBoundRow(result.columns.map { SQLColumn(name: $0, type: "", kind: .text) }, statement)
+                let row = SQLBinaryResultRow(
+                    result.columns.map { SQLColumn(name: $0, type: "", kind: .text) }, statement)
                 guard row.bind() else { throw failure(of: statement, since: began) }
                 while try fetch(statement, since: began) {
                     result.rows.append(row.columns.indices.map { row.text($0) })
@@ -35,7 +36,7 @@ extension SQLSession {
     @discardableResult
     public func rows(
         _ sql: String, _ parameters: [SQLValue], columns: ([SQLColumn]) throws(SQLError) -> Void,
-        row: (borrowing SQLBoundRow) throws(SQLError) -> Bool
+        row: (borrowing SQLBinaryResultRow) throws(SQLError) -> Bool
     ) throws(SQLError) -> Bool {
         try withExecutedStatement(sql, parameters) { statement, began throws(SQLError) in
             guard let metadata = mysql_stmt_result_metadata(statement) else { return false }
@@ -44,7 +45,7 @@ extension SQLSession {
                 described = (0..<Int(mysql_num_fields(metadata))).map { SQLColumn(fields[$0]) }
             }
             mysql_free_result(metadata)
-            let current = SQLBoundRow(described, statement)
+            let current = SQLBinaryResultRow(described, statement)
             guard current.bind() else { throw failure(of: statement, since: began) }
             do throws(SQLError) {
                 try columns(described)

@@ -29,7 +29,7 @@ extension MariaDBBackend: RoleActionExecutor {
         }
     }
 
-    package func perform(_ action: DatabaseAction) async throws -> DatabaseActionResult {
+    package func perform(_ action: DatabaseAction) async throws -> RoleActionResult {
         switch action {
         case .start: return .started(try await driver.start())
         case .kill:
@@ -61,7 +61,7 @@ extension MariaDBBackend: RoleActionExecutor {
         return .done
     }
 
-    package func failed(_ action: DatabaseAction, _ error: any Error) -> DatabaseActionResult {
+    package func failed(_ action: DatabaseAction, _ error: any Error) -> RoleActionResult {
         let reason = error.conciseDescription
         logger.warning("database: \(action) failed: \(reason)")
         if action == .follow { driver.health.followFailure = reason }

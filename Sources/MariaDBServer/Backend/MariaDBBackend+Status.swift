@@ -20,8 +20,8 @@ extension MariaDBBackend {
     }
 
     package var lagSeconds: Double? { cluster.committed <= appliedLSN ? 0 : driver.monitor?.channel?.lagSeconds }
-    package var details: BackendStatusDetails {
-        var details = BackendStatusDetails()
+    package var details: BackendSpecificStatus {
+        var details = BackendSpecificStatus()
         details.isGuaranteeBroken = guaranteeBroken != nil
         details.lockedSeconds = driver.monitor?.lockedSeconds ?? 0
         details.refusesClients = driver.monitor?.observation?.refusesClients == true
@@ -38,7 +38,7 @@ extension MariaDBBackend {
             gtid: driver.monitor?.observation?.position.description, writable: isPrimary)
     }
 
-    package var health: HealthCheckResult {
+    package var health: NodeRoleHealth {
         // Reaching `max_connections` is no failure, or a load balancer would remove the only writable host.
         if let problem = fault { return .failing(reason: problem.reason) }
         return !isPrimary && cluster.isLeader ? .failing(reason: "being promoted") : .ok

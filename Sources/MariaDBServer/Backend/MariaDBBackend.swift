@@ -18,13 +18,13 @@ import WANLink
 
 /// Connects one MariaDB server's role changes, health checks, rebuilds and verifications to the node.
 @NodeLoop
-package final class MariaDBBackend: DatabaseBackend, LocalDatabaseComponent {
+package final class MariaDBBackend: DatabaseBackend, UsesLocalDatabase {
     package let environment: NodeEnvironment
     let database: LocalDatabase
     let driver: MariaDBSupervisor
     let transitions: RoleTransitions
     private let housekeeping: ServerHousekeeping
-    let earlyStart: EarlyReplicaStart
+    let earlyStart: PartialLogReplicaStarter
     let rebuild: ReplicaRebuild
     let copies: PhysicalCopyServer
     let verification: ReplicaVerification
@@ -57,7 +57,7 @@ package final class MariaDBBackend: DatabaseBackend, LocalDatabaseComponent {
                 directory: $0.directory, limit: environment.configuration.stallLimit, logger: environment.logger)
         }
         housekeeping = ServerHousekeeping(database)
-        earlyStart = EarlyReplicaStart(driver)
+        earlyStart = PartialLogReplicaStarter(driver)
         rebuild = ReplicaRebuild(leadership.consensus, driver)
         copies = PhysicalCopyServer(driver)
         verification = ReplicaVerification(driver, permits)
@@ -69,8 +69,8 @@ package final class MariaDBBackend: DatabaseBackend, LocalDatabaseComponent {
         }
     }
 
-    package var traits: BackendTraits {
-        var traits = BackendTraits()
+    package var traits: DatabaseBackendTraits {
+        var traits = DatabaseBackendTraits()
         traits.verifyHours = configuration.database.verifyHours
         return traits
     }
@@ -210,8 +210,8 @@ package final class MariaDBBackend: DatabaseBackend, LocalDatabaseComponent {
     }
 }
 
-extension MariaDBBackend: BackupRestoreDatabase, ServerRepairOperations {
-    package var jobDatabase: (any BackupRestoreDatabase)? { self }
+extension MariaDBBackend: BackupCapableDatabase, ServerRepairOperations {
+    package var jobDatabase: (any BackupCapableDatabase)? { self }
     package var login: SQLConfiguration { server.administration }
     package var runner: SQLRunner? { control?.runner }
     package var versionText: String? { driver.monitor?.observation?.versionText }

@@ -92,7 +92,7 @@ package struct PhysicalCopyReceiver: Sendable {
         -> PhysicalCopyTrailer
     {
         // One sync runs in the background while more data arrives, which bounds the amount of unsynced data.
-        var sync: WorkerThread<Void>?
+        var sync: OneShotThread<Void>?
         var bytes: UInt64 = 0
         var synced: UInt64 = 0
         while true {
@@ -105,7 +105,7 @@ package struct PhysicalCopyReceiver: Sendable {
                 progress(bytes)
                 if bytes - synced > Self.unsyncedBytesMax {
                     try sync?.join()
-                    sync = WorkerThread("copy-sync") { try DurableFile.syncFileSystem(of: directory) }
+                    sync = OneShotThread("copy-sync") { try DurableFile.syncFileSystem(of: directory) }
                     synced = bytes
                 }
             case .end(let end)?:

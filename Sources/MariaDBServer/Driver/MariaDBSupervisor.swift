@@ -7,7 +7,7 @@ import Replication
 
 /// Starts, stops and monitors the local server's process. Rebuilds and verifications reach the database through it.
 @NodeLoop
-final class MariaDBSupervisor: LocalDatabaseComponent, LogApplier {
+final class MariaDBSupervisor: UsesLocalDatabase, AppliedLSNProvider {
     let database: LocalDatabase
     let inspector: GTIDHistoryInspector
     let exporter: OrphanExporter
@@ -36,7 +36,7 @@ final class MariaDBSupervisor: LocalDatabaseComponent, LogApplier {
 
     // MARK: Starting and stopping
 
-    func start() async throws -> ServerStartOutcome {
+    func start() async throws -> ServerStateAtStart {
         isStarting = true
         defer { isStarting = false }
         try await health.readErrorLog()
@@ -178,11 +178,11 @@ final class MariaDBSupervisor: LocalDatabaseComponent, LogApplier {
 
 /// A component that works on the local server through its ``MariaDBSupervisor``.
 @NodeLoop
-protocol SupervisorComponent: LocalDatabaseComponent {
+protocol UsesMariaDBSupervisor: UsesLocalDatabase {
     var driver: MariaDBSupervisor { get }
 }
 
-extension SupervisorComponent {
+extension UsesMariaDBSupervisor {
     var database: LocalDatabase { driver.database }
 }
 
@@ -190,7 +190,7 @@ extension SupervisorComponent {
 ///
 /// Only the complete log can prove that a database has orphans, but a prefix can prove that it has none.
 @NodeLoop
-final class EarlyReplicaStart: SupervisorComponent {
+final class PartialLogReplicaStarter: UsesMariaDBSupervisor {
     let driver: MariaDBSupervisor
     private lazy var job = jobs.makeJob("comparing the database with a partial log")
     private var committed: LSN

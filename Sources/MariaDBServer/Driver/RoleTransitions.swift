@@ -12,7 +12,7 @@ import Replication
 
 /// The steps that promote the local server to primary (I3) and demote it to replica, in the order in which they run.
 @NodeLoop
-final class RoleTransitions: SupervisorComponent {
+final class RoleTransitions: UsesMariaDBSupervisor {
     let driver: MariaDBSupervisor
     private let relayPort: Int
     private let relayCredentials: MariaDBCredentials

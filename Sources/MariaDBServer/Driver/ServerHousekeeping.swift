@@ -10,7 +10,7 @@ import Replication
 
 /// Background jobs for a managed server: rotates its log files, and tracks which MariaDB release is installed.
 @NodeLoop
-final class ServerHousekeeping: LocalDatabaseComponent {
+final class ServerHousekeeping: UsesLocalDatabase {
     let database: LocalDatabase
     /// The versions of the `mariadbd` executable and of the system tables. A package upgrade replaces the executable
     /// while the server runs.

@@ -10,7 +10,7 @@ import Replication
 
 /// Watches a replica's applier for stalls, for client locks that block it, and for writes that bypass it.
 @NodeLoop
-final class ApplierMonitor: LocalDatabaseComponent {
+final class ApplierMonitor: UsesLocalDatabase {
     let database: LocalDatabase
     /// Since when a replica has applied nothing although the log has more.
     private var idleSince: ClusterCore.Instant?

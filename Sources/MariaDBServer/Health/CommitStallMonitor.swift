@@ -11,7 +11,7 @@ import Replication
 /// A long statement, a lock and a wait for the quorum all have other states in the process list, so none of them is a
 /// stall.
 @NodeLoop
-final class CommitStallMonitor: LocalDatabaseComponent {
+final class CommitStallMonitor: UsesLocalDatabase {
     /// The commit that has been in flight for the longest time.
     struct OldestCommit: Sendable {
         var queryID: UInt64
@@ -32,7 +32,7 @@ final class CommitStallMonitor: LocalDatabaseComponent {
     }
 
     let database: LocalDatabase
-    private var detector = StallDetector()
+    private var detector = OperationStallDetector()
     private var last: (sample: OldestCommit?, arrivals: UInt64) = (nil, 0)
     private var unacknowledged: UInt64?
     /// The capture's counters when commits were first seen waiting although the agent owed no ACK.

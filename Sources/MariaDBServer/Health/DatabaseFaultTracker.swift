@@ -10,7 +10,7 @@ import Replication
 
 /// Tracks what is wrong with the database, across server restarts, and triggers the repairs. (I13)
 @NodeLoop
-final class DatabaseFaultTracker: LocalDatabaseComponent {
+final class DatabaseFaultTracker: UsesLocalDatabase {
     private let inspector: GTIDHistoryInspector
     var database: LocalDatabase { inspector.database }
     /// Replaced databases that may hold unlogged writes, as of the last start of the server.

@@ -11,7 +11,7 @@ import Replication
 /// Polls one server process twice a second: whether it responds, how far it has applied the log, whether the replica
 /// channel runs, and whether every commit waited for its quorum.
 @NodeLoop
-final class DatabaseMonitor: LocalDatabaseComponent {
+final class DatabaseMonitor: UsesLocalDatabase {
     private let inspector: GTIDHistoryInspector
     var database: LocalDatabase { inspector.database }
     private let health: DatabaseFaultTracker

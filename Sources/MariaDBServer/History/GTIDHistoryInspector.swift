@@ -12,10 +12,10 @@ import Replication
 /// A database that fails the inspection is in doubt. It is rebuilt from a copy, or trusted if no member has a better
 /// one.
 @NodeLoop
-final class GTIDHistoryInspector: LocalDatabaseComponent {
+final class GTIDHistoryInspector: UsesLocalDatabase {
     let database: LocalDatabase
     private(set) lazy var skips = SkippedTransactionDetector(database)
-    private(set) lazy var recovery = LostChangeRecovery(database)
+    private(set) lazy var recovery = CrashRepairRunner(database)
     let schemas: DDLCrashProtection
     /// The binlog coordinates up to which every transaction is known to be in the log, and a GTID position that the
     /// server had reached by then.

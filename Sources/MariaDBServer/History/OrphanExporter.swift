@@ -11,7 +11,7 @@ import Replication
 
 /// Saves the transactions that a diverged database has and the log lacks, before a copy replaces the database. (I6)
 @NodeLoop
-final class OrphanExporter: LocalDatabaseComponent {
+final class OrphanExporter: UsesLocalDatabase {
     private let inspector: GTIDHistoryInspector
     var database: LocalDatabase { inspector.database }
     var latest: OrphanExport?

@@ -11,7 +11,7 @@ import Replication
 /// `sql_slave_skip_counter`, `gtid_slave_pos` and replication filters leave no trace but a gap in the server's binlog.
 /// The agent searches for one if anyone else has started the channel, or `gtid_slave_pos` is ahead of the binlog.
 @NodeLoop
-final class SkippedTransactionDetector: LocalDatabaseComponent {
+final class SkippedTransactionDetector: UsesLocalDatabase {
     let database: LocalDatabase
     /// The latest replica checkpoint; nil unless the database follows and the agent can read its binlog.
     var replicaCheckpoint: GapFreeReplicaCheckpoint?

@@ -9,7 +9,7 @@ import WANLink
 
 /// Serves copies of this node's database to other members and to backups, one at a time.
 @NodeLoop
-final class PhysicalCopyServer: SupervisorComponent {
+final class PhysicalCopyServer: UsesMariaDBSupervisor {
     let driver: MariaDBSupervisor
     private var donor: PhysicalCopyDonor?
     private let sending: Job

@@ -54,7 +54,7 @@ package final class RebuildPermits: NodeComponent {
             throw .unavailable(reason: "\(id) does not answer; start its agent first", retryAfterSeconds: 5)
         }
         let requestID = UInt32.random(in: 1 ... .max)
-        let options = RebuildOptions(
+        let options = RebuildRequestMessage(
             from: request.from, bytesPerSecondMax: request.rateMB.map { Int($0 * 1_000_000) }, reason: reason,
             id: requestID)
         let message: ByteBuffer

@@ -3,7 +3,7 @@ import ClusterCore
 import Platform
 
 /// The rebuild request that the leader sends to a member.
-struct RebuildOptions: Codable, Sendable, Equatable {
+struct RebuildRequestMessage: Codable, Sendable, Equatable {
     /// The donor's `node.id`; nil leaves the choice to the agent.
     var from: String?
     var bytesPerSecondMax: Int?

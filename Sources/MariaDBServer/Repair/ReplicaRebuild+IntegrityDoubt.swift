@@ -7,8 +7,8 @@ import Replication
 
 /// How the cluster continues when no member has a database that could be copied.
 extension ReplicaRebuild {
-    private var resolution: SuspectDatabasePolicy {
-        SuspectDatabasePolicy(
+    private var resolution: DatabaseTrustDecision {
+        DatabaseTrustDecision(
             cluster.membership.members.filter(\.role.hasDatabase).map { member in
                 guard member.number != identity.number else {
                     return .init(number: member.number, doubt: database.doubt, applied: database.appliedLSN)

@@ -16,7 +16,7 @@ import Synchronization
 final class ReplicaRebuild: NodeComponent {
     let database: any RebuildableDatabase
     /// The pending explicit request for a rebuild; nil once the database is replaced.
-    private(set) var requested: RebuildOptions?
+    private(set) var requested: RebuildRequestMessage?
     /// The id of the last rebuild request that the leader sent, or 0.
     private(set) var lastRequestID: UInt32 = 0
     /// Why a necessary rebuild cannot start.
@@ -60,7 +60,7 @@ final class ReplicaRebuild: NodeComponent {
 
     func request(_ options: ByteBuffer) {
         do {
-            let request = try options.decodeJSON(RebuildOptions.self)
+            let request = try options.decodeJSON(RebuildRequestMessage.self)
             guard request.id != lastRequestID else { return }
             lastRequestID = request.id ?? 0
             accept(request)
@@ -71,11 +71,11 @@ final class ReplicaRebuild: NodeComponent {
     /// Provisions a new member from a copy instead of replaying the log.
     func beginWithCopy() {
         logger.notice("beginning with a copy of the data: that is quicker than the long log")
-        accept(RebuildOptions(reason: "a copy is quicker than the long log", replacesLog: true))
+        accept(RebuildRequestMessage(reason: "a copy is quicker than the long log", replacesLog: true))
     }
 
     /// A new request clears earlier failures and their backoff, because an administrator is waiting.
-    private func accept(_ request: RebuildOptions) {
+    private func accept(_ request: RebuildRequestMessage) {
         (requested, requestedAt, failedAttempts, failedDonors) = (request, clock.now, 0, [])
         transfer.withLock { $0 = nil }
         permit.reset()

@@ -7,15 +7,15 @@ import Platform
 import Replication
 
 /// Protects DDL statements against crashes: syncs the schema files that MariaDB does not, and keeps a
-/// ``DDLCheckpoint`` on the primary. Does nothing for an attached server.
+/// ``DDLIdleCheckpoint`` on the primary. Does nothing for an attached server.
 @NodeLoop
-final class DDLCrashProtection: LocalDatabaseComponent {
+final class DDLCrashProtection: UsesLocalDatabase {
     let database: LocalDatabase
     private lazy var syncJob = jobs.makeJob("schema sync")
     private var fileWatch: SchemaFileSyncWatcher?
     /// The files of all DDL statements through this position are on disk.
     private var synced = GTIDPosition()
-    /// Whether a DDL statement was captured since the last ``DDLCheckpoint``.
+    /// Whether a DDL statement was captured since the last ``DDLIdleCheckpoint``.
     private var hasNewDDL = false
 
     private static let syncPauseMax = Duration.seconds(2)
@@ -64,10 +64,10 @@ final class DDLCrashProtection: LocalDatabaseComponent {
             records.ddlCheckpoint.map { (0..<10_000_000_000).contains(UnsyncedSchemaFiles.now - $0.time) } ?? false
         guard server.schemaFiles != nil, hasNewDDL || !isRecent else { return }
         hasNewDDL = false
-        var checkpoint: DDLCheckpoint?
+        var checkpoint: DDLIdleCheckpoint?
         defer { if checkpoint == nil { hasNewDDL = true } }
         do throws(SQLError) {
-            checkpoint = try await runner.run(DDLCheckpoint.take)
+            checkpoint = try await runner.run(DDLIdleCheckpoint.take)
         } catch {
             // Server errors are tolerated, because a client may have locked `mysql.event`.
             guard error.kind == .server else { throw error }
@@ -82,7 +82,7 @@ final class DDLCrashProtection: LocalDatabaseComponent {
         if let file = try await threads.runIfActive({ try files.traceOfUnsafeDDL(after: checkpoint.time) }) {
             return file
         }
-        let catalog = try await requireControl().runner.run(DDLCheckpoint.readCatalog)
+        let catalog = try await requireControl().runner.run(DDLIdleCheckpoint.readCatalog)
         return catalog == checkpoint.catalog ? nil : "of a database or an event"
     }
 }
@@ -92,14 +92,14 @@ final class DDLCrashProtection: LocalDatabaseComponent {
 /// MariaDB executes some statements before it logs them, and does not undo them after a crash: TRUNCATE TABLE, and
 /// changes of partitions, databases and events. A killed primary that shows traces of one after its last checkpoint may
 /// differ from the log. (I13)
-struct DDLCheckpoint: Codable, Sendable {
+struct DDLIdleCheckpoint: Codable, Sendable {
     /// The time of the checkpoint, in nanoseconds since 1970.
     var time: Int64
     /// A checksum of the databases and events. Dropping them leaves no file that could show it.
     var catalog: String
 
     /// Takes a checkpoint; returns nil while a DDL statement may be running. Blocks.
-    static func take(_ session: SQLSession) throws(SQLError) -> DDLCheckpoint? {
+    static func take(_ session: SQLSession) throws(SQLError) -> DDLIdleCheckpoint? {
         let time = UnsyncedSchemaFiles.now
         let running = """
             SELECT 1 FROM information_schema.PROCESSLIST WHERE ID <> CONNECTION_ID() \
@@ -107,7 +107,7 @@ struct DDLCheckpoint: Codable, Sendable {
             """
         guard try session.query(running).scalar == nil else { return nil }
         let catalog = try readCatalog(session)
-        return try session.query(running).scalar == nil ? DDLCheckpoint(time: time, catalog: catalog) : nil
+        return try session.query(running).scalar == nil ? DDLIdleCheckpoint(time: time, catalog: catalog) : nil
     }
 
     /// Computes the checksum of schemas and events, without the columns that the server updates when it runs an event

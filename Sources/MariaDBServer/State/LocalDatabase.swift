@@ -106,11 +106,11 @@ final class LocalDatabase: NodeComponent {
 
 /// Gives a component short names for the parts of its ``LocalDatabase``.
 @NodeLoop
-protocol LocalDatabaseComponent: NodeComponent {
+protocol UsesLocalDatabase: NodeComponent {
     var database: LocalDatabase { get }
 }
 
-extension LocalDatabaseComponent {
+extension UsesLocalDatabase {
     var environment: NodeEnvironment { database.environment }
     var server: any DatabaseServer { database.server }
     var capture: SemiSyncBinlogCapture { database.capture }

@@ -16,12 +16,12 @@ package final class PersistedDatabaseState: NodeComponent {
     /// The scheduled events that an administrator has disabled. Nil if no leader has reported them yet; a promotion
     /// then enables no event.
     private(set) var disabledEvents: [String]?
-    /// The tables that ``LostTransactionReplay`` is filling, or was filling when it was interrupted.
+    /// The tables that ``CrashRepairReplay`` is filling, or was filling when it was interrupted.
     var halfFilledTables: [TableName] = [] {
         didSet { saveState(halfFilledTables.isEmpty ? nil : halfFilledTables, as: Self.halfFilledKey) }
     }
 
-    enum DataValidityFlag: String, Codable, Sendable {
+    enum UntrustedDataReason: String, Codable, Sendable {
         /// The database was installed empty, and has not followed the log yet.
         case isBlank
         /// The database may hold writes that the log discarded after a forced recovery without this node.
@@ -32,10 +32,10 @@ package final class PersistedDatabaseState: NodeComponent {
     }
 
     /// The flags are cleared when the database is found to match the log, or is replaced.
-    var flags: Set<DataValidityFlag> = [] { didSet { if flags != oldValue { saveState(flags, as: Self.flagsKey) } } }
+    var flags: Set<UntrustedDataReason> = [] { didSet { if flags != oldValue { saveState(flags, as: Self.flagsKey) } } }
 
     /// The latest DDL checkpoint; nil unless the database has been a primary since it was last compared with the log.
-    var ddlCheckpoint: DDLCheckpoint? {
+    var ddlCheckpoint: DDLIdleCheckpoint? {
         didSet { if ddlCheckpoint != nil || oldValue != nil { saveState(ddlCheckpoint, as: Self.ddlCheckpointKey) } }
     }
 

@@ -104,14 +104,14 @@ private enum SchemaDriftRepair {
     /// Whether logging the definition again repairs the difference. Tables and missing databases need a rebuild.
     static func canRepair(_ difference: SchemaAndGrantDefinitions.Difference) -> Bool {
         let object = difference.object
-        if SystemTable.holds(object) || object.hasPrefix("view ") || object.hasPrefix("trigger ") { return true }
+        if MySQLSchemaTable.holds(object) || object.hasPrefix("view ") || object.hasPrefix("trigger ") { return true }
         return object.hasPrefix("database ") && difference.leader != nil && difference.member != nil
     }
 
     /// - Parameter objects: Names as in ``SchemaAndGrantDefinitions``, such as `view shop.totals`.
     static func log(_ objects: [String], _ session: SQLSession) throws(SQLError) {
-        let rows = objects.filter(SystemTable.holds)
-        if !rows.isEmpty { try SystemTable.log(rows, session) }
+        let rows = objects.filter(MySQLSchemaTable.holds)
+        if !rows.isEmpty { try MySQLSchemaTable.log(rows, session) }
         for object in objects {
             let parts = object.split(separator: " ", maxSplits: 1).map(String.init)
             guard parts.count == 2 else { continue }

@@ -15,7 +15,7 @@ import Verification
 
 /// Compares the rows and definitions of a cluster's members while clients write, using ``ReplicatedChecksums``.
 @NodeLoop
-final class ReplicaVerification: DataVerificationBackend, SupervisorComponent {
+final class ReplicaVerification: DataVerificationBackend, UsesMariaDBSupervisor {
     let driver: MariaDBSupervisor
     private let permits: RebuildPermits
     let verifier: DataVerificationRunner

@@ -12,7 +12,7 @@ import Verification
 /// The leader runs a statement that computes a checksum and stores it. The statement is replicated instead of its result, so every member
 /// computes its own. (docs/decisions/0025)
 @NodeLoop
-final class ReplicatedChecksums: SupervisorComponent {
+final class ReplicatedChecksums: UsesMariaDBSupervisor {
     let driver: MariaDBSupervisor
     /// The session for reads. Writes go through ``write(_:)``.
     let runner: SQLRunner
@@ -21,7 +21,7 @@ final class ReplicatedChecksums: SupervisorComponent {
 
     /// Checksum sessions use UTC, so that times are equal on all hosts, and wait only briefly for locks.
     private static let initStatements =
-        SystemTable.initStatements + [
+        MySQLSchemaTable.initStatements + [
             "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ",
             "SET SESSION innodb_lock_wait_timeout = 2, lock_wait_timeout = 2",
         ]

@@ -12,7 +12,7 @@ import Verification
 /// If one account in `GRANT SELECT ON shop.* TO app, ap` does not exist, MariaDB applies the rest, reports an error and
 /// logs nothing. It never logs `CREATE SERVER`. The next leader would then have different privileges.
 @NodeLoop
-final class UnloggedGrantMonitor: SupervisorComponent {
+final class UnloggedGrantMonitor: UsesMariaDBSupervisor {
     let driver: MariaDBSupervisor
     private var runner: SQLRunner?
     private let job: Job
@@ -75,7 +75,7 @@ final class UnloggedGrantMonitor: SupervisorComponent {
         let (scope, before) = (scope, known)
         let found = try await session.run { session throws(SQLError) in
             try session.query("SET SESSION lock_wait_timeout = 1, sql_mode = '', time_zone = '+00:00'")
-            let checksums = try SystemTable.accountChecksums(session)
+            let checksums = try MySQLSchemaTable.accountChecksums(session)
             if let before, before.checksums == checksums { return before }
             return (checksums, try SchemaAndGrantDefinitions.read(session, [scope]))
         }
@@ -98,7 +98,7 @@ final class UnloggedGrantMonitor: SupervisorComponent {
         guard found.absent.count < others else { throw AgentError("the other members are offline or too far behind") }
         let differing = Set(found.members.values.joined().map(\.object)).intersection(asked).sorted()
         if !differing.isEmpty {
-            try await checks.write { session throws(SQLError) in try SystemTable.log(differing, session) }
+            try await checks.write { session throws(SQLError) in try MySQLSchemaTable.log(differing, session) }
             let names = differing.prefix(20).joined(separator: ", ")
             logger.notice(
                 "the leader's server had changed \(names) without logging it; the other members have the same now")

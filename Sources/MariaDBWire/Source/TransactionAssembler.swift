@@ -3,7 +3,7 @@ import NIOCore
 
 /// A transaction as the server wrote it to its binlog, or a piece of one.
 public struct CapturedTransaction: Sendable, Equatable {
-    public typealias Part = CapturedTransactionPart
+    public typealias Part = CapturedPartKind
 
     public let gtid: GTID
     public let part: Part

@@ -8,7 +8,7 @@ package final class DiskStallMonitor {
     private let probe: DiskProbe
     private let checksMax: Int
     private let logger: Logger
-    private var detector = StallDetector()
+    private var detector = OperationStallDetector()
     private var lastProgress: (work: Int, deviceBytes: UInt64?)?
     /// A description of the disk's failure; nil while the disk works.
     package private(set) var fault: String?

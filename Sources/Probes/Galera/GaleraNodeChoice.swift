@@ -94,7 +94,7 @@ public struct GaleraNodeChoice: Sendable, Hashable {
 /// The transactions that a reader needs from a node's binary logs: everything after a position.
 ///
 /// A Synced node may lack them, after a state transfer or after purging old files.
-public struct RequiredBinlogRange: Sendable, Hashable {
+public struct BinlogRangeNeededByReader: Sendable, Hashable {
     public var position: GTIDPosition
     /// The GTID domains that must be complete. Other domains are node-local, and are read from their current end.
     public var domains: Set<UInt32>

@@ -45,7 +45,7 @@ extension MySQLErrorPacket {
 
 /// One connection to a database for one client. It logs in, runs the proxy's internal statements, and forwards the
 /// client's commands and their responses unparsed. Confined to its event loop.
-final class BackendConnection: ChannelInboundHandler, DeferredFlushConnection, @unchecked Sendable {  // confined to the loop
+final class BackendConnection: ChannelInboundHandler, DeferredFlushConnection, @unchecked Sendable {
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
 

@@ -93,18 +93,18 @@ public final class DatabaseTLS: Sendable {
     static let forAccounts = try? DatabaseTLS(.anybody)
 
     /// Creates a client context that requires TLS 1.2 or later.
-    public init(_ trust: Trust) throws(ProxyError) {
+    public init(_ trust: Trust) throws(ProxySetupError) {
         tls = Mutex(try Self.makeContext(trust))
         self.trust = trust
     }
 
     /// Reloads the CA certificates, with blocking I/O. On failure the old ones stay in use.
-    public func reload() throws(ProxyError) {
+    public func reload() throws(ProxySetupError) {
         let fresh = try Self.makeContext(trust)
         tls.withLock { $0 = fresh }
     }
 
-    private static func makeContext(_ trust: Trust) throws(ProxyError) -> TLSContext {
+    private static func makeContext(_ trust: Trust) throws(ProxySetupError) -> TLSContext {
         let accepted: TLSContext.Trust =
             switch trust {
             case .anybody: .anybody

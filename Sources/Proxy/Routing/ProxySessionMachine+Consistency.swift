@@ -16,10 +16,10 @@ struct ReadConsistencyState {
     /// ``ProxySessionMachine/begin(_:isWhole:)``.
     var confirmed = CausalReadWatermark()
     /// The commit that the last OK packet reported, until it is published to the other sessions.
-    var unpublishedCommit: LeaderReportedCommit?
+    var unpublishedCommit: SessionCommitGTID?
 }
 
-struct LeaderReportedCommit {
+struct SessionCommitGTID {
     /// The commit's GTID; nil if the server did not report it.
     var gtid: GTID?
 }

@@ -39,7 +39,7 @@ extension ProxySessionMachine {
         }
         if current?.summary.effects.isSuperset(of: [.tracking, .writes]) == true {
             // The command may have switched the reporting of GTIDs off.
-            (reads.unpublishedCommit, reads.positionIsUnknown) = (LeaderReportedCommit(gtid: nil), true)
+            (reads.unpublishedCommit, reads.positionIsUnknown) = (SessionCommitGTID(gtid: nil), true)
         }
         guard !status.isOK, let summary = current?.summary else { return }
         // An EOF packet carries no session state. After a write that calls no functions, only the GTID changed.
@@ -47,7 +47,7 @@ extension ProxySessionMachine {
         if hasCommitted { reads.positionIsUnknown = true }
         if summary.usesSetStatement, summary.effects.isEmpty { return }
         if status.flags.contains(.sessionStateChanged), !status.flags.contains(.inTransaction) {
-            reads.unpublishedCommit = LeaderReportedCommit(gtid: nil)
+            reads.unpublishedCommit = SessionCommitGTID(gtid: nil)
         }
         if status.flags.contains(.sessionStateChanged), !hasCommitted || summary.effects.contains(.opaque) {
             // The next OK packet reports the change. It may be a GTID, as a read can write through a function.
@@ -81,7 +81,7 @@ extension ProxySessionMachine {
         case .systemVariable("last_gtid", let value):
             if let gtid = GTID(value) {
                 reads.position.advance(to: gtid)
-                if role == .leader { reads.unpublishedCommit = LeaderReportedCommit(gtid: gtid) }
+                if role == .leader { reads.unpublishedCommit = SessionCommitGTID(gtid: gtid) }
             }
             current?.hasGTID = true
         case .systemVariable(let name, let value):

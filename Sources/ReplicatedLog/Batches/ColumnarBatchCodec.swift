@@ -21,7 +21,7 @@ public protocol ColumnarEntryJoiner {
 /// The wire format for several batches on a compressed link: uncompressed, with similar data grouped into streams.
 ///
 /// Layout: magic, batch count and the length of the batches without the streams (each u32, little-endian); each batch
-/// as in ``CompactBatchCodec``, with the remainders of split bodies in place of trimmed bodies; the streams.
+/// as in ``SingleBatchWireCodec``, with the remainders of split bodies in place of trimmed bodies; the streams.
 ///
 /// Each decoded batch is verified against the payload checksum in its header.
 public enum ColumnarBatchCodec {
@@ -79,7 +79,7 @@ public enum ColumnarBatchCodec {
 
 /// Shortens entry bodies for transfer by removing what the receiver can recompute. One instance handles the bodies of
 /// one batch, in order.
-public protocol EntryRedundancyTrimmer {
+public protocol RecomputableFieldStripper {
     init()
     /// Appends the trimmed form of `body` to `output`. Returns false and appends nothing if it cannot be trimmed.
     mutating func trim(_ body: ByteBuffer, to output: inout ByteBuffer) -> Bool
@@ -92,14 +92,14 @@ public protocol EntryRedundancyTrimmer {
 ///
 /// Layout: a magic number (u32, little-endian), then the batch in ``LogBatchWireCoding``. The decoded batch is verified against
 /// the payload checksum in its header.
-public enum CompactBatchCodec {
+public enum SingleBatchWireCodec {
     static let magic: UInt32 = 0x3154_5357  // "WST1"
 
     public static func hasMagic(_ bytes: ByteBuffer) -> Bool {
         bytes.little(UInt32.self, at: bytes.readerIndex) == magic
     }
 
-    public static func write<Trimming: EntryRedundancyTrimmer>(_ batch: LogBatch, _: Trimming.Type) throws(WALError)
+    public static func write<Trimming: RecomputableFieldStripper>(_ batch: LogBatch, _: Trimming.Type) throws(WALError)
         -> ByteBuffer
     {
         do throws(LogBatchDecodingError) {
@@ -114,7 +114,7 @@ public enum CompactBatchCodec {
     }
 
     /// Decodes a trimmed batch into an uncompressed batch of at most `bytesMax` bytes.
-    public static func read<Trimming: EntryRedundancyTrimmer>(
+    public static func read<Trimming: RecomputableFieldStripper>(
         _ bytes: ByteBuffer, bytesMax: Int, _: Trimming.Type
     ) throws(WALError) -> LogBatch {
         do throws(LogBatchDecodingError) {

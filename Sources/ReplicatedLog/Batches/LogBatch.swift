@@ -13,7 +13,7 @@ public struct LogBatch: Hashable, Sendable {
     public var last: LSN { header.last }
     public var count: Int { header.count }
     public var term: Term { header.term }
-    public var kind: LogBatchKind { header.kind }
+    public var kind: LogBatchEntryKind { header.kind }
     public var gtidRanges: [GTIDRange] { header.gtidRanges }
 
     public static let entriesMax = 16_384
@@ -197,24 +197,25 @@ extension LogBatch {
         self.init(header: header, bytes: bytes)
     }
 
-    private static func commonKind(of entries: [RaftLogEntry]) throws(WALError) -> LogBatchKind {
+    private static func commonKind(of entries: [RaftLogEntry]) throws(WALError) -> LogBatchEntryKind {
         guard let head = entries.first else { throw .invalidEntries("there are none") }
         guard entries.count <= entriesMax else {
             throw .tooLarge(what: "entries in a batch", actual: entries.count, limit: entriesMax)
         }
-        guard let kind = LogBatchKind(holding: head) else {
+        guard let kind = LogBatchEntryKind(holding: head) else {
             throw .invalidEntries("a \(head.kind) with part \(head.part as Any)")
         }
         guard entries.count == 1 || kind == .transactions else {
             throw .invalidEntries("a \(head.kind) must be alone in its batch")
         }
-        for entry in entries where LogBatchKind(holding: entry) != kind {
+        for entry in entries where LogBatchEntryKind(holding: entry) != kind {
             throw .invalidEntries("a \(entry.kind) in a batch of \(kind)")
         }
         return kind
     }
 
-    private static func gtidRanges(of entries: [RaftLogEntry], kind: LogBatchKind) throws(WALError) -> [GTIDRange] {
+    private static func gtidRanges(of entries: [RaftLogEntry], kind: LogBatchEntryKind) throws(WALError) -> [GTIDRange]
+    {
         switch kind {
         case .noOp, .membership:
             guard entries[0].gtid == nil else { throw .invalidEntries("a \(kind) has no GTID") }

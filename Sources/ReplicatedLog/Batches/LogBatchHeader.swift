@@ -4,7 +4,7 @@ import NIOCore
 
 /// The metadata that precedes a batch's payload. The byte layout is in this module's README.
 public struct LogBatchHeader: Hashable, Sendable {
-    public let kind: LogBatchKind
+    public let kind: LogBatchEntryKind
     public internal(set) var codec: CompressionCodec
     public let first: LSN
     /// The number of entries in the batch.
@@ -114,7 +114,7 @@ extension LogBatchHeader {
     private init(
         fieldsOf buffer: ByteBuffer, at start: Int, headerBytes: Int, isTimed: Bool
     ) throws(LogBatchDecodingError) {
-        guard let kind = buffer.getInteger(at: start + 5, as: UInt8.self).flatMap(LogBatchKind.init),
+        guard let kind = buffer.getInteger(at: start + 5, as: UInt8.self).flatMap(LogBatchEntryKind.init),
             let codec = buffer.getInteger(at: start + 6, as: UInt8.self).flatMap(CompressionCodec.init),
             let count = buffer.little(UInt32.self, at: start + 12),
             let first = buffer.little(UInt64.self, at: start + 16),

@@ -14,7 +14,7 @@ enum LogBatchWireCoding {
         header.codec = .none
         header.setPayload(input)
         header.write(to: &bytes)
-        var offsets = OffsetDeltaCoder()
+        var offsets = BinlogOffsetDeltaCoder()
         for _ in 0..<header.count {
             let prefix = try LogEntryHeader(from: &input)
             guard let body = input.readSlice(length: prefix.bodyBytes) else {
@@ -45,7 +45,7 @@ enum LogBatchWireCoding {
         input.moveReaderIndex(forwardBy: header.headerBytes)
         var output = ByteBufferAllocator().buffer(capacity: min(header.batchBytes, reserveBytesMax))
         header.write(to: &output)
-        var offsets = OffsetDeltaCoder()
+        var offsets = BinlogOffsetDeltaCoder()
         for _ in 0..<header.count {
             let prefix = try LogEntryHeader(from: &input)
             prefix.write(to: &output, offset: offsets.offset(prefix))
@@ -71,7 +71,7 @@ enum LogBatchWireCoding {
 }
 
 /// Delta-encodes binlog offsets, which usually grow by the length of the entry's body.
-private struct OffsetDeltaCoder {
+private struct BinlogOffsetDeltaCoder {
     private var last: UInt64 = 0
 
     mutating func difference(_ prefix: LogEntryHeader) -> UInt64? {

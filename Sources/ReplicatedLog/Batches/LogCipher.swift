@@ -85,7 +85,7 @@ struct SegmentEncryptionKey {
     }
 }
 
-extension LogBatchKind {
+extension LogBatchEntryKind {
     /// Whether batches of this kind contain user data. No-ops and memberships do not, and are never encrypted.
     var holdsRows: Bool {
         switch self {

@@ -46,7 +46,7 @@ public struct RaftLogEntry: Hashable, Sendable {
 }
 
 /// The kind of entries in a batch. Only whole transactions share a batch; any other entry has its own.
-public enum LogBatchKind: UInt8, Sendable, CaseIterable {
+public enum LogBatchEntryKind: UInt8, Sendable, CaseIterable {
     case noOp, membership, transactions, fragmentFirst, fragmentMiddle, fragmentLast
 
     var entryKind: LogEntryKind {

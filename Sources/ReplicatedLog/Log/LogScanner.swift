@@ -38,11 +38,11 @@ struct LogScanner: Sendable {
 
     /// The GTID history up to and including `lsn`, which must be in the log or be its base.
     func history(through lsn: LSN) throws(WALError) -> LogGTIDTracker {
-        enum HistorySource {
+        enum GTIDHistorySource {
             case known(LogGTIDTracker)
             case inSegment(SegmentSnapshot)
         }
-        let answer: HistorySource = monitor.withLock { state in
+        let answer: GTIDHistorySource = monitor.withLock { state in
             if lsn == state.last { return .known(state.appended) }
             if lsn == state.base { return .known(state.baseHistory) }
             if lsn >= state.durable {

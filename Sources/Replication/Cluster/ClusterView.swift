@@ -9,7 +9,7 @@ package enum ClusterEvent {
     /// Raft's timer has fired.
     case tick
     case committed(through: LSN)
-    case raft(RaftNotice)
+    case raft(RaftOperatorNotice)
     case report(from: NodeNumber)
     case pauseChanged
     /// The database that takes writes or reads may have changed.

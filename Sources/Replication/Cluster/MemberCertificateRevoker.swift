@@ -19,10 +19,10 @@ package final class MemberCertificateRevoker {
     nonisolated static let removedMax = 4_096
     private static let key = "removals"
 
-    private let history: NodeHistoryRecorder
+    private let history: NodeEventAndStateWriter
     private var list = RevocationList()
 
-    init(history: NodeHistoryRecorder, logger: Logger) {
+    init(history: NodeEventAndStateWriter, logger: Logger) {
         self.history = history
         do { list = try history.store.load(RevocationList.self, Self.key) ?? list } catch {
             logger.error("cannot read the list of removed members", metadata: ["error": "\(error)"])

@@ -19,7 +19,7 @@ package final class NodeEnvironment {
     package let threads: NIOThreadPool
     package let cluster: ClusterView
     package let peers: PeerMessenger
-    package let history: NodeHistoryRecorder
+    package let history: NodeEventAndStateWriter
     package let jobs: JobRunner
     package let logDisk: DiskStallMonitor
 
@@ -33,7 +33,7 @@ package final class NodeEnvironment {
         self.clock = clock
         self.threads = threads
         cluster = ClusterView(replica, clock: clock, threads: threads)
-        history = NodeHistoryRecorder(store, clock: clock, logger: logger) { [cluster] in
+        history = NodeEventAndStateWriter(store, clock: clock, logger: logger) { [cluster] in
             RaftLogPosition(lsn: cluster.committed, term: cluster.term)
         }
         peers = PeerMessenger(cluster, transport: transport, history: history, logger: logger)
@@ -57,6 +57,6 @@ extension NodeComponent {
     package var threads: NIOThreadPool { environment.threads }
     package var cluster: ClusterView { environment.cluster }
     package var peers: PeerMessenger { environment.peers }
-    package var history: NodeHistoryRecorder { environment.history }
+    package var history: NodeEventAndStateWriter { environment.history }
     package var jobs: JobRunner { environment.jobs }
 }

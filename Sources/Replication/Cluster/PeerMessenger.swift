@@ -22,11 +22,11 @@ package final class PeerMessenger {
     package let transport: any PeerTransport
     package let client: PeerRequestClient
     private let cluster: ClusterView
-    private let history: NodeHistoryRecorder
+    private let history: NodeEventAndStateWriter
     private let logger: Logger
     private static let pauseKey = "pause"
 
-    init(_ cluster: ClusterView, transport: any PeerTransport, history: NodeHistoryRecorder, logger: Logger) {
+    init(_ cluster: ClusterView, transport: any PeerTransport, history: NodeEventAndStateWriter, logger: Logger) {
         self.cluster = cluster
         self.transport = transport
         self.history = history

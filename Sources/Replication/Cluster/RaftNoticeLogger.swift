@@ -15,7 +15,7 @@ package final class RaftNoticeLogger: NodeComponent {
 
     package init(_ environment: NodeEnvironment) { self.environment = environment }
 
-    package func record(_ notice: RaftNotice) {
+    package func record(_ notice: RaftOperatorNotice) {
         let text = notice.text { [cluster] in cluster.membership[$0]?.id ?? "member \($0)" }
         switch notice {
         case .roleChanged(let from, let to, let term, let reason):
@@ -46,7 +46,7 @@ package final class RaftNoticeLogger: NodeComponent {
     }
 }
 
-extension RaftNotice {
+extension RaftOperatorNotice {
     /// The notice as a log message. docs/messages.md explains these messages.
     package func text(_ name: (NodeNumber) -> String) -> String {
         switch self {

@@ -42,7 +42,9 @@ package struct AppendEntriesTranscoder: LinkPayloadTranscoder {
             return [try ColumnarBatchCodec.write(batches, ColumnarBinlogEncoder(recent: recent))]
         }
         var expanded: [[ByteBuffer]] = []
-        for batch in batches { expanded.append([try CompactBatchCodec.write(batch, BinlogCRCPositionStripper.self)]) }
+        for batch in batches {
+            expanded.append([try SingleBatchWireCodec.write(batch, BinlogCRCPositionStripper.self)])
+        }
         return expanded
     }
 
@@ -58,9 +60,10 @@ package struct AppendEntriesTranscoder: LinkPayloadTranscoder {
 
     private func batches(in bytes: ByteBuffer) throws(WALError) -> [LogBatch] {
         if ColumnarBatchCodec.hasMagic(bytes) { return try ColumnarBatchCodec.read(bytes, ColumnarBinlogDecoder.self) }
-        if CompactBatchCodec.hasMagic(bytes) {
+        if SingleBatchWireCodec.hasMagic(bytes) {
             return [
-                try CompactBatchCodec.read(bytes, bytesMax: ReplicatedLog.batchBytesMax, BinlogCRCPositionStripper.self)
+                try SingleBatchWireCodec.read(
+                    bytes, bytesMax: ReplicatedLog.batchBytesMax, BinlogCRCPositionStripper.self)
             ]
         }
         var rest = bytes
@@ -76,7 +79,7 @@ package struct AppendEntriesTranscoder: LinkPayloadTranscoder {
     }
 }
 
-extension BinlogCRCPositionStripper: EntryRedundancyTrimmer {}
+extension BinlogCRCPositionStripper: RecomputableFieldStripper {}
 extension ColumnarBinlogEncoder: ColumnarEntrySplitter {}
 extension ColumnarBinlogDecoder: ColumnarEntryJoiner {}
 

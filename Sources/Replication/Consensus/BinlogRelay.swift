@@ -114,12 +114,12 @@ extension BinlogRelay: BinlogServerDelegate {
 
 /// A database that applies the replicated log.
 @NodeLoop
-package protocol LogApplier: NodeComponent {
+package protocol AppliedLSNProvider: NodeComponent {
     /// The last log entry that the database has applied.
     var appliedLSN: LSN { get }
 }
 
-extension LogApplier {
+extension AppliedLSNProvider {
     /// Returns whether the database has applied the log through `lsn` within `limit`.
     package func waitUntilApplied(_ lsn: LSN, within limit: Duration) async throws -> Bool {
         try await clock.wait(upTo: limit) { appliedLSN >= lsn }

@@ -37,7 +37,7 @@ extension Consensus {
     private func send(_ request: AppendEntriesPlan, _ batches: [LogBatch], to peer: NodeNumber) -> Bool {
         let message = RaftMessageCodec.encodeAppend(request, batches: batches.map { sendable($0).bytes })
         guard network.sendBulk(message, to: peer), replica.sent(request, batches, to: peer) else { return false }
-        feeds[peer, default: PeerSendState()].sent(batches)
+        feeds[peer, default: PeerReplicationProgress()].sent(batches)
         return true
     }
 
@@ -51,7 +51,7 @@ extension Consensus {
     }
 
     private func read(_ request: AppendEntriesPlan, for peer: NodeNumber) {
-        feeds[peer, default: PeerSendState()].isReading = true
+        feeds[peer, default: PeerReplicationProgress()].isReading = true
         let log = log
         let from = request.prev.lsn.next
         threads.runIfActive(eventLoop: NodeLoop.eventLoop) {
@@ -73,7 +73,7 @@ extension Consensus {
 }
 
 /// The progress and traffic of log replication to one peer.
-package struct PeerSendState {
+package struct PeerReplicationProgress {
     /// Whether a read from disk is in flight.
     var isReading = false
     /// The last entry sent in this leader's term.

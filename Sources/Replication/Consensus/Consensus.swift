@@ -10,7 +10,7 @@ import WANLink
 /// The capture that feeds the log while this node leads.
 @NodeLoop
 package protocol LeaderBinlogCapture: AnyObject, Sendable {
-    var intake: BinlogIntake { get }
+    var intake: BinlogProposer { get }
     /// More of the log is on this node's disk, so backpressure may end.
     func logSynced()
     /// Stops capturing, and forgets the commits that wait for an ACK.
@@ -25,13 +25,13 @@ package final class Consensus: NodeComponent {
     package let relay: BinlogRelay
     package weak var source: (any LeaderBinlogCapture)?
     package private(set) lazy var members = MembershipAdministration(self)
-    package internal(set) var feeds: [NodeNumber: PeerSendState] = [:]
+    package internal(set) var feeds: [NodeNumber: PeerReplicationProgress] = [:]
 
     let replica: ReplicatedLog
     let network: any PeerTransport
     /// Whether `link.compression` is `"lz4"`.
     let compressesForLinks: Bool
-    /// The peers whose release can read a ``LogForwardingMessage``.
+    /// The peers whose release can read a ``LogForwardingControlMessage``.
     private var standbyCapablePeers: Set<NodeNumber> = []
     private var ticker: ScheduledTimer?
     private var commitPushArmed = false
@@ -246,7 +246,7 @@ package final class Consensus: NodeComponent {
         }
     }
 
-    private func take(_ notice: RaftNotice) {
+    private func take(_ notice: RaftOperatorNotice) {
         if case .roleChanged(_, .leader, _, _) = notice { for peer in feeds.keys { feeds[peer]?.beginTerm() } }
         if case .membershipChanged = notice { applyMembership() }
         if case .membershipRolledBack = notice { applyMembership() }

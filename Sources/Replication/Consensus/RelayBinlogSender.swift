@@ -285,7 +285,7 @@ enum EventLoopYield {
         let (writer, reader) = try BlockingFileDescriptor.socketPair()
         signal = writer
         ClientBootstrap(group: NodeLoop.eventLoop)
-            .channelInitializer { $0.pipeline.addHandler(Receiver()) }
+            .channelInitializer { $0.pipeline.addHandler(WakeupHandler()) }
             .withConnectedSocket(reader.number)
             .whenFailure { _ in
                 NodeLoop.assumeIsolated { signal.take()?.close() }
@@ -300,7 +300,7 @@ enum EventLoopYield {
         }
     }
 
-    private final class Receiver: ChannelInboundHandler, Sendable {
+    private final class WakeupHandler: ChannelInboundHandler, Sendable {
         typealias InboundIn = ByteBuffer
 
         func channelRead(context: ChannelHandlerContext, data: NIOAny) { EventLoopYield.resume() }

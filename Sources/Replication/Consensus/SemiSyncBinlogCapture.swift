@@ -6,7 +6,7 @@ import Platform
 /// log *before* the server commits it, and acknowledges it when its LSN is committed. ``SemiSyncCommitGate`` decides both. (I1)
 @NodeLoop
 package final class SemiSyncBinlogCapture: LeaderBinlogCapture {
-    package let intake: BinlogIntake
+    package let intake: BinlogProposer
     /// Reports a lost connection or a broken guarantee to the database's reconciler.
     package var onEvent: (@NodeLoop (DatabaseRoleInput) -> Void)?
     /// Makes durable what the server has written for DDL statements. It runs before such a statement is proposed, so at
@@ -18,7 +18,7 @@ package final class SemiSyncBinlogCapture: LeaderBinlogCapture {
     package private(set) var arrivals: UInt64 = 0
 
     package init(consensus: Consensus, batchEntriesMax: Int) {
-        intake = BinlogIntake(consensus, holdsCommits: true, batchEntriesMax: batchEntriesMax)
+        intake = BinlogProposer(consensus, holdsCommits: true, batchEntriesMax: batchEntriesMax)
         intake.onTransactions = { [weak self] in try self?.captured($0) }
         // Leadership may have ended. Waiting commits stay unacknowledged, and the reconciler fences the server.
         intake.onEnd = { [weak self] in

@@ -1,7 +1,7 @@
 import NIOCore
 
 /// The encoding of a bulk frame's content. The raw values are part of the wire format.
-enum BulkLinkEncoding: UInt8, Sendable, CaseIterable {
+enum BulkLinkFrameEncoding: UInt8, Sendable, CaseIterable {
     /// The frame holds one payload, without link compression.
     case stored = 0
     /// The frame holds a chunk of the session's zstd stream, which decompresses to payloads with u32 length prefixes.
@@ -20,13 +20,13 @@ struct BulkLinkFrameHeader: Equatable, Sendable {
     static let headerByteCount = 17
 
     var sequence: UInt64
-    var form: BulkLinkEncoding
+    var form: BulkLinkFrameEncoding
     var cost: Int
     var rawBytes: Int
     var content: ByteBuffer
 
     /// Encodes only a bulk frame's header, so that the content can follow without being copied.
-    static func header(sequence: UInt64, form: BulkLinkEncoding, cost: Int, rawBytes: Int) -> ByteBuffer {
+    static func header(sequence: UInt64, form: BulkLinkFrameEncoding, cost: Int, rawBytes: Int) -> ByteBuffer {
         var buffer = ByteBuffer()
         buffer.reserveCapacity(headerByteCount)
         buffer.writeMultipleIntegers(sequence, form.rawValue, UInt32(cost), UInt32(rawBytes))
@@ -67,7 +67,7 @@ extension BulkLinkFrameHeader {
             let (sequence, form, cost, rawBytes) = payload.readMultipleIntegers(
                 as: (UInt64, UInt8, UInt32, UInt32).self)
         else { throw .malformed("a bulk frame without its header") }
-        guard let form = BulkLinkEncoding(rawValue: form) else { throw .malformed("bulk form \(form)") }
+        guard let form = BulkLinkFrameEncoding(rawValue: form) else { throw .malformed("bulk form \(form)") }
         guard rawBytes <= rawBytesMax else { throw .malformed("\(rawBytes) bytes where \(rawBytesMax) are allowed") }
         guard Int(cost) >= payload.readableBytes else {
             throw .malformed("a bulk frame that costs less than its length")

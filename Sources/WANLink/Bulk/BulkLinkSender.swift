@@ -34,7 +34,7 @@ final class BulkLinkSender {
     /// The limit on one frame's payloads after expansion. Data beyond it keeps its stored compression.
     static let expandedBytesMax = 8 << 20
 
-    private struct Payload {
+    private struct QueuedPayload {
         var parts: [ByteBuffer]
         var bytes: Int
     }
@@ -46,7 +46,7 @@ final class BulkLinkSender {
         var credit = SenderFlowCredit()
         var nextSequence: UInt64 = 0
         var compressor: StreamCompressor?
-        var queue = CircularBuffer<Payload>()
+        var queue = CircularBuffer<QueuedPayload>()
         var queuedBytes = 0
         /// Whether a compression job is running, and the size of its input.
         var isWorking = false
@@ -131,7 +131,7 @@ final class BulkLinkSender {
             session.owesWritable = true
             return false
         }
-        session.queue.append(Payload(parts: parts, bytes: bytes))
+        session.queue.append(QueuedPayload(parts: parts, bytes: bytes))
         session.queuedBytes += bytes
         isEnqueuing = true
         advance()
@@ -175,7 +175,7 @@ final class BulkLinkSender {
     }
 
     private func emit(
-        _ form: BulkLinkEncoding, _ parts: [ByteBuffer], cost: Int, rawBytes: Int, on connection: PeerConnection
+        _ form: BulkLinkFrameEncoding, _ parts: [ByteBuffer], cost: Int, rawBytes: Int, on connection: PeerConnection
     ) {
         let header = BulkLinkFrameHeader.header(
             sequence: session.nextSequence, form: form, cost: cost, rawBytes: rawBytes)

@@ -16,20 +16,20 @@ extension PeerConnection {
             switch purpose {
             case .control, .request: controlFrameBytesMax
             case .bulk: bulkFrameBytesMax
-            case .tunnel, .copy, .api: TunnelLimits.frameBytesMax
+            case .tunnel, .copy, .api: DatabaseTunnelLimits.frameBytesMax
             }
         }
         func queueBytesMax(_ purpose: PeerConnectionPurpose) -> Int {
             switch purpose {
             case .control, .request: controlQueueBytesMax
             case .bulk: bulkConnectionBytesMax
-            case .tunnel, .copy, .api: TunnelLimits.unsentBytesMax
+            case .tunnel, .copy, .api: DatabaseTunnelLimits.unsentBytesMax
             }
         }
     }
 }
 
-enum TunnelLimits {
+enum DatabaseTunnelLimits {
     /// The maximum payload of a tunnel's data frame.
     static let frameBytesMax = 64 << 10
     /// The most bytes read from one side of a tunnel per event loop iteration.

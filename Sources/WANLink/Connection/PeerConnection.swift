@@ -58,7 +58,7 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
     private(set) var establishedAt: NIODeadline?
     private(set) var roundTrip: RoundTripEstimate?
     /// The TCP congestion control in effect; nil if the channel has none.
-    private(set) var congestion: TCPCongestionStatus?
+    private(set) var congestion: TCPCongestionAlgorithm?
     private(set) var bytesIn: UInt64 = 0
     private(set) var bytesOut: UInt64 = 0
     private(set) var remoteAddress = "unknown"

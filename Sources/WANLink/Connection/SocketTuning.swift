@@ -2,7 +2,7 @@ import Glibc
 import NIOCore
 
 /// The TCP congestion control algorithm in effect on a connection.
-public struct TCPCongestionStatus: Sendable, Equatable {
+public struct TCPCongestionAlgorithm: Sendable, Equatable {
     /// The kernel's name for the algorithm, such as `bbr`.
     public var name: String
     /// Why the configured algorithm could not be set; nil if it was set, or none is configured.
@@ -18,7 +18,9 @@ enum SocketTuning {
     private static let unsentBytesMax = 256 << 10
 
     /// Sets the TCP options of a connected channel and returns its congestion control. Call it on the event loop.
-    static func tune(_ channel: any Channel, _ limits: PeerConnection.Limits, sendsBulk: Bool) -> TCPCongestionStatus? {
+    static func tune(_ channel: any Channel, _ limits: PeerConnection.Limits, sendsBulk: Bool)
+        -> TCPCongestionAlgorithm?
+    {
         guard let provider = channel as? any SocketOptionProvider else { return nil }
         if sendsBulk { set(provider, SocketOption.unsentLow, CInt(unsentBytesMax)) }
         var refusal: String?
@@ -28,7 +30,7 @@ enum SocketTuning {
             refusal = "\(wanted): \(explain(code))"
         }
         guard let name: CongestionAlgorithmName = get(provider, SocketOption.congestion) else { return nil }
-        return TCPCongestionStatus(name: name.text, refusal: refusal)
+        return TCPCongestionAlgorithm(name: name.text, refusal: refusal)
     }
 
     /// `TCP_CONGESTION` and `TCP_NOTSENT_LOWAT` as numbers, because glibc's headers lag behind the kernel's.
@@ -99,7 +101,7 @@ extension Channel {
             try syncOptions?.setOption(
                 .recvAllocator,
                 value: AdaptiveRecvByteBufferAllocator(
-                    minimum: 2_048, initial: 4_096, maximum: TunnelLimits.readBytesMax))
+                    minimum: 2_048, initial: 4_096, maximum: DatabaseTunnelLimits.readBytesMax))
             try syncOptions?.setOption(.maxMessagesPerRead, value: 1)
         } catch {
             // Setting an option fails only on a closed channel, which channelInactive reports.

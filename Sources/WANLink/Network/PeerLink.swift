@@ -187,7 +187,7 @@ public struct PeerLinkStatus: Sendable, Equatable {
     /// The zstd level in use; nil if the link does not compress.
     public var compressionLevel: Int?
     /// The TCP congestion control of the first bulk stream.
-    public var congestion: TCPCongestionStatus?
+    public var congestion: TCPCongestionAlgorithm?
     /// How many bulk connections there are.
     public var streams: Int
     /// How many times the link has been established.

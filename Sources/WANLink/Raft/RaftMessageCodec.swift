@@ -174,7 +174,7 @@ public enum RaftMessageCodec {
                     term: try buffer.term(), sentAt: try buffer.instant("sentAt"), durable: try buffer.lsn("durable"),
                     received: try buffer.lsn("received"), mayLead: try buffer.flag("mayLead"),
                     clock: try buffer.lastInstant("clock")))
-        case .standby: message = .standby(LogForwardingMessage(term: try buffer.term(), try buffer.standby()))
+        case .standby: message = .standby(LogForwardingControlMessage(term: try buffer.term(), try buffer.standby()))
         case .timeoutNow: message = .timeoutNow(TimeoutNow(term: try buffer.term()))
         }
         guard buffer.readableBytes == 0 else { throw .trailingBytes(buffer.readableBytes) }
@@ -259,7 +259,7 @@ extension ByteBuffer {
         return batches
     }
 
-    fileprivate mutating func standby() throws(RaftMessageError) -> LogForwardingMessage.Content {
+    fileprivate mutating func standby() throws(RaftMessageError) -> LogForwardingControlMessage.Content {
         let value = try byte("standby")
         switch value {
         case 0:

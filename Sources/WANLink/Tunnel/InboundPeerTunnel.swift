@@ -22,9 +22,9 @@ final class InboundPeerTunnel {
 
     func start(_ target: TunnelTarget, on eventLoop: any EventLoop) {
         let bootstrap = ClientBootstrap(group: eventLoop)
-            .connectTimeout(TunnelLimits.connectTimeout)
+            .connectTimeout(DatabaseTunnelLimits.connectTimeout)
             .channelOption(.socketOption(.so_keepalive), value: 1)
-            .channelOption(.writeBufferWaterMark, value: TunnelLimits.databaseMark)
+            .channelOption(.writeBufferWaterMark, value: DatabaseTunnelLimits.databaseMark)
             // Do not read the database's greeting until the `opened` frame has been sent.
             .channelOption(.autoRead, value: false)
         let connecting: (future: EventLoopFuture<any Channel>, what: String, place: String)
@@ -48,7 +48,7 @@ final class InboundPeerTunnel {
     /// Starts the tunnel on an already connected socket, and takes ownership of it.
     func start(socket: CInt, on eventLoop: any EventLoop) {
         ClientBootstrap(group: eventLoop)
-            .channelOption(.writeBufferWaterMark, value: TunnelLimits.databaseMark)
+            .channelOption(.writeBufferWaterMark, value: DatabaseTunnelLimits.databaseMark)
             .channelOption(.autoRead, value: false)
             .withConnectedSocket(socket).assumeIsolated().whenComplete { [self] result in
                 switch result {

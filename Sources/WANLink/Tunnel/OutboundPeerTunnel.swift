@@ -36,7 +36,7 @@ final class OutboundPeerTunnel: ChannelDuplexHandler, PeerConnectionDelegate {
         self.connection = connection
         TCPConnector.connect(
             connection, to: route.address, on: eventLoop,
-            timeout: min(TunnelLimits.connectTimeout, route.limits.timeout),
+            timeout: min(DatabaseTunnelLimits.connectTimeout, route.limits.timeout),
             protect: route.security?.protect(dialled:for:),
             extend: { [self] channel in
                 try channel.pipeline.syncOperations.addHandler(self)
@@ -67,9 +67,9 @@ final class OutboundPeerTunnel: ChannelDuplexHandler, PeerConnectionDelegate {
         unflushedBytes += bytes.readableBytes
         unflushed.append(bytes)
         promise?.succeed()
-        if state == .handshaking, unflushedBytes > TunnelLimits.frameBytesMax {
+        if state == .handshaking, unflushedBytes > DatabaseTunnelLimits.frameBytesMax {
             connection?.close(reason: "too much data was sent before the tunnel was open")
-        } else if state == .open, unflushedBytes >= TunnelLimits.frameBytesMax {
+        } else if state == .open, unflushedBytes >= DatabaseTunnelLimits.frameBytesMax {
             send()
         }
     }
@@ -90,11 +90,11 @@ final class OutboundPeerTunnel: ChannelDuplexHandler, PeerConnectionDelegate {
         var frameBytes = 0
         for var part in parts {
             while part.readableBytes > 0 {
-                let room = TunnelLimits.frameBytesMax - frameBytes
+                let room = DatabaseTunnelLimits.frameBytesMax - frameBytes
                 guard let piece = part.readSlice(length: min(room, part.readableBytes)) else { break }
                 frame.append(piece)
                 frameBytes += piece.readableBytes
-                guard frameBytes == TunnelLimits.frameBytesMax else { continue }
+                guard frameBytes == DatabaseTunnelLimits.frameBytesMax else { continue }
                 connection?.send(.data, frame)
                 (frame, frameBytes) = ([], 0)
             }

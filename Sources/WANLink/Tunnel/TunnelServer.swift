@@ -12,7 +12,7 @@ final class TunnelServer {
     private var tunnels: [ObjectIdentifier: InboundPeerTunnel] = [:]
     private var limiter: LogLineRateLimiter
     private var pacing = TunnelReadScheduler<TunnelSideID>(
-        sliceBytesMax: TunnelLimits.sliceBytesMax, readBytesMax: TunnelLimits.readBytesMax)
+        sliceBytesMax: DatabaseTunnelLimits.sliceBytesMax, readBytesMax: DatabaseTunnelLimits.readBytesMax)
     private var isSliceRunning = false
 
     init(on eventLoop: any EventLoop, logger: Logger, limiter: LogLineRateLimiter) {
@@ -74,7 +74,7 @@ final class TunnelServer {
     private func runSlices() {
         guard !isSliceRunning, !pacing.isIdle else { return }
         isSliceRunning = true
-        eventLoop.assumeIsolated().scheduleTask(in: TunnelLimits.slice) { [weak self] in
+        eventLoop.assumeIsolated().scheduleTask(in: DatabaseTunnelLimits.slice) { [weak self] in
             guard let self else { return }
             self.isSliceRunning = false
             for end in self.pacing.nextSlice() { self.tunnels[end.connection]?.resume(end.side) }
@@ -152,14 +152,14 @@ struct TunnelReadScheduler<ID: Hashable> {
 /// Limits the rate at which tunnels to each member are opened.
 struct TunnelOpenRateLimit {
     private var fullAt: [UInt16: NIODeadline] = [:]
-    private static let interval = TimeAmount.nanoseconds(1_000_000_000 / TunnelLimits.opensPerSecond)
+    private static let interval = TimeAmount.nanoseconds(1_000_000_000 / DatabaseTunnelLimits.opensPerSecond)
 
     /// Reserves a slot for opening a tunnel and returns the delay until then; nil if that exceeds the timeout.
     mutating func take(_ member: UInt16, now: NIODeadline) -> TimeAmount? {
-        let earliest = now - Self.interval * Int(TunnelLimits.opensAtOnce)
+        let earliest = now - Self.interval * Int(DatabaseTunnelLimits.opensAtOnce)
         let next = max(fullAt[member] ?? earliest, earliest)
         let wait = max(.zero, next - now)
-        guard wait <= TunnelLimits.turnTimeout else { return nil }
+        guard wait <= DatabaseTunnelLimits.turnTimeout else { return nil }
         fullAt[member] = next + Self.interval
         return wait
     }

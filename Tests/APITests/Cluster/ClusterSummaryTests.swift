@@ -5,7 +5,7 @@ import Testing
 
 @Suite("The first line about a cluster") struct ClusterSummaryTests {
     private func summary(
-        _ states: MemberState..., witness: MemberState? = nil, leader: String? = "db1", bridge: Bool? = nil
+        _ states: MemberHealthState..., witness: MemberHealthState? = nil, leader: String? = "db1", bridge: Bool? = nil
     ) -> String {
         var members = states.enumerated().map { index, state in
             MemberStatus(
@@ -33,7 +33,7 @@ import Testing
 
     /// Tried with a diverged member: writes went on after the leader was killed, and after the other follower was.
     @Test func aMemberWithoutADatabaseStillConfirmsWrites() {
-        for state in [MemberState.diverged, .rebuilding, .stalled] {
+        for state in [MemberHealthState.diverged, .rebuilding, .stalled] {
             #expect(summary(.active, state, .active).hasPrefix("Degraded: the cluster can lose 1 more host."))
             #expect(summary(.active, state, .offline).hasPrefix("Degraded: the cluster cannot lose another host."))
         }

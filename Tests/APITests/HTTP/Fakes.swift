@@ -13,9 +13,9 @@ import Synchronization
 @testable import API
 
 /// An agent that answers what the test wants.
-final class FakeCluster: ClusterStateProvider {
+final class FakeCluster: APIClusterStateProvider {
     struct State {
-        var health = HealthCheckResult.ok
+        var health = NodeRoleHealth.ok
         var route = APIWriteDestination.unavailable(reason: "An election is going on.", retryAfterSeconds: 3)
         var nextID: UInt64 = 7_000_000_000_000_000_001
         var lsn: LSN? = LSN(42)
@@ -55,7 +55,7 @@ final class FakeCluster: ClusterStateProvider {
             members: [MemberStatus(member, state: .needsProvision, matchLSN: LSN(9), lastContactMS: 5)])
     }
 
-    func health() async -> HealthCheckResult { state.withLock { $0.health } }
+    func health() async -> NodeRoleHealth { state.withLock { $0.health } }
     func events(limit: Int) async -> [ClusterEventRecord] {
         (0..<min(limit, 3)).map { ClusterEventRecord(time: "2026-01-02T03:04:05Z", kind: "k\($0)", message: "m") }
     }

@@ -112,7 +112,7 @@ import Testing
         #expect(PeerMessage.encode(membership: body) == Recorded.bytes("04 7b7d"))
         #expect(PeerMessage.encode(rebuild: body) == Recorded.bytes("05 7b7d"))
         try Recorded.check(MembershipRecord.self, json: Self.record)
-        try Recorded.check(RebuildOptions.self, json: #"{"from": "db1", "bytesPerSecondMax": 1000}"#)
+        try Recorded.check(RebuildRequestMessage.self, json: #"{"from": "db1", "bytesPerSecondMax": 1000}"#)
         try Recorded.check(cases: Role.self, "voter=voter witness=witness learner=learner")
         // What a proxy on a host of its own asks.
         try Recorded.check(
@@ -161,8 +161,8 @@ import Testing
             fae8036b17010000003300000000000000000012000000000001000203fc01000000036f6e65fc020000000374776f
             fae8036b10010000001f0000000000000000000300000000000000
             """,
-            write: { _, bytes in bytes = try CompactBatchCodec.write(batch, BinlogCRCPositionStripper.self) },
-            read: { try CompactBatchCodec.read($0, bytesMax: 1_000, BinlogCRCPositionStripper.self).bytes })
+            write: { _, bytes in bytes = try SingleBatchWireCodec.write(batch, BinlogCRCPositionStripper.self) },
+            read: { try SingleBatchWireCodec.read($0, bytesMax: 1_000, BinlogCRCPositionStripper.self).bytes })
         try Recorded.check(
             [batch.bytes],
             """

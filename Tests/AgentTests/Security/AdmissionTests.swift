@@ -45,7 +45,7 @@ import WANLink
 
     @NodeLoop @Test func aStolenKeysCertificatesCountNoMore() throws {
         let store = try NodeStateStore(path: ":memory:")
-        let history = NodeHistoryRecorder(store, logger: Logger(label: "test"))
+        let history = NodeEventAndStateWriter(store, logger: Logger(label: "test"))
         let removed = MemberCertificateRevoker(history: history, logger: Logger(label: "test"))
         let now = Date()
         let member = Member(id: "a", number: NodeNumber(1), role: .voter, site: "", address: "a:1", api: "")
@@ -67,7 +67,7 @@ import WANLink
         try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
         defer { do { try FileManager.default.removeItem(atPath: folder) } catch { Issue.record(error) } }
         let store = try NodeStateStore(path: folder + "/state.sqlite")
-        let history = NodeHistoryRecorder(store, logger: Logger(label: "test"))
+        let history = NodeEventAndStateWriter(store, logger: Logger(label: "test"))
         func member(_ id: String, _ number: UInt16) -> Member {
             Member(id: id, number: NodeNumber(number), role: .voter, site: "", address: "\(id):1", api: "")
         }

@@ -33,7 +33,7 @@ import Testing
     }
 
     @Test func twoVotersAndLostHostsAreNamed() throws {
-        func member(_ id: String, _ role: Role = .voter, _ state: MemberState = .active) -> MemberStatus {
+        func member(_ id: String, _ role: Role = .voter, _ state: MemberHealthState = .active) -> MemberStatus {
             MemberStatus(Member(id: id, number: NodeNumber(1), role: role, address: ""), state: state)
         }
         let checks = try checks()

@@ -18,7 +18,7 @@ import Testing
         #expect(
             PeerLinkStatusFormatter.progress(catchUp)
                 == "[##########          ] 50 %, 12345 entries (512 MB) to go at 11 MB/s, about 47 s")
-        var link = ReplicationLinkStatus(peer: "far", state: .up)
+        var link = MemberLinkStatus(peer: "far", state: .up)
         (link.rttMS, link.compression, link.level, link.congestion, link.streams) = (80.5, "zstd", 7, "bbr", 4)
         (link.bytesRaw, link.bytesWire) = (100 << 20, 25 << 20)
         #expect(

@@ -8,7 +8,7 @@ import Testing
 @Suite struct UpgradePlanTests {
     private func member(
         _ number: UInt16, _ running: String? = "10.11.19", installed: String? = nil, tables: String? = nil,
-        agent: String = "0.2.0", mode: String = "managed", role: Role = .voter, state: MemberState = .active
+        agent: String = "0.2.0", mode: String = "managed", role: Role = .voter, state: MemberHealthState = .active
     ) -> MemberStatus {
         let known = Member(id: "db\(number)", number: NodeNumber(number), role: role, address: "db\(number):7654")
         var status = MemberStatus(known, state: state)

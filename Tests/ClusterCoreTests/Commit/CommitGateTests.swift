@@ -25,7 +25,7 @@ import Testing
 
         @discardableResult
         mutating func capture(
-            _ sequence: UInt64, _ part: CapturedTransactionPart = .whole, bytes: Int = 100, ackWanted: Bool = true
+            _ sequence: UInt64, _ part: CapturedPartKind = .whole, bytes: Int = 100, ackWanted: Bool = true
         ) -> SemiSyncCommitGate.CaptureAction {
             let transaction = SemiSyncCommitGate.Transaction(
                 gtid: GTID(domain: 0, server: 1, sequence: sequence), part: part, position: Self.place(sequence),
@@ -104,7 +104,7 @@ import Testing
     @Test func aLargeTransactionIsAcknowledgedWithItsLastPiece() {
         var script = Script()
         script.capture(11)
-        for part in [CapturedTransactionPart.first, .middle, .last] { #expect(script.capture(12, part) == .gather) }
+        for part in [CapturedPartKind.first, .middle, .last] { #expect(script.capture(12, part) == .gather) }
         #expect(!script.gate.logged.covers(GTID(domain: 0, server: 1, sequence: 12)))
         script.capture(13)
         script.propose()

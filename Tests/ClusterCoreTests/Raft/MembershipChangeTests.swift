@@ -70,7 +70,7 @@ struct MembershipChangeTests {
         cluster.cutOff = []
         cluster.pass(150)
         #expect(cluster[1].role == .follower)
-        let reason = RaftNotice.roleChanged(from: .leader, to: .follower, term: Term(1), reason: .removed)
+        let reason = RaftOperatorNotice.roleChanged(from: .leader, to: .follower, term: Term(1), reason: .removed)
         #expect(cluster.notices(of: 1).contains(reason))
         cluster.pass(1_000)
         #expect(cluster.leader == 2 || cluster.leader == 3)

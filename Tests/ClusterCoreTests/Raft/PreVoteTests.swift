@@ -80,7 +80,7 @@ struct PreVoteTests {
         #expect(cluster[1].quorumReachable(cluster.now))
         cluster.pass(220)
         #expect(cluster[1].role != .leader)
-        let reason = RaftNotice.roleChanged(from: .leader, to: .follower, term: Term(1), reason: .quorumLost)
+        let reason = RaftOperatorNotice.roleChanged(from: .leader, to: .follower, term: Term(1), reason: .quorumLost)
         #expect(cluster.notices(of: 1).contains(reason))
     }
 

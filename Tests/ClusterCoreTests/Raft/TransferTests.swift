@@ -16,7 +16,7 @@ struct TransferTests {
         cluster.handle(.transferLeadership(to: node(3)), at: 1)
         #expect(cluster[3].role == .leader && cluster[3].term == Term(2))
         #expect(cluster[1].role == .follower && cluster[1].leader == node(3))
-        let reason = RaftNotice.roleChanged(
+        let reason = RaftOperatorNotice.roleChanged(
             from: .candidate, to: .leader, term: Term(2), reason: .transferred)
         #expect(cluster.notices(of: 3).contains(reason))
         let aborted = cluster.notices(of: 1).contains { if case .transferAborted = $0 { true } else { false } }
@@ -73,7 +73,7 @@ struct TransferTests {
     @Test("What cannot succeed is refused with the reason")
     func refused() {
         var cluster = cluster(Membership([member(1), member(2), member(3, .witness), member(4, .learner)]))
-        func refusal(_ target: UInt16?, at number: UInt16) -> RaftNotice? {
+        func refusal(_ target: UInt16?, at number: UInt16) -> RaftOperatorNotice? {
             cluster.forgetNotices()
             cluster.handle(.transferLeadership(to: target.map(node)), at: number)
             return cluster.notices(of: number).first
@@ -113,7 +113,7 @@ struct TransferTests {
         var cluster = cluster()
         cluster.handle(.stepDown(reason: "the disk is full"), at: 1)
         #expect(cluster[1].role == .follower && cluster[1].leader == nil)
-        let reason = RaftNotice.roleChanged(
+        let reason = RaftOperatorNotice.roleChanged(
             from: .leader, to: .follower, term: Term(1), reason: .requested("the disk is full"))
         #expect(cluster.notices(of: 1).contains(reason))
         cluster.handle(.mayLead(false), at: 1)

@@ -23,8 +23,8 @@ func log(_ terms: [UInt64]) -> LogTermMap {
     }
 }
 
-func configuration(_ number: UInt16, elects: Bool = true) -> RaftConfiguration {
-    RaftConfiguration(
+func configuration(_ number: UInt16, elects: Bool = true) -> RaftSettings {
+    RaftSettings(
         node: node(number), electionTimeoutMin: .milliseconds(150), electionTimeoutMax: .milliseconds(300),
         heartbeatInterval: .milliseconds(50), disableAutoElection: !elects, seed: UInt64(number))
 }

@@ -8,7 +8,7 @@ struct TestCluster {
         var batches: [LogBatchDescriptor]
         /// The end of what it reported durable.
         var isDiskHeld = false
-        var notices: [RaftNotice] = []
+        var notices: [RaftOperatorNotice] = []
         var committed: LSN = .zero
     }
 
@@ -39,7 +39,7 @@ struct TestCluster {
     }
 
     subscript(number: UInt16) -> Raft { nodes[node(number)]!.raft }
-    func notices(of number: UInt16) -> [RaftNotice] { nodes[node(number)]!.notices }
+    func notices(of number: UInt16) -> [RaftOperatorNotice] { nodes[node(number)]!.notices }
     func batches(of number: UInt16) -> [LogBatchDescriptor] { nodes[node(number)]!.batches }
     mutating func forgetNotices() { for number in nodes.keys { nodes[number]?.notices.removeAll() } }
     mutating func add(_ raft: Raft) { nodes[raft.node] = Node(raft: raft, batches: TestCluster.batches(of: raft.log)) }

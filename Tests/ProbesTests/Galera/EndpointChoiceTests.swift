@@ -91,7 +91,7 @@ struct EndpointChoiceTests {
     }
 
     @Test func binaryLogsAreNeededFromAPositionOn() {
-        let need = RequiredBinlogRange(after: GTIDPosition([gtid(1, 50), gtid(2, 7)]), domains: [1, 2, 3])
+        let need = BinlogRangeNeededByReader(after: GTIDPosition([gtid(1, 50), gtid(2, 7)]), domains: [1, 2, 3])
         func missing(_ start: [GTID]) -> String? { need.missing(whenLogsBeginAfter: GTIDPosition(start)) }
         #expect(missing([]) == nil)
         #expect(missing([gtid(1, 50), gtid(2, 6)]) == nil)

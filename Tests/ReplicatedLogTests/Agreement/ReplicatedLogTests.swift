@@ -29,7 +29,7 @@ import Testing
             SimulatedLog.directory, options: .small, logger: quiet, disk: disk, hasWriterThread: false
         ) { _ in }
         return try ReplicatedLog(
-            stored, timing: RaftConfiguration(node: NodeNumber(node), seed: 1), codec: .none, now: at(0))
+            stored, timing: RaftSettings(node: NodeNumber(node), seed: 1), codec: .none, now: at(0))
     }
 
     private func voteRequest(_ round: UInt64) -> RaftMessage {

@@ -53,7 +53,7 @@ import Testing
         let batches = try batches(&random)
         let wire = try wire(batches)
         #expect(
-            ColumnarBatchCodec.hasMagic(wire) && !CompactBatchCodec.hasMagic(wire)
+            ColumnarBatchCodec.hasMagic(wire) && !SingleBatchWireCodec.hasMagic(wire)
                 && !ColumnarBatchCodec.hasMagic(batches[0].bytes))
         #expect(
             try ColumnarBatchCodec.read(wire, LastBytesAgain.self) == batches.map { try $0.recoded(.none) },

@@ -35,7 +35,7 @@ import Testing
 
     @Test func everyKindStandsAlone() throws {
         let gtid = Sample.gtid(1)
-        let kinds: [(RaftLogEntry, LogBatchKind)] = [
+        let kinds: [(RaftLogEntry, LogBatchEntryKind)] = [
             (.noOp, .noOp), (.membership(ByteBuffer(string: "{}")), .membership),
             (.fragment(.first, of: gtid, events: Sample.body(10)), .fragmentFirst),
             (.fragment(.middle, of: gtid, events: Sample.body(10)), .fragmentMiddle),

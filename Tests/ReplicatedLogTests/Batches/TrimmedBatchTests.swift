@@ -7,7 +7,7 @@ import Testing
 /// A batch on its way over a compressing link.
 @Suite struct TrimmedBatchTests {
     /// Leaves a body's last byte out when it is the sum of the others; else it has no shorter form.
-    private struct Sums: EntryRedundancyTrimmer {
+    private struct Sums: RecomputableFieldStripper {
         mutating func trim(_ body: ByteBuffer, to output: inout ByteBuffer) -> Bool {
             guard let last = body.readableBytesView.last,
                 body.readableBytesView.dropLast().reduce(0, &+) == last
@@ -42,16 +42,16 @@ import Testing
     {
         var random = SplitMix64(seed: seed)
         let batch = try Sample.batch(1, entries(&random), term: 3, codec: codec)
-        let wire = try CompactBatchCodec.write(batch, Sums.self)
-        #expect(CompactBatchCodec.hasMagic(wire) && !CompactBatchCodec.hasMagic(batch.bytes))
-        let received = try CompactBatchCodec.read(wire, bytesMax: 1 << 20, Sums.self)
+        let wire = try SingleBatchWireCodec.write(batch, Sums.self)
+        #expect(SingleBatchWireCodec.hasMagic(wire) && !SingleBatchWireCodec.hasMagic(batch.bytes))
+        let received = try SingleBatchWireCodec.read(wire, bytesMax: 1 << 20, Sums.self)
         #expect(received == (try batch.recoded(.none)), "seed \(seed)")
         #expect(try received.recoded(.lz4).bytes == batch.recoded(.lz4).bytes)
     }
 
     @Test(arguments: Fuzz.seeds(30)) func damageIsFoundAndNeverTraps(seed: UInt64) throws {
         var random = SplitMix64(seed: seed)
-        let intact = try CompactBatchCodec.write(try Sample.batch(1, entries(&random)), Sums.self)
+        let intact = try SingleBatchWireCodec.write(try Sample.batch(1, entries(&random)), Sums.self)
         for _ in 0..<10 {
             var wire = intact
             let place = Int.random(in: 0..<wire.writerIndex, using: &random)
@@ -61,13 +61,13 @@ import Testing
                 wire = wire.getSlice(at: 0, length: Int.random(in: place..<wire.writerIndex, using: &random)) ?? wire
             }
             #expect(throws: WALError.self, "seed \(seed)") {
-                try CompactBatchCodec.read(wire, bytesMax: 1 << 20, Sums.self)
+                try SingleBatchWireCodec.read(wire, bytesMax: 1 << 20, Sums.self)
             }
         }
     }
 
     @Test func aBatchBeyondTheBoundIsRefused() throws {
-        let wire = try CompactBatchCodec.write(try Sample.transactions(1...20), Sums.self)
-        #expect(throws: WALError.self) { try CompactBatchCodec.read(wire, bytesMax: 500, Sums.self) }
+        let wire = try SingleBatchWireCodec.write(try Sample.transactions(1...20), Sums.self)
+        #expect(throws: WALError.self) { try SingleBatchWireCodec.read(wire, bytesMax: 500, Sums.self) }
     }
 }

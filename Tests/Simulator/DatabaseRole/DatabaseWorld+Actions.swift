@@ -34,7 +34,7 @@ extension DatabaseWorld: BackendModel {
 
     // MARK: Actions
 
-    static func failure(_ reason: String) -> DatabaseActionResult { .failed(reason: reason) }
+    static func failure(_ reason: String) -> RoleActionResult { .failed(reason: reason) }
 
     func report(_ note: DatabaseNotice, at index: Int) throws {
         let agent = agents[index]
@@ -65,7 +65,7 @@ extension DatabaseWorld: BackendModel {
             within: longest * millisecond)
     }
 
-    private func finish(_ pending: PendingAction<DatabaseRoleMachine>, _ outcome: DatabaseActionResult, at index: Int) {
+    private func finish(_ pending: PendingAction<DatabaseRoleMachine>, _ outcome: RoleActionResult, at index: Int) {
         simulation.trace?.note(simulation.time, index, "  done \(pending.action): \(outcome)")
         later(.finish(pending, outcome), at: index, within: 3 * millisecond)
     }
@@ -113,7 +113,7 @@ extension DatabaseWorld: BackendModel {
 
     private var failuresPercent: UInt64 { simulation.isHealing ? 0 : 3 }
 
-    private func start(_ index: Int) -> ServerStartOutcome {
+    private func start(_ index: Int) -> ServerStateAtStart {
         let agent = agents[index]
         if agent.database.isRunning {
             if agent.database.isPrimary { counts.adoptedPrimaries += 1 }
@@ -143,7 +143,7 @@ extension DatabaseWorld: BackendModel {
     }
 
     /// Whether everything that the database holds is committed in the log, as this node knows it. (I6)
-    private func inspect(_ index: Int) throws -> DatabaseActionResult {
+    private func inspect(_ index: Int) throws -> RoleActionResult {
         let agent = agents[index]
         guard agent.database.isRunning, let raft = simulation.nodes[index].raft else {
             return .failed(reason: "no server")

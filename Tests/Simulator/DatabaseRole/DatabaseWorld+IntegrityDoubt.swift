@@ -26,16 +26,16 @@ extension DatabaseWorld {
         }
     }
 
-    /// A database in doubt gets a copy while another one is good. Otherwise ``SuspectDatabasePolicy`` decides.
+    /// A database in doubt gets a copy while another one is good. Otherwise ``DatabaseTrustDecision`` decides.
     func heal() throws {
         if simulation.isHealing { blackout = nil }
         let candidates = databaseAgents.map { agent in
-            SuspectDatabasePolicy.Candidate(
+            DatabaseTrustDecision.Candidate(
                 number: NodeNumber(UInt16(agent.index + 1)), doubt: doubt(of: agent),
                 applied: LSN(UInt64(agent.database.binlog.count)),
                 isOnline: simulation.nodes[agent.index].raft != nil)
         }
-        let resolution = sabotage == .waitsForACopyForever ? .awaitCopy : SuspectDatabasePolicy(candidates)
+        let resolution = sabotage == .waitsForACopyForever ? .awaitCopy : DatabaseTrustDecision(candidates)
         let hasDonor = databaseAgents.contains { [.replica, .primary].contains($0.state.serving) }
         for (agent, candidate) in zip(databaseAgents, candidates) where candidate.isOnline && candidate.doubt != nil {
             switch resolution {

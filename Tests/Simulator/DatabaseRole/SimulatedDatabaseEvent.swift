@@ -5,7 +5,7 @@ enum SimulatedDatabaseEvent {
     /// An action's statement reaches the server.
     case act(PendingAction<DatabaseRoleMachine>, process: Int)
     /// An action returns its outcome to the reconciler.
-    case finish(PendingAction<DatabaseRoleMachine>, DatabaseActionResult)
+    case finish(PendingAction<DatabaseRoleMachine>, RoleActionResult)
     /// Clients write.
     case clients
     /// The capture reads the binlog.

@@ -57,7 +57,7 @@ final class LeaseWorld {
             preconditionFailure("the model's log is not in order: \(log)")
         }
         return Raft(
-            configuration: RaftConfiguration(
+            configuration: RaftSettings(
                 node: number, electionTimeoutMin: Self.electionTimeout, electionTimeoutMax: Self.electionTimeout * 2,
                 seed: chance.below(.max)), hardState: state, log: summary,
             memberships: [MembershipRecord(position: .zero, membership: Self.founders)] + records, committed: .zero,
@@ -138,7 +138,7 @@ final class LeaseWorld {
             startedAt: old.clock.local(time))
     }
 
-    // MARK: What `SiteLeaseKeeper` and `BridgeActionExecutor` do
+    // MARK: What `SiteWriteLeaseKeeper` and `BridgeActionExecutor` do
 
     private func keepLease(at index: Int) {
         let now = agents[index].clock.local(time)

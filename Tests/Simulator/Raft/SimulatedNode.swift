@@ -73,7 +73,7 @@ final class SimulatedNode {
         let stored = try OpenedRaftLog.open(
             Self.directory, options: options, logger: Self.logger, disk: disk, hasWriterThread: false
         ) { _ in }
-        let timing = RaftConfiguration(
+        let timing = RaftSettings(
             node: number, electionTimeoutMin: .milliseconds(150), electionTimeoutMax: .milliseconds(300),
             heartbeatInterval: .milliseconds(30), seed: seed)
         let replica = try ReplicatedLog(

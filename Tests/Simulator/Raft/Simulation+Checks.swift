@@ -3,7 +3,7 @@ import ReplicatedLog
 
 /// What must hold after every step.
 extension Simulation {
-    func note(_ notice: RaftNotice, at index: Int) throws {
+    func note(_ notice: RaftOperatorNotice, at index: Int) throws {
         let node = nodes[index]
         switch notice {
         case .roleChanged(_, .leader, let term, let reason):

@@ -69,7 +69,7 @@ final class SimulatedBackend<Model: BackendModel>: RoleActionExecutor {
 }
 
 @NodeLoop
-private final class SimulatedLeadership<Model: BackendModel>: LeadershipControl {
+private final class SimulatedLeadership<Model: BackendModel>: LeaderCandidacy {
     private unowned let model: Model
     private let index: Int
 

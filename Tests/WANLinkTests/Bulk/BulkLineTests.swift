@@ -87,7 +87,7 @@ import Testing
         #if os(Linux)
             // Reno is in every kernel and allowed to everyone.
             let (one, two) = try await pair { $0.congestion = "reno" }
-            #expect(try await state(one).congestion == TCPCongestionStatus(name: "reno", refusal: nil))
+            #expect(try await state(one).congestion == TCPCongestionAlgorithm(name: "reno", refusal: nil))
             try await one.close()
             try await two.close()
         #endif

@@ -1,5 +1,5 @@
 /// The status of this node's replication link to another member: an entry of `links` in `GET /status`.
-public struct ReplicationLinkStatus: Sendable, Hashable, Codable {
+public struct MemberLinkStatus: Sendable, Hashable, Codable {
     public enum State: String, Sendable, Hashable, Codable, CaseIterable {
         /// The link is connected and can send.
         case up

@@ -1,5 +1,5 @@
 /// The fixed settings of one node's Raft instance.
-public struct RaftConfiguration: Sendable, Hashable {
+public struct RaftSettings: Sendable, Hashable {
     /// The local node's number.
     public var node: NodeNumber
     /// The range of the randomised election timeout. The minimum is also how long a follower refuses votes after leader
@@ -48,7 +48,7 @@ struct RaftTiming: Sendable {
     /// this.
     var siteSilence: UInt64 { max(electionMax, 2 * electionMin) }
 
-    init(_ configuration: RaftConfiguration) {
+    init(_ configuration: RaftSettings) {
         electionMin = max(configuration.electionTimeoutMin.wholeNanoseconds, 1)
         electionMax = max(configuration.electionTimeoutMax.wholeNanoseconds, electionMin + 1)
         lease = min(electionMin, Raft.leaseMax.wholeNanoseconds)

@@ -9,7 +9,7 @@ import Replication
 
 /// The primary's part of `wolfscale orphans apply`: receives a member's orphans in chunks, and applies them.
 @NodeLoop
-package final class OrphanTransactionReceiver {
+package final class OrphanApplyReceiver {
     /// The state of one `wolfscale orphans apply` between its chunks.
     private final class ApplyRun: @unchecked Sendable {  // `applier` is used only on the runner's thread
         let id: String
@@ -21,13 +21,13 @@ package final class OrphanTransactionReceiver {
 
         init(_ chunk: OrphanBinlogChunk, login: SQLConfiguration) {
             id = chunk.job
-            runner = SQLRunner(login, deadline: OrphanTransactionReceiver.chunkTimeMax, name: "orphans")
+            runner = SQLRunner(login, deadline: OrphanApplyReceiver.chunkTimeMax, name: "orphans")
             applier = OrphanApplier(isDryRun: chunk.isDryRun)
         }
     }
 
     private let clock: any NodeClock
-    /// The runs in progress, by the ID of the sending member.
+    /// The `orphans apply` commands in progress, by the ID of the sending member.
     private var jobs: [String: ApplyRun] = [:]
 
     /// The timeout for applying one chunk is long, because a chunk may complete a very large transaction.

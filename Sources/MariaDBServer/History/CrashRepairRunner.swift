@@ -15,7 +15,7 @@ import Replication
 /// Transactions through ``PersistedDatabaseState/crashSafePosition`` are safe. For later ones, ``CrashRepairPlanner`` decides what
 /// may be missing. The agent replays that from the replicated log, with binary logging off.
 @NodeLoop
-final class LostChangeRecovery: LocalDatabaseComponent {
+final class CrashRepairRunner: UsesLocalDatabase {
     let database: LocalDatabase
     /// Whether the server's binlog may contain transactions whose changes a crash has lost.
     var mayLackChanges = true
@@ -55,7 +55,7 @@ final class LostChangeRecovery: LocalDatabaseComponent {
             let repairs = plan.repairs
             records.halfFilledTables = doubt.changes.filledTables.filter { !found.tables.contains($0) }
             await records.drain()
-            let replay = LostTransactionReplay(
+            let replay = CrashRepairReplay(
                 server: server.administration, log: cluster.log, places: doubt.places,
                 directory: orphanDirectory + ".repeated")
             do {

@@ -3,7 +3,7 @@ import Glibc
 import Synchronization
 
 /// Runs blocking work on a new thread, for a caller that blocks too.
-package final class WorkerThread<Value: Sendable>: Sendable {
+package final class OneShotThread<Value: Sendable>: Sendable {
     private let running = DispatchGroup()
     private let outcome = Mutex<Result<Value, any Error>>(.failure(CancellationError()))
 

@@ -8,7 +8,7 @@ import ReplicatedLog
 
 /// Reads the binlog of one server into the log, as its ``SemiSyncCommitGate`` decides. Each capture has one.
 @NodeLoop
-package final class BinlogIntake {
+package final class BinlogProposer {
     private let consensus: Consensus
     package var gate: SemiSyncCommitGate
     package private(set) var source: BinlogClient?
@@ -167,9 +167,9 @@ package final class BinlogIntake {
 
 /// The delegate of one dump connection. Its events may arrive before `connect` has returned.
 private final class BinlogDumpReceiver: BinlogClientDelegate {
-    @NodeLoop private weak var intake: BinlogIntake?
+    @NodeLoop private weak var intake: BinlogProposer?
 
-    @NodeLoop init(_ intake: BinlogIntake) { self.intake = intake }
+    @NodeLoop init(_ intake: BinlogProposer) { self.intake = intake }
 
     func binlogSource(_ source: BinlogClient, captured transactions: [CapturedTransaction]) {
         NodeLoop.assumeIsolated { intake?.take(transactions, from: self) }

@@ -13,7 +13,7 @@ import Replication
 import Synchronization
 
 /// Gives the HTTP API the node's status, routes and Snowflake ids.
-final class NodeStateProvider: ClusterStateProvider {
+final class NodeAPIAdapter: APIClusterStateProvider {
     let node: Node
     /// Sessions of the application's account at the local database.
     private let pool: SQLPool
@@ -35,7 +35,7 @@ final class NodeStateProvider: ClusterStateProvider {
 
     func status() async -> NodeStatus { await node.status }
     func cluster() async -> ClusterStatus { await node.clusterStatus }
-    func health() async -> HealthCheckResult { await node.health }
+    func health() async -> NodeRoleHealth { await node.health }
     func events(limit: Int) async -> [ClusterEventRecord] {
         // The stored history cannot be read while its disk hangs.
         guard await !node.environment.logDisk.isSuspect else {

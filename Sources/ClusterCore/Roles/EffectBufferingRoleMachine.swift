@@ -17,14 +17,14 @@ struct RoleEffectsBuffer<Action: Sendable & Hashable, NoticeKind: Sendable & Has
 }
 
 /// The operations from which ``DatabaseRoleMachine`` and ``BridgeRoleMachine`` build their transitions.
-protocol RoleTransitionHelpers: RoleMachine {
+protocol EffectBufferingRoleMachine: RoleMachine {
     associatedtype State
 
     var state: State { get set }
     var output: RoleEffectsBuffer<Action, NoticeKind> { get set }
 }
 
-extension RoleTransitionHelpers {
+extension EffectBufferingRoleMachine {
     var isIdle: Bool { output.inFlight == nil }
 
     mutating func order(_ action: Action) {
@@ -41,7 +41,7 @@ extension RoleTransitionHelpers {
     }
 
     mutating func note(_ kind: NoticeKind, _ reason: String) {
-        output.effects.notes.append(RoleHistoryNotice(kind: kind, reason: reason))
+        output.effects.notes.append(RoleEventHistoryEntry(kind: kind, reason: reason))
     }
 
     mutating func resignIfLeader(_ reason: String) { if leadership.isLeader { output.effects.resign = reason } }

@@ -2,7 +2,7 @@ import ClusterCore
 import MariaDBClient
 
 /// Reads the `CREATE` statement of a table or sequence, and repairs the literals that `SHOW CREATE` prints inexactly.
-package enum CreateTableStatement {
+package enum ShowCreateTableReader {
     /// A literal in the definition of a `CHAR`, `VARCHAR`, `ENUM` or `SET` column. Names are between backquotes.
     enum Literal: Equatable {
         case defaultValue(column: String)

@@ -8,7 +8,7 @@ import Replication
 
 /// Carries out what ``SiteWriteLease`` decides: keeps the site's record in the membership, and renews the lease on each node.
 @NodeLoop
-final class SiteLeaseKeeper: GaleraSiteComponent {
+final class SiteWriteLeaseKeeper: GaleraSiteComponent {
     private var lease: SiteWriteLease
     unowned let site: GaleraSite
     private lazy var mayReclaimLeadership = !configuration.cluster.disableAutoElection

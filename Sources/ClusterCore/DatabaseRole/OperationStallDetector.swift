@@ -1,7 +1,7 @@
 /// Distinguishes a stalled operation from a slow one, by periodic checks.
 ///
 /// It counts checks, not time, so a host that was suspended as a whole finds no stall when it resumes.
-public struct StallDetector: Sendable {
+public struct OperationStallDetector: Sendable {
     private var operation: UInt64?
     /// The consecutive checks that found the same operation in flight, and no progress of any other.
     public private(set) var idleChecks = 0

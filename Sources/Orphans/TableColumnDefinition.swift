@@ -5,7 +5,7 @@ import MariaDBClient
 import MariaDBWire
 
 /// A column as the server defines it. It adds what the binlog lacks: the name, the sign and the character set.
-struct ColumnDefinition {
+struct TableColumnDefinition {
     package var name: String
     /// The column's `DATA_TYPE` in `information_schema`, such as `int`.
     var dataType: String

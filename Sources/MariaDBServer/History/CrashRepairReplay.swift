@@ -9,7 +9,7 @@ import Reconciler
 import ReplicatedLog
 
 /// Replays from the log what a server may have lost in a crash. Binary logging is off: the binlog already has it.
-struct LostTransactionReplay: Sendable {
+struct CrashRepairReplay: Sendable {
     let server: SQLConfiguration
     let log: Log
     /// The LSN at which each transaction begins.

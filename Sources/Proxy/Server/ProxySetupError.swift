@@ -1,5 +1,5 @@
 /// Why the proxy cannot listen, or cannot load its TLS settings.
-public enum ProxyError: Error, CustomStringConvertible {
+public enum ProxySetupError: Error, CustomStringConvertible {
     case bind(String)
     case tls(String)
 

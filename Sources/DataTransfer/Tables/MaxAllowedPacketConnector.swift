@@ -6,7 +6,7 @@ import MariaDBClient
 /// A session takes its limit from the global variable when it connects, so that variable is raised for the duration of one login.
 /// A single compound statement on the server both raises and restores it. The statement outlives its client, so the setting is
 /// restored even if this process is killed or loses its connection.
-package enum LargePacketSession {
+package enum MaxAllowedPacketConnector {
     package static let packetBytesMax = 1 << 30
 
     /// Serialises logins. Otherwise one call could save, and later restore, the limit that another has raised.
@@ -24,7 +24,7 @@ package enum LargePacketSession {
 
         let statement = raise(whileConnected: try holder.query("SELECT CONNECTION_ID()").scalar ?? "0")
         let raiser = try SQLSession(control)
-        let raising = WorkerThread<String>("packet-limit") {
+        let raising = OneShotThread<String>("packet-limit") {
             defer { raiser.close() }
             do throws(SQLError) { try raiser.query(statement) } catch { return error.message }
             return "the statement ended early"

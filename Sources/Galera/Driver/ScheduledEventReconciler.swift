@@ -8,7 +8,7 @@ import Replication
 
 /// Keeps each scheduled event running on one node of the primary site, and records the events for the next primary.
 @NodeLoop
-final class ScheduledEventKeeper: GaleraSiteComponent {
+final class ScheduledEventReconciler: GaleraSiteComponent {
     let site: GaleraSite
     /// Why some events that should run here do not.
     private(set) var warnings: [String] = []

@@ -74,7 +74,7 @@ public enum LeaderTransferObstacle: Error, Hashable {
 }
 
 /// A Raft event to report to operators, including why each failover did or did not happen.
-public enum RaftNotice: Sendable, Hashable {
+public enum RaftOperatorNotice: Sendable, Hashable {
     case roleChanged(from: RaftRole, to: RaftRole, term: Term, reason: RaftRoleChangeReason)
     /// The known leader changed; nil means that there is none.
     case leaderChanged(NodeNumber?, term: Term)

@@ -7,7 +7,7 @@ import Replication
 
 /// The Galera cluster that a reload writes to: its current identity, and the steps that must reach all its nodes.
 @NodeLoop
-struct SiteReloadTarget {
+struct SiteDataReloadTarget {
     private let bridge: BridgeActionExecutor
     /// The node through which the copy is written.
     let endpoint: MonitoredGaleraNode
@@ -23,7 +23,7 @@ struct SiteReloadTarget {
 
     /// Probes the site's cluster, which may have been bootstrapped again. All nodes must answer, because Galera does
     /// not replicate every part of a reload.
-    static func find(_ bridge: BridgeActionExecutor) async throws -> SiteReloadTarget {
+    static func find(_ bridge: BridgeActionExecutor) async throws -> SiteDataReloadTarget {
         var seen: [(endpoint: MonitoredGaleraNode, observation: GaleraObservation)] = []
         for endpoint in bridge.site.endpoints {
             do {
@@ -55,7 +55,7 @@ struct SiteReloadTarget {
                 "wsrep_gtid_domain_id was \(known.domain) at this site, and is \(best.observation.domain) now; set it as it was"
             )
         }
-        return SiteReloadTarget(
+        return SiteDataReloadTarget(
             bridge: bridge, endpoint: best.endpoint,
             endpoints: [best.endpoint] + members.map(\.endpoint).filter { $0 !== best.endpoint },
             stateID: best.observation.stateID, domain: best.observation.domain)

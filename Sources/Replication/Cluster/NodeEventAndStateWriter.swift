@@ -7,7 +7,7 @@ import Platform
 /// Records events and other state in the ``NodeStateStore``. Writes run in order on their own thread, so that a slow disk
 /// cannot delay heartbeats and commits.
 @NodeLoop
-package final class NodeHistoryRecorder {
+package final class NodeEventAndStateWriter {
     package let store: NodeStateStore
     let clock: any NodeClock
     /// The term and commit index with which events are stamped.

@@ -5,7 +5,7 @@ import MariaDBClient
 /// binlog again, with statements that change nothing on the leader and make every follower equal to it.
 ///
 /// `GRANT` and `REVOKE` cannot do this: revoking a privilege that the leader lacks fails there, and is not logged.
-package struct SystemTable: Sendable {
+package struct MySQLSchemaTable: Sendable {
     let name: String
     /// An SQL expression for the object that a row belongs to, named as in ``SchemaAndGrantDefinitions``.
     let owner: String
@@ -20,36 +20,36 @@ package struct SystemTable: Sendable {
     static let eventOwner = "CONCAT('event ', db, '.', name)"
 
     /// The system tables, with the columns that all supported releases have. Newer columns are left unchanged.
-    private static let all: [SystemTable] = [
-        SystemTable(name: "global_priv", owner: accountOwner, key: ["Host", "User"], others: ["Priv"]),
-        SystemTable(
+    private static let all: [MySQLSchemaTable] = [
+        MySQLSchemaTable(name: "global_priv", owner: accountOwner, key: ["Host", "User"], others: ["Priv"]),
+        MySQLSchemaTable(
             name: "db", owner: accountOwner, key: ["Host", "Db", "User"],
             others: SchemaDefinitionQueries.databaseRights.map { "\($0.key)_priv" }),
-        SystemTable(
+        MySQLSchemaTable(
             name: "tables_priv", owner: accountOwner, key: ["Host", "Db", "User", "Table_name"],
             others: ["Grantor", "Timestamp", "Table_priv", "Column_priv"]),
-        SystemTable(
+        MySQLSchemaTable(
             name: "columns_priv", owner: accountOwner, key: ["Host", "Db", "User", "Table_name", "Column_name"],
             others: ["Timestamp", "Column_priv"]),
-        SystemTable(
+        MySQLSchemaTable(
             name: "procs_priv", owner: accountOwner, key: ["Host", "Db", "User", "Routine_name", "Routine_type"],
             others: ["Grantor", "Proc_priv", "Timestamp"]),
-        SystemTable(
+        MySQLSchemaTable(
             name: "proxies_priv", owner: accountOwner, key: ["Host", "User", "Proxied_host", "Proxied_user"],
             others: ["With_grant", "Grantor", "Timestamp"]),
-        SystemTable(
+        MySQLSchemaTable(
             name: "roles_mapping", owner: accountOwner, key: ["Host", "User", "Role"], others: ["Admin_option"]),
-        SystemTable(
+        MySQLSchemaTable(
             name: "servers", owner: serverOwner, key: ["Server_name"],
             others: ["Host", "Db", "Username", "Password", "Port", "Socket", "Wrapper", "Owner"]),
-        SystemTable(
+        MySQLSchemaTable(
             name: "proc", owner: routineOwner, key: ["db", "name", "type"],
             others: [
                 "specific_name", "language", "sql_data_access", "is_deterministic", "security_type", "param_list",
                 "returns", "body", "definer", "created", "modified", "sql_mode", "comment", "character_set_client",
                 "collation_connection", "db_collation", "body_utf8", "aggregate",
             ]),
-        SystemTable(
+        MySQLSchemaTable(
             name: "event", owner: eventOwner, key: ["db", "name"],
             others: [
                 "body", "definer", "execute_at", "interval_value", "interval_field", "created", "modified",
@@ -58,7 +58,7 @@ package struct SystemTable: Sendable {
             ], replacements: ["status": "'SLAVESIDE_DISABLED'"]),
     ]
 
-    static func tables(of object: String) -> [SystemTable] {
+    static func tables(of object: String) -> [MySQLSchemaTable] {
         let kind = object.prefix { $0 != " " }
         return all.filter { table in
             switch kind {
