@@ -74,7 +74,7 @@ package final class RoleReconciler<Machine: RoleMachine> {
         updateLeadership()
     }
 
-    /// Re-evaluates what can change without an event: the backend's veto and its view of the leader.
+    /// Rechecks what can change without an event: whether this node may lead, and which leader the backend acts on.
     package func reconcile() {
         updateEligibility()
         updateLeadership()

@@ -4,7 +4,7 @@ import Statements
 struct ProxySessionSettings {
     struct Variable: Equatable {
         var value: String
-        /// The settings ``version`` at which this variable last changed.
+        /// The session's change counter when the client last set this variable.
         var version: UInt64
     }
 

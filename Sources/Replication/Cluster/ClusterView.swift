@@ -172,7 +172,7 @@ package final class ClusterView: @NodeLoop ReadOnlyRaftState {
             })
     }
 
-    /// The site of a bridge that takes the writes, or did so last, unless that is this one.
+    /// The other site of a bridge that leads, else one that votes, else any other site.
     package var sourceSite: Member? {
         otherSites.first { $0.number == leader } ?? otherSites.first(where: \.role.votes) ?? otherSites.first
     }
