@@ -63,7 +63,11 @@ package final class VirtualClock: NodeClock {
             if try condition() { return true }
             guard let next = timers.first?.deadline, next <= end else { break }
             nanoseconds.store(max(now, next).nanoseconds, ordering: .relaxed)
-            while let timer = timers.first, timer.deadline <= now { timers.removeFirst().body() }
+            while let timer = timers.first, timer.deadline <= now {
+                timers.removeFirst().body()
+                // Sleepers with the same deadline would otherwise race each other through the thread pool.
+                while waking > 0 { await Task.yield() }
+            }
         }
         nanoseconds.store(end.nanoseconds, ordering: .relaxed)
         return try condition()
