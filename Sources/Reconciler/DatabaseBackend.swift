@@ -223,7 +223,7 @@ package protocol SiteRepairOperations: AnyObject, Sendable {
     func retryBridge(acceptingOrphans: Bool) async throws(AdministrationError) -> BridgeRetryResult
     func reloadSite(_ request: SiteDataReloadRequest) async throws(AdministrationError) -> SiteDataReloadStatus
     var reloadStatus: SiteDataReloadStatus { get }
-    /// The transaction at which the applier has stopped; nil if it has not.
+    /// The transaction at which the applier has stopped; otherwise nil.
     func conflict() async throws -> BridgeApplyConflict?
 
     /// A login for reading table definitions, which is available before any node has been probed.

@@ -210,6 +210,6 @@ public final class APITrustStore: Sendable {
             case .here(nil): return .signed(by: .system())
             case .here(let path?): return .signed(by: .system(and: try Certificate.all(inFile: path)))
             }
-        } catch { throw CertificateError("the authorities can't be read: \(error)") }
+        } catch { throw CertificateError("cannot read the CA certificates: \(error)") }
     }
 }

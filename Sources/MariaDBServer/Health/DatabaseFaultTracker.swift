@@ -41,7 +41,7 @@ final class DatabaseFaultTracker: UsesLocalDatabase {
             ?? repairableDamage.map { "\($0.object) is damaged: \($0.reason)" }
     }
 
-    /// The GTID position at which the applier has stopped permanently; nil if it has not.
+    /// The GTID position at which the applier has stopped permanently; otherwise nil.
     var stoppedAt: String? { channelFailures.isLasting ? channelFailures.position.description : nil }
 
     /// The position at which the applier has stopped permanently, if the cause is rows that differ from the leader's.

@@ -9,7 +9,7 @@ protocol RebuildableDatabase: AnyObject, Sendable {
     var appliedLSN: LSN { get }
     /// Why only a copy can repair the database; nil if it is undamaged.
     var damage: String? { get }
-    /// The GTID position at which the applier has stopped permanently; nil if it has not.
+    /// The GTID position at which the applier has stopped permanently; otherwise nil.
     var stoppedAt: String? { get }
     var doubt: DataIntegrityRisk? { get }
     /// Whether the orphans of a diverged database have been exported.

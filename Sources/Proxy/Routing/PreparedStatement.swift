@@ -4,7 +4,7 @@ import Statements
 /// A statement that the client has prepared.
 ///
 /// With cached metadata, a server leaves column definitions out of an answer when it has sent the same before. The
-/// session's other server has not. So the proxy remembers which definitions the client has, and which ones each server
+/// session's other server may differ. So the proxy tracks which definitions the client has, and which ones each server
 /// believes it has.
 struct PreparedStatement {
     /// The SQL text; nil if it is too long to keep. The statement then cannot be prepared on another connection.
