@@ -92,27 +92,73 @@ extension LabTests {
 
         /// FLUSH takes the GTID of a transaction that the applier has begun. MariaDB commits the rest of its group.
         @Test func aTransactionThatMaintenanceMadeTheApplierSkipIsFound() throws {
-            try LabTests.withCluster("maintenance-gap") { cluster in
+            try withBlockedApplier("maintenance-gap") { cluster, follower, locker in
+                try follower.administrator().query("FLUSH PRIVILEGES")
+                try locker.query("ROLLBACK")
+                try Lab.eventually("the agent finds the gap") {
+                    cluster.tail(follower, lines: 1_000).contains("its applier skipped")
+                }
+            }
+        }
+
+        /// A transaction that waits to commit has advanced the sequence. FLUSH then overtakes its whole group.
+        @Test func transactionsThatMaintenanceOvertookAreAppliedAgainWithoutACopy() throws {
+            try withBlockedApplier("maintenance-overtakes") { cluster, follower, locker in
+                let (server, session) = (follower.databasePID, try follower.administrator())
+                try cluster.leader().client().query("INSERT INTO acts VALUES (3, 0)")
+                try Lab.eventually("the third transaction waits to commit") {
+                    try session.query(
+                        """
+                        SELECT COUNT(*) FROM information_schema.PROCESSLIST
+                        WHERE STATE = 'Waiting for prior transaction to commit'
+                        """
+                    ).scalar == "1"
+                }
+                try session.query("FLUSH PRIVILEGES")
+                try session.query("SET GLOBAL binlog_commit_wait_count = 0")
+                try locker.query("ROLLBACK")
+                try Lab.eventually("the agent has repaired the follower") {
+                    cluster.tail(follower, lines: 1_000).contains("no row has changed")
+                }
+                try cluster.waitUntilApplied()
+                #expect(follower.databasePID == server)
+            }
+        }
+
+        /// Runs `body` while `locker` blocks two updates of one commit group on `follower`. Afterwards, all members
+        /// must have both updates.
+        private func withBlockedApplier(
+            _ name: String, _ body: (LabCluster, _ follower: LabNode, _ locker: SQLSession) throws -> Void
+        ) throws {
+            try LabTests.withCluster(name, nodes: 1) { cluster in
+                // A leader compares each new account with its followers, by transactions that would shift the GTIDs
+                // below. After a restart, the application's account is no longer new.
+                let leader = try cluster.leader()
+                try cluster.restart(leader)
+                try cluster.waitUntilWritable()
+                for _ in 1...2 { try cluster.addNode().start(.join(leader.address)) }
+                try cluster.waitUntilComplete()
+
                 try AdministratorAct.prepare(cluster)
-                let writer = try cluster.leader().client()
+                let writer = try leader.client()
                 try writer.query("INSERT INTO acts VALUES (1, 0), (2, 0)")
                 try cluster.waitUntilApplied()
                 let follower = try #require(cluster.followers().first)
                 let (session, locker) = (try follower.administrator(), try follower.administrator())
                 try session.query("SET GLOBAL binlog_commit_wait_count = 2, binlog_commit_wait_usec = 60000000")
                 try locker.query("BEGIN")
-                try locker.query("SELECT * FROM shop.acts FOR UPDATE")
-                for id in 1...2 { try writer.query("UPDATE acts SET v = 1 WHERE id = \(id)") }
+                for id in 1...2 {
+                    try locker.query("SELECT * FROM shop.acts WHERE id = \(id) FOR UPDATE")
+                    try writer.query("UPDATE acts SET v = 1 WHERE id = \(id)")
+                }
                 // The server refreshes this table only after 100 ms without a reader.
                 try Lab.eventually("the applier has begun both", every: .milliseconds(200)) {
                     try session.query("SELECT COUNT(*) FROM information_schema.INNODB_LOCK_WAITS").scalar == "2"
                 }
-                try session.query("FLUSH PRIVILEGES")
-                try locker.query("ROLLBACK")
-                try Lab.eventually("the agent finds the gap") {
-                    cluster.tail(follower, lines: 1_000).contains("its applier skipped")
-                }
-                try Lab.eventually("a copy has replaced the database", within: .seconds(120)) {
+
+                try body(cluster, follower, locker)
+
+                try Lab.eventually("the follower has both updates") {
                     try follower.administrator().query("SELECT SUM(v) FROM shop.acts").scalar == "2"
                 }
                 try cluster.waitUntilComplete()
