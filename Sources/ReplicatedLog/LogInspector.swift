@@ -18,7 +18,7 @@ public struct LogInspector {
         public var last: LSN?
         /// The file offset at which the segment's last valid batch ends.
         public var usedBytes: UInt64 = 0
-        /// Describes the corruption that stopped the scan; nil if the segment is intact.
+        /// Describes the segment's corruption or missing entries; nil if the segment is intact.
         public var damage: String?
     }
 
@@ -29,10 +29,21 @@ public struct LogInspector {
         store = SegmentStore(disk: PosixFileSystem(), directory: directory, options: options)
     }
 
-    /// Reads every segment, verifying headers and payload checksums.
+    /// Reads every segment, verifying headers and payload checksums, and that no entry is missing.
     /// - Parameter visit: called for each batch in order.
     public func inspect(_ visit: (SegmentReport, LogBatch) -> Void = { _, _ in }) throws(WALError) -> [SegmentReport] {
-        try store.list().map { first throws(WALError) in try inspect(first, visit) }
+        // Read this before the segments, because a running agent advances it.
+        let committed = try CommitIndexFile(disk: store.disk, directory: store.directory).load()
+        let firsts = try store.list()
+        let requiredEnds = firsts.dropFirst().map(\.previous) + [committed]
+        return try zip(firsts, requiredEnds).map { first, requiredEnd throws(WALError) in
+            var segment = try inspect(first, visit)
+            let next = segment.last?.next ?? first
+            if segment.damage == nil, next <= requiredEnd {
+                segment.damage = "entries \(next) to \(requiredEnd) are missing"
+            }
+            return segment
+        }
     }
 
     /// Which segments a key usage scan reads completely. A segment written by an earlier release may use several keys.
@@ -97,19 +108,21 @@ public struct LogInspector {
         } catch .io(let operation, _, let errno) {
             segment.damage = "\(operation): errno \(errno)"
         } catch .invalidBatch(let fault) {
-            // A segment ends with reserved zeros or a trailer, neither of which is a batch.
-            if !endsHere(file, at: scanner.offset, size: size) {
-                segment.damage = "at offset \(scanner.offset): \(fault)"
-            }
+            if !fault.isEndOfSegment { segment.damage = "at offset \(scanner.offset): \(fault)" }
         } catch {
             segment.damage = "\(error)"
         }
     }
+}
 
-    private func endsHere(_ file: any WALFileHandle, at offset: UInt64, size: UInt64) -> Bool {
-        do throws(WALError) {
-            let start = try file.read(at: offset, length: min(8, Int(size - offset)))
-            return start.readableBytesView.prefix(4) != [0x57, 0x53, 0x42, 0x31]
-        } catch { return false }
+extension LogBatchDecodingError {
+    /// Whether the reader met reserved space or a trailer, either of which follows a segment's last batch.
+    fileprivate var isEndOfSegment: Bool {
+        switch self {
+        case .unwritten: true
+        case .incomplete(_, let available): available < LogBatchHeader.prefixBytes
+        case .badMagic(let magic): magic == UInt32(truncatingIfNeeded: SegmentTrailer.magic)
+        default: false
+        }
     }
 }
