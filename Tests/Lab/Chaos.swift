@@ -38,7 +38,10 @@ struct Chaos: ParsableCommand {
             name: "chaos", settings: settings.merging(AgentStep.settings) { $1 }, tls: tls)
         progress("folder \(cluster.folder)")
         var failed = true
-        defer { cluster.remove(keep: keep || failed) }
+        defer {
+            for node in cluster.nodes where failed { progress("--- \(node.id)\n\(cluster.tail(node, lines: 40))") }
+            cluster.remove(keep: keep || failed)
+        }
         for host in 1...nodes {
             try cluster.addNode(host: network?.address(host) ?? "127.0.0.1", prefix: network?.prefix(host) ?? [])
         }
@@ -71,28 +74,23 @@ struct Chaos: ParsableCommand {
             let mark = Workload.now
             let before = workload.acknowledgedCount
             var name = fault.rawValue
-            do {
-                try Lab.eventually("writes go on") { workload.acknowledgedCount > before + 20 }
-                if acts, index % 2 == 1 {
-                    if planned.isEmpty { planned = AdministratorAct.allCases.shuffled(using: &deeds) }
-                    name = planned.removeLast().rawValue
-                    progress("\(name)")
-                    try AdministratorAct(rawValue: name)?.commit(on: cluster, using: &deeds)
-                } else {
-                    try injector.inflict(fault)
-                }
-                if switchovers { try injector.inflict(.switchover) }
-                let resumed = workload.acknowledgedCount
-                try Lab.eventually("writes go on after \(name)") {
-                    workload.acknowledgedCount > resumed + 20
-                }
-                totals = try check(cluster, workload)
-                let missing = try definitionLoad?.missing(at: cluster.waitUntilWritable()) ?? []
-                guard missing.isEmpty else { throw LabError("confirmed, and missing: \(missing.prefix(5))") }
-            } catch {
-                for node in cluster.nodes { progress("--- \(node.id)\n\(cluster.tail(node, lines: 25))") }
-                throw error
+            try Lab.eventually("writes go on") { workload.acknowledgedCount > before + 20 }
+            if acts, index % 2 == 1 {
+                if planned.isEmpty { planned = AdministratorAct.allCases.shuffled(using: &deeds) }
+                name = planned.removeLast().rawValue
+                progress("\(name)")
+                try AdministratorAct(rawValue: name)?.commit(on: cluster, using: &deeds)
+            } else {
+                try injector.inflict(fault)
             }
+            if switchovers { try injector.inflict(.switchover) }
+            let resumed = workload.acknowledgedCount
+            try Lab.eventually("writes go on after \(name)") {
+                workload.acknowledgedCount > resumed + 20
+            }
+            totals = try check(cluster, workload)
+            let missing = try definitionLoad?.missing(at: cluster.waitUntilWritable()) ?? []
+            guard missing.isEmpty else { throw LabError("confirmed, and missing: \(missing.prefix(5))") }
             let gap = (workload.longestGap(since: mark) * 1_000).rounded()
             if json {
                 try printJSON([

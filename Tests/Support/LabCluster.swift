@@ -203,15 +203,30 @@ public final class LabCluster: @unchecked Sendable {
     }
 
     private func compare(_ schema: String) throws -> [String: String] {
-        var first: (id: String, sums: [String: String])?
-        for node in nodes where node.agentIsRunning {
+        let running = nodes.filter(\.agentIsRunning)
+        guard let first = running.first else { return [:] }
+        let expected = try checksums(first, schema: schema)
+        for node in running.dropFirst() {
             let sums = try checksums(node, schema: schema)
-            if let first, first.sums != sums {
-                throw LabError("\(node.id) differs from \(first.id): \(sums) != \(first.sums)")
+            let differences = try Set(sums.keys).union(expected.keys).filter { sums[$0] != expected[$0] }.sorted().map {
+                guard sums[$0] != nil, expected[$0] != nil else { return "only one of them has the table \($0)" }
+                return try differingRows(of: "`\(schema)`.\(SQLSession.quoted($0))", node, first)
             }
-            first = first ?? (node.id, sums)
+            guard differences.isEmpty else {
+                throw LabError("\(node.id) differs from \(first.id): \(differences.joined(separator: "; "))")
+            }
         }
-        return first?.sums ?? [:]
+        return expected
+    }
+
+    /// Describes a few rows that only one of the nodes has. Reads only the start of a large table.
+    private func differingRows(of table: String, _ node: LabNode, _ other: LabNode) throws -> String {
+        let rows = try [node, other].map { node in
+            let rows = try node.administrator().query("SELECT * FROM \(table) LIMIT 100000").rows
+            return Set(rows.map { $0.map { $0?.prefix(40) ?? "NULL" }.joined(separator: "|") })
+        }
+        let (extra, missing) = (rows[0].subtracting(rows[1]), rows[1].subtracting(rows[0]))
+        return "\(table) has the extra rows \(extra.sorted().prefix(5)), and lacks \(missing.sorted().prefix(5))"
     }
 
     public func checksums(_ node: LabNode, schema: String) throws -> [String: String] {

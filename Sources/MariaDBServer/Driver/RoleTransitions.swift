@@ -139,11 +139,7 @@ final class RoleTransitions: UsesMariaDBSupervisor {
             for gtid in try log.state(through: lsn).gtids where gtid.server == own {
                 if let at = try log.locate(gtid), at > last?.lsn ?? .zero { last = (gtid, at) }
             }
-            guard let last,
-                let entry = try log.read(from: last.lsn, bytesMax: 1).flatMap({ try $0.entries() })
-                    .last(where: { $0.gtid == last.gtid }),
-                let source = entry.source
-            else { return nil }
+            guard let last, let entry = try log.lastEntry(of: last.gtid), let source = entry.source else { return nil }
             return (source, Array(entry.body.readableBytesView.suffix(Self.comparedBytes)))
         }
         // After RESET MASTER the same binlog coordinates may hold another transaction, so compare the bytes.
@@ -157,6 +153,7 @@ final class RoleTransitions: UsesMariaDBSupervisor {
     private nonisolated static let comparedBytes = 31
 
     func openWrites() async throws {
+        inspector.comparedThrough = nil
         driver.removeBarrier()
         let control = try requireControl()
         try await control.openWrites(runsEvents: server.runsEvents)
@@ -226,7 +223,8 @@ final class RoleTransitions: UsesMariaDBSupervisor {
         let before = try await control.removeChannel()
         // A local write since the inspection has the sequence number of the leader's next transaction. Starting the
         // channel after it would skip that transaction.
-        let local = try await readLog { log in try before.binlogState.gtids.first { try !log.contains($0) } }
+        let reused = try await inspector.truncation.find()?.reused.first
+        let local = try await readLog { log in try before.binlogState.gtids.first { try !log.contains($0) } } ?? reused
         if let local { throw ServerControlError.wrongState("somebody wrote to it directly (transaction \(local))") }
         database.relay.skipped.remote = FederatedTableTracker(try await control.remoteTables())
         let starts = try await control.follow(

@@ -16,9 +16,10 @@ final class GTIDHistoryInspector: UsesLocalDatabase {
     let database: LocalDatabase
     private(set) lazy var skips = SkippedTransactionDetector(database)
     private(set) lazy var recovery = CrashRepairRunner(database)
+    private(set) lazy var truncation = BinlogTruncationCheck(database)
     let schemas: DDLCrashProtection
     /// The binlog coordinates up to which every transaction is known to be in the log, and a GTID position that the
-    /// server had reached by then.
+    /// server had reached by then. Nil on a primary, whose own writes would be applied twice from that position.
     var comparedThrough: (place: BinlogCoordinates, position: GTIDPosition)?
     /// The server's GTID state when it was last compared with the log.
     private(set) var comparedState = GTIDState()
@@ -40,8 +41,10 @@ final class GTIDHistoryInspector: UsesLocalDatabase {
         // Read the binlog's end before the comparison, which may miss anything that is logged later.
         let end = await server.binlog?.end()
         let found = try await compareWithLog()
+        let rollback = try await truncation.find()
         if case .orphans(let gtids) = found {
             inspectedDoubt = try await holdsWholeLog() ? .unconfirmedWrites : .unusable
+            if let rollback { return .orphans(rollback.reused + gtids) }
             return try await inspectOwnTransactions(gtids) ?? found
         }
         guard case .contained = found else { return found }
@@ -49,6 +52,13 @@ final class GTIDHistoryInspector: UsesLocalDatabase {
         if let binlogFailure { return needsCopy(.unconfirmedWrites, binlogFailure.reason) }
         if let skipped = try await skips.skippedTransaction() {
             return needsCopy(.missingWrites, "somebody made its replica channel skip transactions, \(skipped) first")
+        }
+        if let rollback {
+            // No confirmed write is at risk: if this database is trusted, it applies the log from the intact position.
+            let copy = needsCopy(
+                .unconfirmedWrites,
+                "its crash recovery rolled back the transactions after \(rollback.intact), but kept their GTIDs")
+            return rollback.reused.isEmpty ? copy : .orphans(rollback.reused)
         }
         if recovery.mayLackChanges, let trace = try await schemas.traceOfUnloggedDDL() {
             return needsCopy(
@@ -144,7 +154,11 @@ final class GTIDHistoryInspector: UsesLocalDatabase {
         let control = try requireControl()
         let seen = try await control.observe()
         let hasOrphans = if case .orphans = try await compareWithLog() { true } else { false }
-        if hasOrphans || !seen.position.covers(records.crashSafePosition) {
+        if let intact = try await truncation.find()?.intact,
+            try await readLog({ log in try intact.gtids.allSatisfy(log.contains) })
+        {
+            try await control.setPosition(GTIDPosition(intact.gtids + seen.slavePosition.gtids))
+        } else if hasOrphans || !seen.position.covers(records.crashSafePosition) {
             try await control.setPosition(cluster.position(through: cluster.committed))
         }
         (skips.replicaCheckpoint, records.ddlCheckpoint) = (nil, nil)

@@ -78,9 +78,10 @@ final class OrphanExporter: UsesLocalDatabase {
                 "the binlog of an attached server is not read by the agent; look at it with: mariadb-binlog "
                     + "--start-position='\(common)' BINLOG…")
         }
-        try await readLog { [clock, committed = cluster.committed] log in
-            _ = try OrphanExportFolder(directory: directory).seal(
-                shared: try log.state(through: committed), at: clock.date)
+        try await readLog { [clock, found, committed = cluster.committed] log in
+            // If an orphan has reused a GTID of the log, the shared history ends before it.
+            let end = try found.compactMap(log.locate).min()?.previous ?? committed
+            _ = try OrphanExportFolder(directory: directory).seal(shared: try log.state(through: end), at: clock.date)
         }
         if known.isEmpty { known = try await threads.runIfActive { OrphanExport.lastGTIDs(in: directory) } }
         let count = Self.count(known, after: common)

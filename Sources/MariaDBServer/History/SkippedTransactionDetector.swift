@@ -147,9 +147,7 @@ extension Log {
     }
 
     private func mayBeUnlogged(_ gtid: GTID) throws(WALError) -> Bool {
-        guard let lsn = try locate(gtid),
-            let entry = try read(from: lsn, bytesMax: 1).first?.entries().first(where: { $0.gtid == gtid })
-        else { return false }
+        guard let entry = try lastEntry(of: gtid) else { return false }
         return entry.kind == .transaction && StatementBasedTransaction.isWhole(entry.body)
     }
 }

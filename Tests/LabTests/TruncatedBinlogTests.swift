@@ -1,0 +1,111 @@
+import Foundation
+import Glibc
+import LabSupport
+import MariaDBClient
+import Testing
+
+extension LabTests {
+    /// After crash recovery, a server's GTID position may not match its data. (I13)
+    @Suite struct TruncatedBinlogTests {
+        /// With intact followers, the killed server gets a copy. The only database has to apply the log again.
+        enum Peers: CaseIterable { case followers, witnesses }
+
+        @Test(arguments: Peers.allCases) func aTruncatedCreateSelectHidesNoRolledBackWrite(peers: Peers) throws {
+            try withCluster(peers) { cluster, databases in
+                try killLeader(of: cluster, awaitingQuorum: ["INSERT INTO t VALUES (1)", "CREATE TABLE u SELECT 2"])
+                for node in databases {
+                    #expect(try rows("t", node) + rows("u", node) == ["1", "2"], "\(node.id)")
+                }
+            }
+        }
+
+        @Test(arguments: Peers.allCases) func aGTIDThatDDLRecoveryReusesHidesNoRolledBackWrite(peers: Peers) throws {
+            try withCluster(peers) { cluster, databases in
+                let inserts = ["INSERT INTO t VALUES (1)", "INSERT INTO t VALUES (2)"]
+                let killed = try killLeader(of: cluster, awaitingQuorum: inserts) { leader in
+                    // The second insert holds the binlog's lock, so this statement takes effect without being logged.
+                    try send("DROP TABLE doomed", to: leader)
+                    try Lab.eventually("the table is dropped") {
+                        !FileManager.default.fileExists(atPath: leader.dataDirectory + "/mariadb/shop/doomed.frm")
+                    }
+                }
+                for node in databases { #expect(try rows("t", node) == ["1", "2"], "\(node.id)") }
+                if peers == .followers { try cluster.requireEqual() }
+                #expect(try cluster.command(killed, ["orphans", "show"]).contains("doomed"))
+            }
+        }
+
+        @Test func aLeaderKilledDuringMaintenanceAppliesNoWriteTwice() throws {
+            try LabTests.withCluster("killed-analyze", nodes: 1) { cluster in
+                let leader = try cluster.leader()
+                try leader.client().query("CREATE TABLE t (id INT)")
+                // The server is compared with the log at this restart. A replayed CREATE TABLE would hide duplicates.
+                try killDatabase(of: leader)
+                try cluster.leader().client().query("INSERT INTO t VALUES (1)")
+                let (session, before) = (try leader.administrator(), try cluster.position(leader))
+                leader.signalAgent(SIGSTOP)
+                let dump = "SELECT ID FROM information_schema.PROCESSLIST WHERE COMMAND = 'Binlog Dump'"
+                try session.query("KILL \(try #require(try session.query(dump).scalar))")
+                try send("ANALYZE TABLE t", to: leader)
+                try Lab.eventually("the statement is logged") { try cluster.position(leader) != before }
+                try killDatabase(of: leader)
+                #expect(try rows("t", cluster.leader()) == ["1"])
+            }
+        }
+
+        private func withCluster(_ peers: Peers, _ body: (LabCluster, _ databases: [LabNode]) throws -> Void) throws {
+            try LabTests.withCluster("truncated", nodes: 0, settings: TrapTests.patient) { cluster in
+                try cluster.addNode()
+                for _ in 1...2 {
+                    try cluster.addNode(more: peers == .witnesses ? ["node": ["role = \"witness\""]] : [:])
+                }
+                try cluster.start(3)
+                for table in ["t", "doomed"] { try cluster.leader().client().query("CREATE TABLE \(table) (id INT)") }
+                try body(cluster, peers == .witnesses ? [cluster.nodes[0]] : cluster.nodes)
+            }
+        }
+
+        /// Kills the leader's server when the cluster has committed `statements`, and the server has not.
+        @discardableResult
+        private func killLeader(
+            of cluster: LabCluster, awaitingQuorum statements: [String], meanwhile: (LabNode) throws -> Void = { _ in }
+        ) throws -> LabNode {
+            let (leader, peers) = (try cluster.leader(), try cluster.followers())
+            for node in peers { node.signalAgent(SIGSTOP) }
+            for statement in statements {
+                let last = try leader.status().log.lastLsn
+                try send(statement, to: leader)
+                try Lab.eventually("the log has \(statement)") { try leader.status().log.lastLsn > last }
+            }
+            try meanwhile(leader)
+            let last = try leader.status().log.lastLsn
+            leader.signalDatabase(SIGSTOP)
+            for node in peers { node.signalAgent(SIGCONT) }
+            try Lab.eventually("the statements are committed") { try leader.status().log.committedLsn >= last }
+            try killDatabase(of: leader)
+            try cluster.waitUntilComplete()
+            return leader
+        }
+
+        /// Kills the server, thaws its agent, and waits until the next server is in use.
+        private func killDatabase(of node: LabNode) throws {
+            let killed = node.databasePID
+            node.signalDatabase(SIGKILL)
+            node.signalAgent(SIGCONT)
+            try Lab.eventually("the restarted server is in use", within: .seconds(240)) {
+                guard let now = node.databasePID, now != killed else { return false }
+                return try ["replica", "primary"].contains(node.status().database.state)
+            }
+        }
+
+        /// Starts a statement that fails when the server is killed.
+        private func send(_ statement: String, to node: LabNode) throws {
+            let session = try node.client()
+            Thread { _ = try? session.query(statement) }.start()
+        }
+
+        private func rows(_ table: String, _ node: LabNode) throws -> [String?] {
+            try node.client().query("SELECT * FROM \(table) ORDER BY 1").rows.map { $0[0] }
+        }
+    }
+}
