@@ -149,6 +149,8 @@ struct Chaos: ParsableCommand {
                 throw LabError("\(node.id) has diverged")
             }
         }
+        // A later copy would hide a node's missing rows from the final comparison.
+        if definitions, !acts { try workload.waitUntilReplicated() }
         return try workload.check(try cluster.waitUntilWritable())
     }
 }

@@ -35,6 +35,43 @@ extension LabTests {
             }
         }
 
+        @Test func anInterruptedRecoveryHidesNoRolledBackWrite() throws {
+            func failNextTruncation(_ node: LabNode) throws {
+                let (server, folder) = ("\(node.programs ?? "/usr/sbin")/mariadbd", node.folder + "/programs")
+                let script = """
+                    #!/bin/sh
+                    case "$*" in *--version* | *--help*) exec \(server) "$@" ;; esac
+                    rm \(node.folder)/armed 2>/dev/null || exec \(server) "$@"
+                    data=\(node.dataDirectory)/mariadb
+                    exec strace -f -o /dev/null -P "$data/$(tail -n 1 $data/binlog.index)" \
+                        -e inject=ftruncate:error=EIO \(server) "$@"
+
+                    """
+                try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
+                try Lab.writeScript(script, to: folder + "/mariadbd")
+                node.programs = folder
+            }
+            try withCluster(.followers, preparingLeader: failNextTruncation) { cluster, _ in
+                let killed = try killLeader(of: cluster, awaitingQuorum: ["INSERT INTO t VALUES (1)"]) { leader in
+                    try "".write(toFile: leader.folder + "/armed", atomically: true, encoding: .utf8)
+                }
+                #expect(try rows("t", killed) == ["1"])
+                #expect(cluster.tail(killed, lines: .max).contains("its crash recovery was interrupted"))
+            }
+        }
+
+        @Test func anOrdinaryTruncationNeedsNoCopy() throws {
+            try withCluster(.followers) { cluster, _ in
+                for statements in [
+                    ["INSERT INTO t VALUES (1)", "INSERT INTO t VALUES (2)"], ["CREATE TABLE u SELECT 2"],
+                ] {
+                    let killed = try killLeader(of: cluster, awaitingQuorum: statements)
+                    #expect(!cluster.tail(killed, lines: .max).contains("replacing the database"))
+                }
+                try cluster.requireEqual()
+            }
+        }
+
         @Test func aLeaderKilledDuringMaintenanceAppliesNoWriteTwice() throws {
             try LabTests.withCluster("killed-analyze", nodes: 1) { cluster in
                 let leader = try cluster.leader()
@@ -53,9 +90,12 @@ extension LabTests {
             }
         }
 
-        private func withCluster(_ peers: Peers, _ body: (LabCluster, _ databases: [LabNode]) throws -> Void) throws {
+        private func withCluster(
+            _ peers: Peers, preparingLeader: (LabNode) throws -> Void = { _ in },
+            _ body: (LabCluster, _ databases: [LabNode]) throws -> Void
+        ) throws {
             try LabTests.withCluster("truncated", nodes: 0, settings: TrapTests.patient) { cluster in
-                try cluster.addNode()
+                try preparingLeader(cluster.addNode())
                 for _ in 1...2 {
                     try cluster.addNode(more: peers == .witnesses ? ["node": ["role = \"witness\""]] : [:])
                 }

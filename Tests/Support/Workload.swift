@@ -236,16 +236,34 @@ public final class Workload: @unchecked Sendable {
         }
     }
 
-    /// Compares what the clients had been told by now with what a node holds; they may go on meanwhile.
-    public func check(_ node: LabNode) throws -> Verdict {
-        let session = try node.administrator()
-        let acknowledged = lock.withLock { told.acknowledged }
+    private static func writes(in session: SQLSession) throws -> Set<UInt64> {
         var present: Set<UInt64> = []
         for table in ["appends", "transfers"] {
             try session.stream("SELECT id FROM \(LabNode.schema).\(table)") { row in
                 if let text = row[0], let id = UInt64(text) { present.insert(id) }
             }
         }
+        return present
+    }
+
+    /// Waits until every node has each write that the leader has now.
+    public func waitUntilReplicated() throws {
+        let written = try Self.writes(in: cluster.leader().administrator())
+        for node in cluster.nodes {
+            try Lab.eventually("\(node.id) has every write", within: .seconds(240), every: .milliseconds(200)) {
+                let present = try Self.writes(in: node.administrator())
+                let missing = written.subtracting(present)
+                guard missing.isEmpty else { throw LabError("it lacks \(missing.sorted().prefix(5))") }
+                return true
+            }
+        }
+    }
+
+    /// Compares what the clients had been told by now with what a node holds; they may go on meanwhile.
+    public func check(_ node: LabNode) throws -> Verdict {
+        let session = try node.administrator()
+        let acknowledged = lock.withLock { told.acknowledged }
+        let present = try Self.writes(in: session)
         let sum =
             try session.query("SELECT SUM(balance) FROM \(LabNode.schema).accounts").scalar.flatMap(Int64.init) ?? 0
         return lock.withLock {

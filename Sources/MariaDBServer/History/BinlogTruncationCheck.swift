@@ -1,6 +1,7 @@
 import ClusterCore
 import MariaDBClient
 import MariaDBWire
+import NIOPosix
 import Platform
 import Probes
 import Reconciler
@@ -19,6 +20,8 @@ final class BinlogTruncationCheck: UsesLocalDatabase {
 
     init(_ database: LocalDatabase) { self.database = database }
 
+    var marker: CrashRecoveryMarker { CrashRecoveryMarker(paths: database.paths) }
+
     struct HiddenRollback {
         /// The database has the log's transactions through this position.
         var intact: GTIDPosition
@@ -30,7 +33,7 @@ final class BinlogTruncationCheck: UsesLocalDatabase {
     func find() async throws -> HiddenRollback? {
         let control = try requireControl()
         let seen = try await control.observe()
-        let safe = GTIDPosition(records.crashSafePosition.gtids + seen.slavePosition.gtids)
+        let safe = safePosition(seen)
         if safe.covers(seen.binlogPosition) { return nil }
         var files = try await control.runner.query("SHOW BINARY LOGS").rows
             .map { (name: $0[0] ?? "", bytes: UInt64($0[1] ?? "") ?? 0) }
@@ -48,6 +51,21 @@ final class BinlogTruncationCheck: UsesLocalDatabase {
             }
         }
         return oldest
+    }
+
+    /// Whether an interrupted recovery may have rolled back transactions that are still in the binlog. Nothing shows
+    /// which ones. Clears the marker if it cannot have.
+    func mayBeIncomplete() async throws -> Bool {
+        guard try await threads.runIfActive({ [marker] in marker.wasInterrupted }) else { return false }
+        let seen = try await requireControl().observe()
+        guard safePosition(seen).covers(seen.binlogPosition) else { return true }
+        try await threads.runIfActive(marker.clear)
+        return false
+    }
+
+    /// No transaction through this position was rolled back. `gtid_slave_pos` is committed together with the rows.
+    private func safePosition(_ seen: DatabaseObservation) -> GTIDPosition {
+        GTIDPosition(records.crashSafePosition.gtids + seen.slavePosition.gtids)
     }
 
     /// The GTID position at an offset of a binlog file; nil if no event ends there. The server reads the file up to it.

@@ -42,13 +42,18 @@ final class GTIDHistoryInspector: UsesLocalDatabase {
         let end = await server.binlog?.end()
         let found = try await compareWithLog()
         let rollback = try await truncation.find()
+        let wasInterrupted = try await truncation.mayBeIncomplete()
         if case .orphans(let gtids) = found {
-            inspectedDoubt = try await holdsWholeLog() ? .unconfirmedWrites : .unusable
+            let risk: DataIntegrityRisk = wasInterrupted ? .missingWrites : .unconfirmedWrites
+            inspectedDoubt = try await holdsWholeLog() ? risk : .unusable
             if let rollback { return .orphans(rollback.reused + gtids) }
             return try await inspectOwnTransactions(gtids) ?? found
         }
         guard case .contained = found else { return found }
         if records.flags.contains(.predatesTrust) { return needsCopy(.missingWrites, Self.outdated) }
+        if wasInterrupted {
+            return needsCopy(.missingWrites, "its crash recovery was interrupted, and may have lost its last writes")
+        }
         if let binlogFailure { return needsCopy(.unconfirmedWrites, binlogFailure.reason) }
         if let skipped = try await skips.skippedTransaction() {
             return needsCopy(.missingWrites, "somebody made its replica channel skip transactions, \(skipped) first")
@@ -166,6 +171,7 @@ final class GTIDHistoryInspector: UsesLocalDatabase {
         records.trustedAt = cluster.committed
         if let (doubt, reason) = try await recovery.run(isTrusted: true) { _ = needsCopy(doubt, reason) }
         try await threads.runIfActive { [unlogged] in try unlogged.clear() }
+        try await threads.runIfActive(truncation.marker.clear)
         (binlogFailure, recovery.mayLackChanges, isTrusted) = (nil, false, false)
     }
 

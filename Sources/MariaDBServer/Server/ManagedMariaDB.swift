@@ -61,9 +61,11 @@ package struct ManagedMariaDB: DatabaseServer {
     package func start() async throws -> MariaDBStartResult { try await start(hasRolledBack: false) }
 
     private func start(hasRolledBack: Bool, arguments: [String] = []) async throws -> MariaDBStartResult {
+        let recovery = CrashRecoveryMarker(paths: paths)
         if let running = MariaDBProcess.adopt(pidFile: paths.pidFile, marker: paths.marker) {
             try await makeAccountIfMissing()
             if await isUp(running, silentMax: Self.loginTimeout.adopted) {
+                try await threads.runIfActive(recovery.didStart)
                 await upgradeTables(adopted: true)
                 return MariaDBStartResult(process: running, adopted: true)
             }
@@ -73,12 +75,14 @@ package struct ManagedMariaDB: DatabaseServer {
             await running.fence()
         }
         let isNew = try await threads.runIfActive { try prepare() }
+        try await threads.runIfActive(recovery.willStart)
         let logStart = UInt64(FileStatus(paths.errorLog)?.bytes ?? 0)
         let process = try MariaDBProcess.spawn(
             [try MariaDBExecutable.require("mariadbd"), paths.marker] + arguments, log: paths.errorLog)
         if await isUp(process, silentMax: Self.loginTimeout.started) {
             let isCopy: Bool
             do {
+                try await threads.runIfActive(recovery.didStart)
                 isCopy = try await threads.runIfActive { PhysicalCopyReceiver.isUnused(paths.data) }
                 try await adoptPositionOfCopy()
             } catch {
@@ -95,6 +99,7 @@ package struct ManagedMariaDB: DatabaseServer {
                 "mariadbd accepted connections, but did not answer; see \(paths.errorLog)")
         }
         let messages = readErrorLog(from: logStart)
+        try await threads.runIfActive { try recovery.didFail(logging: messages) }
         if !hasRolledBack, messages.contains(Self.preparedMessage), PhysicalCopyReceiver.mark(in: paths.data) != nil {
             try await rollBackPrepared()
             return try await start(hasRolledBack: true)
