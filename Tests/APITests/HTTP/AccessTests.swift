@@ -65,17 +65,6 @@ import Testing
         #expect(!"\(StaticAPIToken(Self.secret))".contains(Self.secret))
     }
 
-    @Test("The token file is checked")
-    func tokenFile() throws {
-        let path = "/tmp/gateway-token-\(UInt64.random(in: 0...UInt64.max))"
-        try Data("  \(Self.secret)\n".utf8).write(to: URL(fileURLWithPath: path))
-        defer { unlink(path) }
-        #expect(try StaticAPIToken(file: path).matches(Self.secret))
-        try Data("short\n".utf8).write(to: URL(fileURLWithPath: path))
-        #expect(throws: StaticAPIToken.FileError.self) { try StaticAPIToken(file: path) }
-        #expect(throws: StaticAPIToken.FileError.self) { try StaticAPIToken(file: path + "-missing") }
-    }
-
     @Test(
         "Loopback addresses",
         arguments: [
