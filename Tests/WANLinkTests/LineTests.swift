@@ -129,14 +129,10 @@ import Testing
         let (one, two) = try await pair(timeout: .milliseconds(1_000))
         try await one.setPeers([2: two.address])
         try await one.delegate.wait { !$0.connected.isEmpty }
-        // A ping and a pong a tick on each of two lines, 24 bytes each: these are three timeouts' worth. A busy machine may stop one
-        // side for longer than the timeout, which ends the lines: then the next ones must stay up.
-        var (losses, bytesBefore) = (0, UInt64(0))
-        try await MariaDBServer.eventually("three timeouts' pings and pongs without a loss", within: .seconds(240)) {
-            let bytes = try await one.onLoop { $0.linkState(of: NodeNumber(2))?.bytesIn ?? 0 }
-            let now = one.delegate.notes.disconnections.count
-            if now != losses { (losses, bytesBefore) = (now, bytes) }
-            return bytes >= bytesBefore + 24 * 2 * 2 * 4 * 3
+        // A busy machine may stall one side for longer than the timeout. Then the next connections must stay up.
+        try await MariaDBServer.eventually("the link has been up for three timeouts", within: .seconds(240)) {
+            let since = try await one.onLoop { $0.linkState(of: NodeNumber(2))?.connectedSince }
+            return since.map { NIODeadline.now() - $0 >= .seconds(3) } ?? false
         }
         try await one.close()
         try await two.close()

@@ -1,7 +1,8 @@
 import ClusterCore
 import NIOCore
 import Testing
-import WANLink
+
+@testable import WANLink
 
 @Suite(.timeLimit(.minutes(5))) struct PeerNetworkTests {
     @Test func twoNodesTalkBothWays() async throws {
@@ -38,10 +39,9 @@ import WANLink
         try await two.delegate.wait { !$0.connected.isEmpty }
         var state = try await one.onLoop { $0.linkState(of: NodeNumber(2)) }
         while state?.roundTrip == nil { state = try await one.onLoop { $0.linkState(of: NodeNumber(2)) } }
-        #expect(state?.controlConnected == true && state?.bulkConnected == true)
-        #expect(state?.incomingControlConnected == true && state?.incomingBulkConnected == true)
+        #expect(state?.controlConnected == true)
+        #expect(try await one.onLoop { $0.hasConnections(from: NodeNumber(2)) })
         #expect(state?.connectedSince != nil)
-        #expect((state?.bytesIn ?? 0) > 32 && (state?.bytesOut ?? 0) > 32)
         #expect(try await one.onLoop { $0.linkState(of: NodeNumber(3)) } == nil)
         try await one.close()
         try await two.close()

@@ -59,7 +59,6 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
     private(set) var roundTrip: RoundTripEstimate?
     /// The TCP congestion control in effect; nil if the channel has none.
     private(set) var congestion: TCPCongestionAlgorithm?
-    private(set) var bytesIn: UInt64 = 0
     private(set) var bytesOut: UInt64 = 0
     private(set) var remoteAddress = "unknown"
     /// The connection's TLS state; nil without TLS.
@@ -97,9 +96,6 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
         case .handshaking, .closing, .closed: false
         }
     }
-
-    /// Completes when the channel is closed; nil when there is none.
-    var closeFuture: EventLoopFuture<Void>? { context?.channel.closeFuture }
 
     /// Whether the connection is established and its send queue is less than half full.
     var isWritable: Bool { isEstablished && (context?.channel.isWritable ?? false) }
@@ -226,7 +222,6 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         let bytes = unwrapInboundIn(data)
         keepalive.recordTraffic()
-        bytesIn += UInt64(bytes.readableBytes)
         guard isReading else { return }
         decoder.append(bytes)
         do throws(PeerFrameError) {

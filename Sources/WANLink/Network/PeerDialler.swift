@@ -24,9 +24,6 @@ final class PeerDialler: PeerConnectionDelegate {
     private var backoff = ReconnectBackoff()
     private var generator = SystemRandomNumberGenerator()
     private var logFilter = LogMessageRateLimiter()
-    /// Traffic totals of this dialler's closed connections.
-    private(set) var pastBytesIn: UInt64 = 0
-    private(set) var pastBytesOut: UInt64 = 0
     private(set) var lastFailure: String?
 
     init(
@@ -49,8 +46,6 @@ final class PeerDialler: PeerConnectionDelegate {
         case .stopped, .connecting, .waiting: nil
         }
     }
-    var bytesIn: UInt64 { pastBytesIn + (connection?.bytesIn ?? 0) }
-    var bytesOut: UInt64 { pastBytesOut + (connection?.bytesOut ?? 0) }
 
     /// Dials immediately, skipping any backoff, unless already connected or connecting.
     func dial() {
@@ -133,8 +128,6 @@ final class PeerDialler: PeerConnectionDelegate {
 
     func connectionClosed(_ connection: PeerConnection, reason: String) {
         guard connection === current else { return }
-        pastBytesIn += connection.bytesIn
-        pastBytesOut += connection.bytesOut
         guard let establishedAt = connection.establishedAt else { return failed(reason) }
         backoff.wasUp(for: .now() - establishedAt)
         lastFailure = reason

@@ -15,8 +15,6 @@ final class PeerLink: BulkLinkSenderDelegate {
     private(set) var connectedSince: NIODeadline?
     /// How many times the link has been established.
     private(set) var connectCount = 0
-    /// Traffic totals of closed incoming connections from this peer.
-    var pastIncoming: (bytesIn: UInt64, bytesOut: UInt64) = (0, 0)
 
     private weak var network: PeerNetwork?
     private var control: PeerDialler?
@@ -50,8 +48,6 @@ final class PeerLink: BulkLinkSenderDelegate {
     var bulkConnections: [PeerConnection] { streams.compactMap(\.connection) }
     var isBulkUp: Bool { bulk?.isReady ?? false }
     var connections: [PeerConnection] { diallers.compactMap(\.connection) }
-    var bytesIn: UInt64 { diallers.reduce(pastIncoming.bytesIn) { $0 + $1.bytesIn } }
-    var bytesOut: UInt64 { diallers.reduce(pastIncoming.bytesOut) { $0 + $1.bytesOut } }
     var lastFailure: String? { diallers.lazy.compactMap(\.lastFailure).first }
 
     func dial() { for dialler in diallers { dialler.dial() } }
@@ -159,23 +155,16 @@ final class PeerLink: BulkLinkSenderDelegate {
     }
 }
 
-/// The status and counters of the connections to and from one peer.
+/// The status and counters of the outgoing connections to one peer.
 public struct PeerLinkStatus: Sendable, Equatable {
     /// Where the peer is dialled, `host:port`.
     public var address: String
-    /// Whether the outgoing connections, on which this node sends, are up.
+    /// Whether the outgoing control connection is up.
     public var controlConnected: Bool
-    public var bulkConnected: Bool
-    /// Whether the incoming connections, on which this node receives, are up.
-    public var incomingControlConnected: Bool
-    public var incomingBulkConnected: Bool
     /// Since when both outgoing connections, control and bulk, have been up.
     public var connectedSince: NIODeadline?
     /// The control connection's smoothed round-trip time; nil before the first pong.
     public var roundTrip: Duration?
-    /// Total traffic on all connections with the peer, including keepalives and headers.
-    public var bytesIn: UInt64
-    public var bytesOut: UInt64
     /// Bulk bytes accepted for sending but not yet written to a socket.
     public var bulkQueuedBytes: Int
     /// The remaining flow control credit for sending to the peer.
@@ -196,17 +185,11 @@ public struct PeerLinkStatus: Sendable, Equatable {
     /// The last error of a connection that is down; nil if all are up.
     public var lastFailure: String?
 
-    init(_ link: PeerLink, incomingControl: PeerConnection?, incomingBulk: BulkLinkReceiver?) {
-        let incoming = (incomingControl.map { [$0] } ?? []) + (incomingBulk?.connections ?? [])
+    init(_ link: PeerLink) {
         address = link.address
         controlConnected = link.controlConnection != nil
-        bulkConnected = link.isBulkUp
-        incomingControlConnected = incomingControl != nil
-        incomingBulkConnected = incomingBulk?.isConnected ?? false
         connectedSince = link.connectedSince
         roundTrip = link.controlConnection?.roundTrip?.duration
-        bytesIn = incoming.reduce(link.bytesIn) { $0 + $1.bytesIn }
-        bytesOut = incoming.reduce(link.bytesOut) { $0 + $1.bytesOut }
         bulkQueuedBytes = link.bulk?.pendingBytes ?? 0
         bulkCreditBytes = link.bulk?.credit.bytesLeft ?? 0
         peerObstacle = link.bulk?.credit.obstacle ?? ""

@@ -82,7 +82,6 @@ final class PeerListener: PeerConnectionDelegate {
         gate.leave(ObjectIdentifier(connection))
         guard accepted.removeValue(forKey: ObjectIdentifier(connection)) != nil else { return }
         guard let peer = connection.hello?.number, let purpose = connection.hello?.purpose else { return }
-        network?.addTraffic(connection, from: peer)
         switch purpose {
         case .control: if controlConnections[peer] === connection { controlConnections[peer] = nil }
         case .bulk: receivers[peer]?.remove(connection)

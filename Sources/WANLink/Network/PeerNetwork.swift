@@ -177,9 +177,7 @@ public final class PeerNetwork: BulkLinkReceiverDelegate, @unchecked Sendable {
     /// The status of the link to `peer`; nil if it is not a peer.
     public func linkState(of peer: NodeNumber) -> PeerLinkStatus? {
         eventLoop.assertInEventLoop()
-        guard let link = links[peer] else { return nil }
-        return PeerLinkStatus(
-            link, incomingControl: listener.controlConnection(from: peer), incomingBulk: listener.receiver(from: peer))
+        return links[peer].map(PeerLinkStatus.init)
     }
 
     // MARK: Requests
@@ -266,12 +264,6 @@ public final class PeerNetwork: BulkLinkReceiverDelegate, @unchecked Sendable {
 
     /// Skips the reconnect backoff for a peer that has just connected to this node.
     func redialNow(_ peer: NodeNumber) { links[peer]?.dial() }
-
-    /// Adds the traffic of a closed incoming connection to its link's totals.
-    func addTraffic(_ connection: PeerConnection, from peer: NodeNumber) {
-        links[peer]?.pastIncoming.bytesIn += connection.bytesIn
-        links[peer]?.pastIncoming.bytesOut += connection.bytesOut
-    }
 }
 
 extension PeerNetwork {
