@@ -1,3 +1,4 @@
+import ClusterCore
 import Foundation
 
 /// What the bearer of a token may do; each role includes the ones before it.
@@ -52,7 +53,7 @@ public struct APITokenRecord: Sendable, Hashable {
     }
 
     /// Whether `name` is a valid token name: 1 to 64 letters, digits, hyphens, underscores or dots.
-    public static func isValid(name: String) -> Bool { name.isShortName(punctuation: "-_.") }
+    public static func isValid(name: String) -> Bool { name.isShortName() }
 }
 
 extension APITokenRecord: Codable {
@@ -86,18 +87,5 @@ extension APITokenRecord: Codable {
         try values.encode(created, forKey: .created)
         try values.encodeIfPresent(expires, forKey: .expires)
         try values.encodeIfPresent(revoked, forKey: .revoked)
-    }
-}
-
-extension String {
-    /// Whether this is 1 to 64 ASCII letters, digits or characters of `punctuation`, and so safe to log.
-    func isShortName(punctuation: String) -> Bool {
-        (1...64).contains(utf8.count)
-            && unicodeScalars.allSatisfy { scalar in
-                switch scalar {
-                case "a"..."z", "A"..."Z", "0"..."9": true
-                default: punctuation.unicodeScalars.contains(scalar)
-                }
-            }
     }
 }

@@ -105,3 +105,19 @@ extension Sequence<UInt8> {
     /// The bytes as lower-case hexadecimal digits.
     package var hex: String { map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined() }
 }
+
+extension String {
+    /// Whether this is 1 to 64 ASCII letters, digits or characters of `punctuation`, and so safe to log.
+    package func isShortName(punctuation: String = "-_.") -> Bool {
+        (1...64).contains(utf8.count)
+            && unicodeScalars.allSatisfy { scalar in
+                switch scalar {
+                case "a"..."z", "A"..."Z", "0"..."9": true
+                default: punctuation.unicodeScalars.contains(scalar)
+                }
+            }
+    }
+
+    /// Whether this is a valid `node.id`, which also serves as the name of a directory.
+    package var isNodeID: Bool { isShortName() && self != "." && self != ".." }
+}

@@ -94,12 +94,9 @@ struct ConfigurationRules {
 
     private mutating func checkNode() {
         let id = configuration.node.id
-        let isAllowed = id.unicodeScalars.allSatisfy {
-            $0.isASCII && $0.properties.isAlphabetic || "0123456789-_.".unicodeScalars.contains($0)
-        }
         if id.isEmpty {
             report("node.id", "node.id is missing: give this node a name that no other member has")
-        } else if !isAllowed || id.utf8.count > 64 || id == "." || id == ".." {
+        } else if !id.isNodeID {
             report("node.id", "node.id is \"\(id)\"; wanted: 1 to 64 letters, digits, hyphens, underscores, dots")
         }
     }

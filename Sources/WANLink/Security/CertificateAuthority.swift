@@ -90,7 +90,7 @@ public struct CertificateAuthority: Sendable {
     func sign(
         _ publicKey: PublicKey, node: String, hosts: [String], days: Int, now: Date
     ) throws(TLSCredentialError) -> Certificate {
-        guard CertificateNodeID.isNodeID(node) else {
+        guard node.isNodeID else {
             throw TLSCredentialError(.wrongName, "\"\(node.printable)\" is not a valid node id")
         }
         let draft = CertificateTemplate(
@@ -138,7 +138,7 @@ public struct NodeCSR: Sendable {
         guard request.isSignedWithItsKey else {
             throw TLSCredentialError(.badRequest, "the signing request is not signed with its own key")
         }
-        guard let node = request.commonName, CertificateNodeID.isNodeID(node) else {
+        guard let node = request.commonName, node.isNodeID else {
             throw TLSCredentialError(.badRequest, "the signing request names no node")
         }
         hosts = request.names.compactMap { name in

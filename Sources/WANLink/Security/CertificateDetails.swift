@@ -94,20 +94,7 @@ enum CertificateNodeID {
         if uris.count > 1 { return nil }
         let hosts = certificate.alternativeNames.compactMap { if case .dns(let host) = $0 { host } else { nil } }
         let name = uris.first ?? certificate.commonName ?? hosts.first
-        return name.flatMap { isNodeID($0) ? $0 : nil }
-    }
-
-    /// Whether `id` is a valid `node.id`: 1 to 64 letters, digits, hyphens, underscores and dots.
-    static func isNodeID(_ id: String) -> Bool {
-        id.utf8.count <= 64 && !id.isEmpty && id != "." && id != ".."
-            && id.utf8.allSatisfy { byte in
-                switch byte {
-                case UInt8(ascii: "a")...UInt8(ascii: "z"), UInt8(ascii: "A")...UInt8(ascii: "Z"),
-                    UInt8(ascii: "0")...UInt8(ascii: "9"), UInt8(ascii: "-"), UInt8(ascii: "_"), UInt8(ascii: "."):
-                    true
-                default: false
-                }
-            }
+        return name.flatMap { $0.isNodeID ? $0 : nil }
     }
 
     /// The alternative names of a node's certificate: the node, and the hosts it is dialled at.
@@ -120,7 +107,7 @@ enum CertificateNodeID {
     static func general(_ host: String) -> SubjectAltName? {
         if let bytes = IPAddressBytes.parse(host) { return .address(bytes) }
         let labels = host.trimmingPrefix("*.").split(separator: ".")
-        let isName = !labels.isEmpty && labels.allSatisfy { isNodeID(String($0)) } && host.utf8.count <= 253
+        let isName = !labels.isEmpty && labels.allSatisfy { String($0).isNodeID } && host.utf8.count <= 253
         return isName ? .dns(host) : nil
     }
 
