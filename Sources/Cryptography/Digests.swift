@@ -24,6 +24,11 @@ public enum CryptoHash {
         }
     }
 
+    /// Compares secrets or their digests in constant time. Only a difference in length may be observable.
+    public static func areEqual(_ known: [UInt8], _ candidate: [UInt8]) -> Bool {
+        known.count == candidate.count && CRYPTO_memcmp(known, candidate, known.count) == 0
+    }
+
     /// An algorithm fetched from OpenSSL once and never freed.
     struct OpenSSLAlgorithm: @unchecked Sendable { let pointer: OpaquePointer? }
 

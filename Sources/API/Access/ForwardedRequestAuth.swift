@@ -96,7 +96,7 @@ public final class ForwardedRequestAuth: Sendable {
         let now = seconds() / Self.keyRotationSeconds
         guard epoch <= now, epoch + 1 >= now else { return false }
         let expected = Self.signature(parts[0..<3].joined(separator: " "), request, key(of: member, epoch: epoch))
-        guard ConstantTimeComparison.areEqual(Array(expected.utf8), Array(parts[3].utf8)) else { return false }
+        guard CryptoHash.areEqual(Array(expected.utf8), Array(parts[3].utf8)) else { return false }
         return state.withLock { state in
             guard state.members.contains(member) else { return false }
             if state.usedNonces.count > 2 { state.usedNonces = state.usedNonces.filter { $0.key + 1 >= now } }

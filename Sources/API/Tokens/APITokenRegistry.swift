@@ -120,7 +120,7 @@ public struct APITokenRegistry: Sendable, Equatable {
     public func verdict(on token: IssuedAPIToken, now: Date) -> TokenValidity {
         guard let record = byID[token.id] else { return .unknown }
         guard let digest = record.digest else { return .revoked(record) }
-        guard ConstantTimeComparison.areEqual(Array(digest.utf8), Array(token.digest.utf8)) else { return .unknown }
+        guard CryptoHash.areEqual(Array(digest.utf8), Array(token.digest.utf8)) else { return .unknown }
         return record.state(at: now) == .active ? .valid(record) : .expired(record)
     }
 }

@@ -16,7 +16,7 @@ public struct StaticAPIToken: Sendable, CustomStringConvertible {
 
     /// Compares in constant time. Only a difference in length may be observable.
     func matches(_ candidate: some StringProtocol) -> Bool {
-        ConstantTimeComparison.areEqual(bytes, Array(candidate.utf8))
+        CryptoHash.areEqual(bytes, Array(candidate.utf8))
     }
 }
 
@@ -74,20 +74,5 @@ package enum Hexadecimal {
         let digits = text.compactMap(\.hexDigitValue)
         guard digits.count == text.count, digits.count.isMultiple(of: 2) else { return nil }
         return stride(from: 0, to: digits.count, by: 2).map { UInt8(digits[$0] << 4 | digits[$0 + 1]) }
-    }
-}
-
-/// Compares secrets without a timing side channel. Only a difference in length may be observable.
-enum ConstantTimeComparison {
-    static func areEqual(_ known: some Collection<UInt8>, _ candidate: some Collection<UInt8>) -> Bool {
-        guard !known.isEmpty else { return false }
-        var difference: UInt8 = candidate.count == known.count ? 0 : 1
-        var index = known.startIndex
-        for byte in candidate {
-            difference |= byte ^ known[index]
-            index = known.index(after: index)
-            if index == known.endIndex { index = known.startIndex }
-        }
-        return difference == 0
     }
 }

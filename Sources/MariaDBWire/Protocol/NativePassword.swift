@@ -22,9 +22,7 @@ package enum NativePassword {
 
     /// Whether `reply` was computed from `password` and `salt`. The comparison takes constant time.
     package static func verify(reply: [UInt8], password: String, salt: [UInt8]) -> Bool {
-        let expected = self.reply(password: password, salt: salt)
-        guard expected.count == reply.count else { return false }
-        return zip(expected, reply).reduce(UInt8(0)) { $0 | ($1.0 ^ $1.1) } == 0
+        CryptoHash.areEqual(self.reply(password: password, salt: salt), reply)
     }
 
     /// 20 random bytes from 1 to 127, as servers send them: some clients stop at a NUL.
@@ -42,8 +40,7 @@ package enum NativePassword {
     package static func passwordDigest(reply: [UInt8], stored: [UInt8], salt: [UInt8]) -> [UInt8]? {
         guard reply.count == 20, stored.count == 20 else { return nil }
         let digest = zip(reply, sha1(salt + stored)).map { $0 ^ $1 }
-        let difference = zip(sha1(digest), stored).reduce(UInt8(0)) { $0 | ($1.0 ^ $1.1) }
-        return difference == 0 ? digest : nil
+        return CryptoHash.areEqual(stored, sha1(digest)) ? digest : nil
     }
 
     /// The proof that MariaDB clients from 11.4 on accept instead of a CA-signed certificate: it shows that the server
