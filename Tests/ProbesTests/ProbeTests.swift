@@ -127,7 +127,7 @@ import Testing
     @Test("A stock server misses much of what quorum mode needs; the cluster's options miss nothing")
     func requirements() async throws {
         let stock = try await withSession(SharedServer.schema("probe_requirements")) { session throws(SQLError) in
-            try MariaDBSettingsCheck.run(session)
+            try MariaDBSettingRequirement.check(session)
         }
         let missing = Dictionary(uniqueKeysWithValues: stock.filter { !$0.isMet }.map { ($0.variable, $0.remedy) })
         #expect(missing["rpl_semi_sync_master_wait_point"] == "rpl_semi_sync_master_wait_point = AFTER_SYNC")
@@ -135,7 +135,7 @@ import Testing
         try await MariaDBServer.withServer(id: 12) { server in
             let configuration = server.login()
             let all = try await withSession(configuration) { session throws(SQLError) in
-                try MariaDBSettingsCheck.run(session)
+                try MariaDBSettingRequirement.check(session)
             }
             #expect(all.filter { !$0.isMet } == [])
             #expect(all.count == 15)

@@ -164,7 +164,7 @@ package struct UnmanagedMariaDBCheck {
             let session = try SQLSession(configuration)
             defer { session.close() }
             // `server_id` is not checked, because the agent sets it.
-            return .answered(try MariaDBSettingsCheck.run(session))
+            return .answered(try MariaDBSettingRequirement.check(session))
         } catch {
             // Errors 2000 to 2999 come from the client library, and mean that no server answered.
             let isServer = error.errno > 0 && !(2_000..<3_000).contains(error.errno)
