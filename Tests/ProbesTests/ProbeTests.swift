@@ -62,7 +62,7 @@ import Testing
             try await MariaDBServer.eventually("\(trap) waits for the commits") {
                 await lateError(of: trap, on: pool)?.kind == .timeout
             }
-            let observed = try await DatabaseProbe.observe(runner)
+            let observed = try await runner.run(DatabaseProbe.observe)
             #expect(observed.semiSync.isHolding && observed.semiSync.waitingSessions >= 1)
             #expect(observed.semiSync.unacknowledged == 0 && observed.semiSync.clients == 0)
             #expect(observed.binlogState.position[0]?.server == 10)

@@ -182,7 +182,7 @@ struct AgentStartupChecks {
     private func checkAttachedServer() throws {
         guard !configuration.database.managed, configuration.node.role.hasDatabase else { return }
         let administration = try configuration.attachedAdministration()
-        switch UnmanagedMariaDBCheck(administration: administration).run() {
+        switch UnmanagedMariaDBCheck.run(as: administration) {
         case .notRunning: return
         case .refused(let reason): throw AgentError("the server at \(administration.address): \(reason)")
         case .answered(let found):

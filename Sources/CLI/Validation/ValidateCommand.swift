@@ -160,7 +160,7 @@ struct HostPrerequisiteChecks {
         // `CredentialChecks` reports an unreadable password file.
         guard let administration = try? configuration.attachedAdministration() else { return [] }
         var checks: [DiagnosticCheck] = []
-        switch UnmanagedMariaDBCheck(administration: administration).run() {
+        switch UnmanagedMariaDBCheck.run(as: administration) {
         case .notRunning(let reason):
             checks.append(
                 DiagnosticCheck(

@@ -13,7 +13,7 @@ package struct MariaDBAdminSession: Sendable {
     let runner: SQLRunner
     let logger: Logger
 
-    func observe() async throws -> DatabaseObservation { try await DatabaseProbe.observe(runner) }
+    func observe() async throws -> DatabaseObservation { try await runner.run(DatabaseProbe.observe) }
 
     /// Whether the server is configured as a primary, so that clients may write or commits may be waiting.
     func isPrimary() async throws -> Bool {

@@ -84,7 +84,7 @@ package struct UnmanagedMariaDB: DatabaseServer, RunningMariaDBHandle {
 
     private func prepare() async throws {
         try await threads.runIfActive {
-            switch UnmanagedMariaDBCheck(administration: administration).run() {
+            switch UnmanagedMariaDBCheck.run(as: administration) {
             case .notRunning(let reason), .refused(let reason): throw ServerControlError.unresponsive(reason)
             case .answered(let found):
                 if let complaint = UnmanagedMariaDBCheck.complaint(found, at: "\(administration.address)") {
@@ -139,24 +139,16 @@ package struct UnmanagedMariaDB: DatabaseServer, RunningMariaDBHandle {
 
 /// Checks that an attached server's settings keep confirmed writes safe. They are the administrator's, so the agent
 /// changes nothing until they are correct.
-package struct UnmanagedMariaDBCheck {
-    package let administration: SQLConfiguration
-
-    package init(administration: SQLConfiguration) {
-        self.administration = administration
-    }
-
-    package enum CheckResult {
-        /// The login succeeded. Lists every required setting, and whether it is met.
-        case answered([MariaDBSettingRequirement])
-        /// The connection failed or timed out; `database.start_command` may help.
-        case notRunning(String)
-        /// The server runs, but rejects the agent's account.
-        case refused(String)
-    }
+package enum UnmanagedMariaDBCheck {
+    /// The login succeeded. Lists every required setting, and whether it is met.
+    case answered([MariaDBSettingRequirement])
+    /// The connection failed or timed out; `database.start_command` may help.
+    case notRunning(String)
+    /// The server runs, but rejects the agent's account.
+    case refused(String)
 
     /// Logs in and reads the server's settings. Blocks for a few seconds at most.
-    package func run() -> CheckResult {
+    package static func run(as administration: SQLConfiguration) -> Self {
         var configuration = administration
         configuration.connectTimeout = .seconds(3)
         configuration.readTimeout = .seconds(3)

@@ -38,13 +38,6 @@ public enum DatabaseProbe {
             refusesClients: status.counter("Threads_connected") >= max(1, variables.counter("max_connections") as Int))
     }
 
-    /// Reads the server's state on the runner's thread, within the deadline.
-    public static func observe(
-        _ runner: SQLRunner, deadline: Duration? = nil
-    ) async throws(SQLError) -> DatabaseObservation {
-        try await runner.run(deadline: deadline) { session throws(SQLError) in try observe(session) }
-    }
-
     /// False once the server could not create its next binary log. `@@log_bin` stays ON then, and SHOW BINARY LOGS would wait
     /// behind commits.
     public static func isBinlogOpen(_ session: SQLSession) throws(SQLError) -> Bool {
