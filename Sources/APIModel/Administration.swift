@@ -265,3 +265,13 @@ public struct QuorumRecoveryPlan: Sendable, Hashable, Codable {
         self.present = present
     }
 }
+
+/// The optional body of `POST /bridge/reload`, `/orphans/{name}/apply` and `/orphans/{name}/discard`.
+public struct DryRunRequest: Sendable, Hashable, Codable {
+    /// Only reports what would happen.
+    public var dryRun: Bool?
+
+    enum CodingKeys: String, CodingKey { case dryRun = "dry_run" }
+
+    public init(dryRun: Bool? = nil) { self.dryRun = dryRun }
+}

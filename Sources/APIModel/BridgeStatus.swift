@@ -211,13 +211,3 @@ public struct SiteDataReloadStatus: Sendable, Hashable, Codable {
         return "\(step): \(copiedBytes >> 20) of about \(total >> 20) MB (\(receivedBytes >> 20) MB over the link)"
     }
 }
-
-/// The optional body of `POST /bridge/reload`.
-public struct SiteDataReloadRequest: Sendable, Hashable, Codable {
-    /// Only checks whether the reload is possible.
-    public var dryRun: Bool?
-
-    enum CodingKeys: String, CodingKey { case dryRun = "dry_run" }
-
-    public init(dryRun: Bool? = nil) { self.dryRun = dryRun }
-}

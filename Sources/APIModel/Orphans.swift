@@ -98,15 +98,6 @@ public struct OrphanTransactionPage: Sendable, Hashable, Codable {
     }
 }
 
-/// The body of `POST /orphans/{name}/apply` and `/discard`.
-public struct OrphanResolutionRequest: Sendable, Hashable, Codable {
-    public var dryRun: Bool?
-
-    enum CodingKeys: String, CodingKey { case dryRun = "dry_run" }
-
-    public init(dryRun: Bool? = nil) { self.dryRun = dryRun }
-}
-
 /// The outcome of applying one orphaned transaction to the primary.
 public struct OrphanApplyOutcome: Sendable, Hashable, Codable {
     public enum Result: String, Sendable, Codable {

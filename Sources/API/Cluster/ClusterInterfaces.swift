@@ -109,7 +109,7 @@ public enum AdminAPIOperation: Sendable {
     /// Resumes this node's bridge site after an administrator fixed the cause of a stop.
     case retryBridge(BridgeRetryRequest)
     /// Starts replacing the data of this node's bridge site with the other site's.
-    case reloadSite(SiteDataReloadRequest)
+    case reloadSite(DryRunRequest)
     case showSiteReload
     /// Returns the conflicting row that stopped the applier of this node's site.
     case showBridgeConflict
@@ -118,7 +118,7 @@ public enum AdminAPIOperation: Sendable {
     /// Returns a page of orphaned transactions. `from` is ``OrphanTransactionPage/next`` of the previous page, or 0.
     case showOrphans(export: String, from: Int)
     /// Writes an export's transactions to the primary, and lets a diverged site rejoin. Returns when that is done.
-    case applyOrphans(export: String, OrphanResolutionRequest)
+    case applyOrphans(export: String, DryRunRequest)
     /// Discards an export's orphaned transactions and lets a diverged site rejoin. The files are kept.
-    case discardOrphans(export: String, OrphanResolutionRequest)
+    case discardOrphans(export: String, DryRunRequest)
 }

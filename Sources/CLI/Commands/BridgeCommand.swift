@@ -129,7 +129,7 @@ struct BridgeCommand: AsyncParsableCommand {
 
         func run() async throws {
             let api = try LocalAgentClient(options.load())
-            try await api.send(.post, "/bridge/reload", body: SiteDataReloadRequest(dryRun: true))
+            try await api.send(.post, "/bridge/reload", body: DryRunRequest(dryRun: true))
             if dryRun { return print("this site can be loaded") }
             if !yes {
                 try ConfirmationPrompt.ask("All databases of this site will be replaced by those of the other site.")

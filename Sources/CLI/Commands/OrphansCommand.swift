@@ -35,7 +35,7 @@ struct OrphansCommand: AsyncParsableCommand {
             var reports: [OrphanResolutionReport] = []
             for export in exports {
                 let report: OrphanResolutionReport = try await api.call(
-                    .post, "\(export.path)/\(action)", body: OrphanResolutionRequest(dryRun: dryRun),
+                    .post, "\(export.path)/\(action)", body: DryRunRequest(dryRun: dryRun),
                     timeout: .seconds(86_400))
                 reports.append(report)
                 if !json { print(OrphanTransactionFormatter.render(report, wasDiscarded: action == "discard")) }

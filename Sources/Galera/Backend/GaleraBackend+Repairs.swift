@@ -67,8 +67,7 @@ extension GaleraBackend: SiteRepairOperations {
         + "To export them and load the other site's data, run `wolfscale bridge reload`; if this site leads, first run "
         + "`wolfscale switchover --force` at the other one. To export them and keep them at this site only, add --accept-orphans"
 
-    package func reloadSite(_ request: SiteDataReloadRequest) async throws(AdministrationError) -> SiteDataReloadStatus
-    {
+    package func reloadSite(_ request: DryRunRequest) async throws(AdministrationError) -> SiteDataReloadStatus {
         await cluster.awaitFirstReports()
         if reload.status.state == .running { return reload.status }
         if let obstacle = reload.obstacle { throw .refused(reason: obstacle) }
