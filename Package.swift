@@ -324,7 +324,9 @@ let package = Package(
             swiftSettings: strict),
         .testTarget(
             name: "ImporterTests",
-            dependencies: ["ClusterCore", "DataTransfer", "Importer", "LabSupport", "MariaDBClient", "Platform"],
+            dependencies: [
+                "APIModel", "ClusterCore", "DataTransfer", "Importer", "LabSupport", "MariaDBClient", "Platform",
+            ],
             swiftSettings: strict
         ),
         .testTarget(

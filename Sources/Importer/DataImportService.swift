@@ -137,18 +137,12 @@ package final class DataImportService: NodeComponent {
 
     private var status: ImportStatus {
         guard let record = state?.record else { return ImportStatus(phase: .none) }
-        let phase: ImportStatus.Phase =
-            switch record.phase {
-            case .copying: .copying
-            case .following: .following
-            case .finished: .finished
-            }
-        var status = ImportStatus(phase: phase, from: "\(record.source.host):\(record.source.port)")
+        var status = ImportStatus(phase: record.phase, from: "\(record.source.host):\(record.source.port)")
         status.failure = currentFailure ?? record.failure
         status.isFinishing = record.wantsFinish && record.phase != .finished
         status.notes = state?.notes ?? []
         guard let progress = worker?.progress.now else { return status }
-        status.phase = progress.sourcePosition.isEmpty ? phase : .following
+        status.phase = progress.sourcePosition.isEmpty ? record.phase : .following
         status.step = progress.step
         status.copiedMB = progress.copiedBytes >> 20
         status.totalMB = progress.totalBytes >> 20

@@ -1,3 +1,4 @@
+import APIModel
 import ClusterCore
 import DataTransfer
 import Foundation
@@ -95,11 +96,7 @@ enum ImportStateTable {
 
 /// The stored settings and phase of an import.
 struct ImportJobRecord: Codable, Sendable, Equatable {
-    enum Phase: String, Codable, Sendable {
-        case copying, following, finished
-    }
-
-    var phase = Phase.copying
+    var phase = ImportStatus.Phase.copying
     /// The databases that the import creates, and drops if it is aborted.
     var databases: [String] = []
     var source: ImportSourceServer

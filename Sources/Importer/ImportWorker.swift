@@ -1,3 +1,4 @@
+import APIModel
 import ClusterCore
 import DataTransfer
 import Foundation

@@ -214,10 +214,7 @@ extension Node {
 
     private func bridgeMetrics(_ bridge: BridgeStatus?) -> [MetricFamily] {
         guard let own = bridge?.sites.first else { return [] }
-        let verdicts = [
-            "healthy", "degraded", "donor", "joining", "desynced", "non-primary", "rejecting", "unreachable",
-            "mismatched",
-        ]
+        let verdicts = GaleraNodeVerdict.allCases.map(\.rawValue)
         func each(
             _ kind: MetricFamily.Kind, _ name: String, _ help: String, _ value: (GaleraNodeStatus) -> Double?
         ) -> MetricFamily {
