@@ -56,8 +56,7 @@ struct InitialImportCopy {
         defer { writer.close() }
         try snapshot.query("SET SESSION character_set_results = binary")
         for table in tables {
-            let reader = TableRowDumper(schema: table.schema, name: table.name, isVersioned: false)
-            try reader.read(snapshot, into: table.quoted) { statement in
+            try TableRowDumper.read(table, snapshot, into: table.quoted, withHistory: false) { statement in
                 try writer.write(statement)
                 progress.update { $0.copiedBytes += UInt64(statement.count) }
             }

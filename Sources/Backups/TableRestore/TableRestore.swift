@@ -186,16 +186,15 @@ package final class TableRestore: Sendable {
             let new = request.newName(of: item.tableName)
             let unfinished = TableRestoreRequest.unfinishedName(of: new)
             try create(.table(unfinished), by: try backup.definition(of: item, as: unfinished), session)
-            try TableRowDumper(schema: item.schema, name: item.name, isVersioned: item.isVersioned)
-                .read(reader, into: unfinished.quoted) { statement in
-                    try writers.write(statement)
-                    sent += UInt64(statement.count)
-                    guard ContinuousClock.now - reportedAt > .seconds(5) else { return }
-                    reportedAt = .now
-                    progress(
-                        "writing \(item.tableName) into the cluster: \(sent >> 20) MB"
-                            + (sent < total ? " of about \(total >> 20)" : ""))
-                }
+            try TableRowDumper.read(item, reader, into: unfinished.quoted) { statement in
+                try writers.write(statement)
+                sent += UInt64(statement.count)
+                guard ContinuousClock.now - reportedAt > .seconds(5) else { return }
+                reportedAt = .now
+                progress(
+                    "writing \(item.tableName) into the cluster: \(sent >> 20) MB"
+                        + (sent < total ? " of about \(total >> 20)" : ""))
+            }
             let count = try writers.finish()
             tables.append(TableResult(table: "\(item.tableName)", restoredAs: "\(new)", rows: count - written))
             written = count

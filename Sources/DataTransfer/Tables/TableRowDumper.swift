@@ -1,34 +1,25 @@
 import MariaDBClient
 
-/// Reads all rows of a table as INSERT statements. Skips generated columns, and includes the history if `isVersioned`
-/// is set.
-package struct TableRowDumper {
-    private let schema: String
-    private let name: String
-    private let isVersioned: Bool
-
-    package init(schema: String, name: String, isVersioned: Bool) {
-        self.schema = schema
-        self.name = name
-        self.isVersioned = isVersioned
-    }
-
+/// Reads all rows of a table as INSERT statements. Skips generated columns.
+package enum TableRowDumper {
     /// The settings for the session that reads rows. Strings keep their own character sets.
     package static let settings = [
         DataCopySessionSettings.statement, "SET SESSION net_write_timeout = 86400, character_set_results = binary",
     ]
 
-    private var quoted: String { SQLSession.quoted(schema) + "." + SQLSession.quoted(name) }
-
     /// - Parameter target: The quoted name of the table to insert into.
     /// - Parameter send: Called with each INSERT statement; may block.
-    package func read(_ session: SQLSession, into target: String, _ send: ([UInt8]) throws -> Void) throws {
+    package static func read(
+        _ table: TableCatalogEntry, _ session: SQLSession, into target: String, withHistory: Bool = true,
+        _ send: ([UInt8]) throws -> Void
+    ) throws {
+        let isVersioned = table.isVersioned && withHistory
         var columns = try session.execute(
             """
             SELECT COLUMN_NAME, DATA_TYPE, COALESCE(GENERATION_EXPRESSION, '') FROM information_schema.COLUMNS \
             WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ? \
             AND (IS_GENERATED = 'NEVER' OR GENERATION_EXPRESSION IN ('ROW START', 'ROW END')) ORDER BY ORDINAL_POSITION
-            """, [.string(schema), .string(name)]
+            """, [.string(table.schema), .string(table.name)]
         ).rows.map { (name: SQLSession.quoted($0[0] ?? ""), type: $0[1] ?? "", isPeriod: $0[2] != "") }
         if !isVersioned { columns.removeAll(where: \.isPeriod) }
         // The period columns of a versioned table are hidden unless its definition names them.
@@ -60,7 +51,7 @@ package struct TableRowDumper {
         }
         let history = isVersioned ? " FOR SYSTEM_TIME ALL" : ""
         do throws(SQLError) {
-            try session.stream("SELECT \(selected.joined(separator: ",")) FROM \(quoted)\(history)") {
+            try session.stream("SELECT \(selected.joined(separator: ",")) FROM \(table.quoted)\(history)") {
                 row throws(SQLError) in
                 text.add(row)
                 if text.isFull { try flush() }

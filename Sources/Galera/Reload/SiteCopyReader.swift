@@ -58,9 +58,9 @@ struct SiteCopyReader {
         try send(.objects(definitions.creations))
         for table in definitions.tables
         where !Self.enginesWithoutRows.contains(table.engine) && !table.isView && !table.isSequence {
-            try TableRowDumper(schema: table.schema, name: table.name, isVersioned: table.isVersioned).read(
-                snapshot, into: table.quoted
-            ) { try send(table.engine == "InnoDB" ? .rows($0) : .localRows($0)) }
+            try TableRowDumper.read(table, snapshot, into: table.quoted) {
+                try send(table.engine == "InnoDB" ? .rows($0) : .localRows($0))
+            }
         }
         let sequences = try definitions.tables.filter(\.isSequence).map { table throws(SQLError) in
             let next = try session.query("SELECT next_not_cached_value FROM \(table.quoted)").scalar ?? "1"
