@@ -5,22 +5,18 @@ extension SQLSession {
     /// of the first and the counters of the last.
     @discardableResult
     public func query(_ sql: String) throws(SQLError) -> SQLResult {
-        try query { SQLSession.send(sql, $0) }
+        try query(sql, length: sql.utf8.count)
     }
 
     /// Runs a statement that is given as raw bytes in the session's `character_set_client`.
     @discardableResult
     public func query(bytes: [UInt8]) throws(SQLError) -> SQLResult {
-        try query { handle in
-            bytes.withUnsafeBufferPointer { text in
-                text.withMemoryRebound(to: CChar.self) { mysql_real_query(handle, $0.baseAddress, UInt($0.count)) }
-            }
-        }
+        try query(bytes, length: bytes.count)
     }
 
-    private func query(_ send: (UnsafeMutablePointer<MYSQL>) -> CInt) throws(SQLError) -> SQLResult {
+    private func query(_ text: UnsafeRawPointer, length: Int) throws(SQLError) -> SQLResult {
         var rows: [[String?]] = []
-        var result = try run(send) { row in rows.append((0..<row.count).map { row[$0] }) }
+        var result = try run(text, length: length) { row in rows.append((0..<row.count).map { row[$0] }) }
         result.rows = rows
         return result
     }
@@ -32,21 +28,17 @@ extension SQLSession {
     public func stream(
         _ sql: String, row body: (borrowing SQLRow) throws(SQLError) -> Void
     ) throws(SQLError) -> [String] {
-        try run({ SQLSession.send(sql, $0) }, row: body).columns
-    }
-
-    private static func send(_ sql: String, _ handle: UnsafeMutablePointer<MYSQL>) -> CInt {
-        sql.withCString { mysql_real_query(handle, $0, UInt(sql.utf8.count)) }
+        try run(sql, length: sql.utf8.count, row: body).columns
     }
 
     /// Sends a statement and reads all its results. The rows of the first result set go to `row`.
     /// - Returns: The column names and the counters, without rows.
     private func run(
-        _ send: (UnsafeMutablePointer<MYSQL>) -> CInt, row: (borrowing SQLRow) throws(SQLError) -> Void
+        _ text: UnsafeRawPointer, length: Int, row: (borrowing SQLRow) throws(SQLError) -> Void
     ) throws(SQLError) -> SQLResult {
         let handle = try openHandle()
         let began = ContinuousClock.now
-        guard send(handle) == 0 else { throw failure(of: handle, since: began) }
+        guard mysql_real_query(handle, text, UInt(length)) == 0 else { throw failure(of: handle, since: began) }
         var result = SQLResult()
         var firstError: SQLError?
         repeat {
