@@ -1,8 +1,8 @@
-import Probes
 import Testing
 import WANLink
 
 @testable import Galera
+@testable import Probes
 
 @Suite struct NodeDiscoveryTests {
     @Test(arguments: [

@@ -34,7 +34,6 @@ import Testing
             return try await group.reduce(into: Set<UInt>()) { $0.insert($1) }
         }
         #expect(ids.count == 3)
-        #expect(pool.occupancy.size == 3 && pool.occupancy.waiting == 0)
     }
 
     @Test("A caller leaves at its deadline; the session stays out until the server answers, then goes back")
@@ -53,7 +52,7 @@ import Testing
             try await pool.run(deadline: .milliseconds(50)) { _ throws(SQLError) in Issue.record("ran too late") }
         }
         #expect(busy?.kind == .busy && busy?.isOutcomeUnknown == false)
-        #expect(pool.occupancy.busy == 1)
+        #expect(pool.busyCount == 1)
         try await gatekeeper.run { session throws(SQLError) in try session.query("DO RELEASE_LOCK('pool_deadline')") }
         #expect(try await pool.run { session throws(SQLError) in session.threadID } == first)
     }
@@ -128,7 +127,7 @@ import Testing
                 }
             }
         }
-        while pool.occupancy.busy == 0 { await Task.yield() }
+        while pool.busyCount == 0 { await Task.yield() }
         task.cancel()
         let kind = await task.value?.kind
         #expect(kind == .cancelled || kind == .closed)
@@ -187,7 +186,7 @@ import Testing
                 try await server.status("Rpl_semi_sync_master_wait_sessions") == 1
             }
             pool.reset(interrupting: true)
-            try await MariaDBServer.eventually("the thread is free again") { pool.occupancy.busy == 0 }
+            try await MariaDBServer.eventually("the thread is free again") { pool.busyCount == 0 }
             let waiting = try await server.status("Rpl_semi_sync_master_wait_sessions")
             #expect(waiting == 1)
             #expect(try await server.status("Rpl_semi_sync_master_no_tx") == 0)

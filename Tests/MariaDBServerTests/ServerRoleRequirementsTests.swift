@@ -16,8 +16,7 @@ import Testing
             slavePosition: GTIDPosition(slave) ?? GTIDPosition(), binlogPosition: position,
             binlogState: GTIDState(binlog) ?? GTIDState(),
             semiSync: .init(
-                isEnabled: true, isHolding: true, clients: clients, waitingSessions: 0, unacknowledged: 0,
-                acknowledged: 0))
+                isEnabled: true, isHolding: true, clients: clients, waitingSessions: 0, unacknowledged: 0))
         var variables: [String: String] = [:]
         for setting in ServerRoleRequirements.settings(role, serverID: 1) { variables[setting.name] = setting.value }
         let channel = ReplicaStatusRow(["Slave_IO_Running": "Yes", "Slave_SQL_Running": "Yes"])

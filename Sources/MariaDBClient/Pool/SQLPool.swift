@@ -6,14 +6,6 @@ import Synchronization
 /// A caller returns at its deadline, but its session stays checked out until the server responds. A commit that waits
 /// for the quorum needs this: it must be neither killed nor forgotten.
 public final class SQLPool: Sendable {
-    public struct Occupancy: Sendable, Hashable {
-        public var size: Int
-        /// The sessions that are executing work, including those whose callers have timed out.
-        public var busy: Int
-        /// Calls that wait for a session.
-        public var waiting: Int
-    }
-
     private let threads: SQLWorkerPool
     /// A separate session for KILL QUERY, because all pooled sessions may be busy.
     private let killThread: SQLWorkerPool
@@ -39,7 +31,8 @@ public final class SQLPool: Sendable {
         killThread.close(interrupting: false)
     }
 
-    public var occupancy: Occupancy { threads.occupancy }
+    /// The sessions that are executing work, including those whose callers have timed out.
+    public var busyCount: Int { threads.busyCount }
 
     /// Runs `body` with a session on its thread. A transaction that `body` leaves open is rolled back; a session that was
     /// lost is replaced at the next call. Nothing is tried twice.

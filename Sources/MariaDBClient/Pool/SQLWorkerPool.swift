@@ -32,11 +32,7 @@ final class SQLWorkerPool: @unchecked Sendable {
         self.name = name
     }
 
-    var occupancy: SQLPool.Occupancy {
-        condition.withLock {
-            SQLPool.Occupancy(size: threadsMax, busy: threads - idle, waiting: queue.count)
-        }
-    }
+    var busyCount: Int { condition.withLock { threads - idle } }
 
     func submit(_ work: WorkItem) throws(SQLError) {
         let refusal: SQLError? = condition.withLock {

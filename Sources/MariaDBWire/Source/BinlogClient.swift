@@ -106,14 +106,6 @@ public final class BinlogClient: @unchecked Sendable {  // all state is confined
             allocator: channel.allocator)
     }
 
-    /// The FORMAT_DESCRIPTION event of the file that is being read, header and checksum included.
-    public var formatDescription: ByteBuffer? {
-        eventLoop.assertInEventLoop()
-        return stream.formatDescription
-    }
-    /// The binlog file that is being read, and how far.
-    public var file: String { stream.file }
-    public var offset: UInt64 { stream.offset }
     /// The number of heartbeats received. Each shows that the server had sent its whole binlog.
     public var heartbeats: UInt64 { stream.heartbeats }
 

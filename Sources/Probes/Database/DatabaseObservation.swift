@@ -16,7 +16,6 @@ public struct DatabaseObservation: Sendable, Hashable {
         public var waitingSessions: Int
         /// Commits that went through without an ACK since the server started. Any rise is an alarm.
         public var unacknowledged: UInt64
-        public var acknowledged: UInt64
     }
 
     public var version: ServerVersion?

@@ -32,8 +32,7 @@ public enum DatabaseProbe {
                 isHolding: try status.flag("Rpl_semi_sync_master_status"),
                 clients: status.counter("Rpl_semi_sync_master_clients"),
                 waitingSessions: status.counter("Rpl_semi_sync_master_wait_sessions"),
-                unacknowledged: status.counter("Rpl_semi_sync_master_no_tx"),
-                acknowledged: status.counter("Rpl_semi_sync_master_yes_tx")),
+                unacknowledged: status.counter("Rpl_semi_sync_master_no_tx")),
             channelStarts: status.counter("Com_start_slave") + status.counter("Com_start_all_slaves"),
             refusesClients: status.counter("Threads_connected") >= max(1, variables.counter("max_connections") as Int))
     }

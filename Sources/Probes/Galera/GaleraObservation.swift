@@ -78,12 +78,6 @@ public struct GaleraMember: Sendable, Hashable {
     /// `wsrep_node_incoming_address`: `host:port`, or `AUTO` if the node could not determine it.
     public var address: String
 
-    public init(id: String, name: String, address: String) {
-        self.id = id
-        self.name = name
-        self.address = address
-    }
-
     /// garbd has a vote, but no data and no address for clients.
     public var isArbitrator: Bool { address.isEmpty }
 }

@@ -10,11 +10,6 @@ public final class AgentDataDirectory: Sendable {
     public var wal: String { path + "/wal" }
     /// The directory of the agent's state store.
     public var state: String { path + "/state" }
-    public var data: String { path + "/data" }
-    /// The directory for sockets and pid files.
-    public var run: String { path + "/run" }
-    /// The directory for exported orphans: transactions found in a database but missing from the committed log.
-    public var orphans: String { path + "/orphans" }
 
     private let lock: Int32
 

@@ -109,7 +109,7 @@ import Testing
                 #expect(second.status == .conflict && second.headers[.retryAfter] == "1", "\(second.text)")
                 #expect(try second.problem.kind == .keyInUse)
                 try await server.sql("SET GLOBAL rpl_semi_sync_master_enabled = OFF")
-                try await MariaDBServer.eventually("the first has ended") { pool.occupancy.busy == 0 }
+                try await MariaDBServer.eventually("the first has ended") { pool.busyCount == 0 }
                 let third = try await client.post("/write/\(form)", body, headers: key)
                 if form == "ddl" {
                     #expect(third.status == .ok, "a refused request leaves its key free: \(third.text)")

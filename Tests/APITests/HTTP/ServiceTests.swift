@@ -240,7 +240,7 @@ private func kind(_ text: String) throws -> HTTPProblem.Kind {
         let cluster = FakeCluster(route: .local(pool))
         cluster.state.withLock { $0.places = APIReadTargets(here: pool, leads: true) }
         // Its thread may still be at work for the call before.
-        try await MariaDBServer.eventually("the session is free") { pool.occupancy.busy == 0 }
+        try await MariaDBServer.eventually("the session is free") { pool.busyCount == 0 }
         let progress = Progress()
         return try await withThrowingTaskGroup(of: (status: Int, text: String)?.self) { group in
             let (ports, started) = AsyncStream.makeStream(of: Int.self)
@@ -258,7 +258,7 @@ private func kind(_ text: String) throws -> HTTPProblem.Kind {
                     started.yield(port)
                     // On a busy machine it may be over before this looks.
                     try await MariaDBServer.eventually("the request is under way") {
-                        pool.occupancy.busy == 1 || progress.isAnswered.load(ordering: .relaxed)
+                        pool.busyCount == 1 || progress.isAnswered.load(ordering: .relaxed)
                     }
                 }
                 return nil

@@ -201,7 +201,7 @@ import Testing
                 #expect(waiting.status == .serviceUnavailable, "\(waiting.text)")
                 #expect(try waiting.problem.detail.lowercased().contains("nothing was executed"))
                 try await held
-                try await MariaDBServer.eventually("the session has come back") { pool.occupancy.busy == 0 }
+                try await MariaDBServer.eventually("the session has come back") { pool.busyCount == 0 }
                 #expect(try await server.sql("SELECT v FROM d.t") == [["1"]])
                 try await server.sql("SET GLOBAL rpl_semi_sync_master_enabled = ON")
                 var unknown = try await client.post("/write/transaction", body)
@@ -213,7 +213,7 @@ import Testing
                 #expect(try unknown.problem.kind == .unknownOutcome)
             }
             try await server.sql("SET GLOBAL rpl_semi_sync_master_enabled = OFF")
-            try await MariaDBServer.eventually("the commit has ended") { pool.occupancy.busy == 0 }
+            try await MariaDBServer.eventually("the commit has ended") { pool.busyCount == 0 }
             #expect(try await server.sql("SELECT v FROM d.t") == [["11"]])
         }
     }

@@ -175,12 +175,12 @@ import Testing
                 let problem = try answer.problem
                 #expect(problem.kind == .unknownOutcome && problem.id == .number(7_000_000_000_000_000_001))
                 #expect(problem.detail.contains("Read the row by its key"))
-                #expect(pool.occupancy.busy == 1)
+                #expect(pool.busyCount == 1)
                 #expect(try await server.status("Rpl_semi_sync_master_wait_sessions") == 1)
                 #expect(try await server.sql("SELECT * FROM d.t") == [])
             }
             try await server.sql("SET GLOBAL rpl_semi_sync_master_enabled = OFF")
-            try await MariaDBServer.eventually("the session has come back") { pool.occupancy.busy == 0 }
+            try await MariaDBServer.eventually("the session has come back") { pool.busyCount == 0 }
             #expect(try await server.sql("SELECT id FROM d.t") == [["7000000000000000001"]])
         }
     }

@@ -1,9 +1,10 @@
 import ClusterCore
 import Foundation
 import LabSupport
-import MariaDBWire
 import NIOCore
 import Testing
+
+@testable import MariaDBWire
 
 extension Lab {
     /// What a real server streams.
@@ -99,7 +100,9 @@ extension Lab {
                 let capture = try await Capture.open(server) { $0.heartbeat = .milliseconds(20) }
                 try await MariaDBServer.eventually("heartbeats come") { capture.recorder.read(\.aliveCount) > 5 }
                 let source = capture.source
-                let (file, format) = try await source.eventLoop.submit { (source.file, source.formatDescription) }.get()
+                let (file, format) = try await source.eventLoop.submit {
+                    (source.stream.file, source.stream.formatDescription)
+                }.get()
                 #expect(file == "binlog.000001")
                 #expect(format?.readableBytes == 252)
                 try await capture.close()

@@ -7,8 +7,8 @@ import Testing
     @Test func makesItsRoomsForTheOwnerOnly() throws {
         let parent = try TemporaryDirectory()
         let directory = try AgentDataDirectory.open(parent.path + "/cluster/node")
-        for room in [directory.wal, directory.state, directory.data, directory.run, directory.orphans] {
-            let attributes = try FileManager.default.attributesOfItem(atPath: room)
+        for room in ["wal", "state", "data", "run", "orphans"] {
+            let attributes = try FileManager.default.attributesOfItem(atPath: directory.path + "/" + room)
             #expect(attributes[.posixPermissions] as? Int == 0o700)
         }
     }
