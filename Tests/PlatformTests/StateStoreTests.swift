@@ -86,7 +86,7 @@ import Testing
         try store.forgetPreviousLog()
         #expect(
             try store.loadApplied() == AppliedPosition(lsn: LSN(40), position: try #require(GTIDPosition("0-1-40"))))
-        #expect(try store.events(last: 9).map(\.details) == [["from": "1"]])
+        #expect(try store.events(last: 9).count == 1)
         #expect(
             MemberCertificateRevoker(
                 history: NodeEventAndStateWriter(store, logger: Logger(label: "test")), logger: Logger(label: "test")
@@ -126,7 +126,6 @@ import Testing
         #expect(all.last?.reason == "\(NodeStateStore.eventsMax + 250)")
         let event = NodeHistoryEvent(
             time: Date(timeIntervalSince1970: 12.5), kind: "failover", reason: "leader lost",
-            details: ["from": "1", "to": "2"],
             term: Term(9), lsn: LSN(77))
         try store.record(event)
         #expect(try store.events(last: 1) == [event])

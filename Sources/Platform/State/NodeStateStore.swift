@@ -191,17 +191,13 @@ package struct NodeHistoryEvent: Hashable, Sendable {
     /// The type of the event, such as `failover`.
     package var kind: String
     package var reason: String
-    var details: [String: String]
     package var term: Term?
     package var lsn: LSN?
 
-    package init(
-        time: Date, kind: String, reason: String, details: [String: String] = [:], term: Term? = nil, lsn: LSN? = nil
-    ) {
+    package init(time: Date, kind: String, reason: String, term: Term? = nil, lsn: LSN? = nil) {
         self.time = time
         self.kind = kind
         self.reason = reason
-        self.details = details
         self.term = term
         self.lsn = lsn
     }
@@ -216,12 +212,11 @@ extension NodeStateStore {
     /// Stores an event without fsync, so that an election does not wait for its own history.
     package func record(_ event: NodeHistoryEvent) throws(NodeStateStoreError) {
         try writeWithoutSync { db in
-            let details = String(decoding: try JSONEncoder().encode(event.details), as: UTF8.self)
             let newest = try db.run(
-                "INSERT INTO event (time_ms, kind, reason, details, term, lsn) VALUES (?, ?, ?, ?, ?, ?) RETURNING id",
+                "INSERT INTO event (time_ms, kind, reason, details, term, lsn) VALUES (?, ?, ?, '{}', ?, ?) RETURNING id",
                 [
                     .integer(Int64((event.time.timeIntervalSince1970 * 1000).rounded())), .text(event.kind),
-                    .text(event.reason), .text(details), event.term.map { .init($0.rawValue) } ?? .null,
+                    .text(event.reason), event.term.map { .init($0.rawValue) } ?? .null,
                     event.lsn.map { .init($0.rawValue) } ?? .null,
                 ]
             ).first?.first?.integer
@@ -236,14 +231,13 @@ extension NodeStateStore {
     package func events(last count: Int) throws(NodeStateStoreError) -> [NodeHistoryEvent] {
         try read { db in
             let rows = try db.run(
-                "SELECT time_ms, kind, reason, details, term, lsn FROM event ORDER BY id DESC LIMIT ?",
+                "SELECT time_ms, kind, reason, term, lsn FROM event ORDER BY id DESC LIMIT ?",
                 [.integer(Int64(min(count, Self.eventsMax)))])
-            return try rows.reversed().map { row in
+            return rows.reversed().map { row in
                 NodeHistoryEvent(
                     time: Date(timeIntervalSince1970: Double(row[0].integer ?? 0) / 1000), kind: row[1].text ?? "",
                     reason: row[2].text ?? "",
-                    details: try JSONDecoder().decode([String: String].self, from: Data((row[3].text ?? "{}").utf8)),
-                    term: row[4].unsigned.map { Term($0) }, lsn: row[5].unsigned.map { LSN($0) })
+                    term: row[3].unsigned.map { Term($0) }, lsn: row[4].unsigned.map { LSN($0) })
             }
         }
     }
