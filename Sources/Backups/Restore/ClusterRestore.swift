@@ -88,8 +88,8 @@ package struct ClusterRestore {
         }
         try DurableFile.makeDirectory(paths.run)
         var receiver = PhysicalCopyReceiver(
-            directory: paths.copy, backupProgram: try ManagedMariaDB.findForCopies("mariadb-backup"),
-            unpackProgram: try ManagedMariaDB.findForCopies("mbstream"), log: paths.run + "/restore.log")
+            directory: paths.copy, backupProgram: try MariaDBExecutable.require("mariadb-backup"),
+            unpackProgram: try MariaDBExecutable.require("mbstream"), log: paths.run + "/restore.log")
         receiver.needsAllData = false
         let source = catalog.copy(copy.id).source(parts: copy.parts)
         _ = try receiver.begin(from: source)

@@ -89,10 +89,7 @@ struct AdoptionTrialServer {
         defer {
             if !hasEnded {
                 kill(server, stopSignal)
-                if ChildProcess.wait(for: server, within: .seconds(120)) == nil {
-                    kill(server, SIGKILL)
-                    _ = ChildProcess.wait(for: server)
-                }
+                if ChildProcess.wait(for: server, within: .seconds(120)) == nil { ChildProcess.killAndReap(server) }
             }
         }
         let deadline = ContinuousClock.now + Self.startTimeout

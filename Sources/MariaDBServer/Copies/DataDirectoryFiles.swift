@@ -66,11 +66,8 @@ package enum UpgradeInfoFile {
 
     /// The recorded release; nil if the file is missing, as in a copy made by `mariadb-backup`.
     package static func read(in directory: String) -> ServerVersion? {
-        names.compactMap { name in
-            FileManager.default.contents(atPath: "\(directory)/\(name)").flatMap {
-                ServerVersion(String(decoding: $0, as: UTF8.self))
-            }
-        }.max()
+        names.compactMap { FileManager.default.text(atPath: "\(directory)/\($0)") }.compactMap { ServerVersion($0) }
+            .max()
     }
 
     package static func write(_ version: ServerVersion, in directory: String) throws {

@@ -163,8 +163,7 @@ package struct PhysicalCopyReceiver: Sendable {
 
     /// Reads the position marker; nil unless the directory holds a complete, unused copy.
     static func mark(in directory: String) -> PositionMarker? {
-        guard let data = FileManager.default.contents(atPath: "\(directory)/\(markName)") else { return nil }
-        let text = String(decoding: data, as: UTF8.self)
+        guard let text = FileManager.default.text(atPath: "\(directory)/\(markName)") else { return nil }
         guard text.isEmpty || text.hasPrefix(">=") else { return GTIDPosition(text).map { .position($0) } }
         return .inTable(atLeast: GTIDPosition(String(text.dropFirst(2))) ?? GTIDPosition())
     }

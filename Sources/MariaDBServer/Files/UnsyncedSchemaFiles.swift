@@ -1,5 +1,6 @@
 import CDispatch
 import CLinux
+import DataTransfer
 import Foundation
 import Glibc
 import Platform
@@ -124,9 +125,7 @@ final class SchemaFileSyncWatcher: Sendable {
     private let isStopped = Atomic(false)
 
     init(_ files: UnsyncedSchemaFiles) {
-        let thread = Thread { self.run(files) }
-        thread.name = "schema-watch"
-        thread.start()
+        OneShotThread("schema-watch") { self.run(files) }
     }
 
     func stop() { isStopped.store(true, ordering: .relaxed) }

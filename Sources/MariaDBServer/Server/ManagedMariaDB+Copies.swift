@@ -22,19 +22,14 @@ extension ManagedMariaDB {
             """
         try DurableFile.write(options, to: paths.backupOptionFile)
         return PhysicalCopyDonor.MariabackupSettings(
-            program: try Self.findForCopies("mariadb-backup"), optionFile: paths.backupOptionFile,
+            program: try MariaDBExecutable.require("mariadb-backup"), optionFile: paths.backupOptionFile,
             dataDirectory: paths.data, workDirectory: paths.run, version: try version(), isPrimary: isPrimary)
     }
 
     package func copyReceiver() throws -> PhysicalCopyReceiver {
         PhysicalCopyReceiver(
-            directory: paths.copy, backupProgram: try Self.findForCopies("mariadb-backup"),
-            unpackProgram: try Self.findForCopies("mbstream"), log: paths.run + "/copy-received.log")
-    }
-
-    package static func findForCopies(_ name: String) throws(ServerControlError) -> String {
-        if let path = MariaDBExecutable.find(name) { return path }
-        throw ServerControlError.cannotStart("\(name) is not installed; on Debian: apt-get install mariadb-backup")
+            directory: paths.copy, backupProgram: try MariaDBExecutable.require("mariadb-backup"),
+            unpackProgram: try MariaDBExecutable.require("mbstream"), log: paths.run + "/copy-received.log")
     }
 
     func version() throws -> String {

@@ -1,4 +1,5 @@
 import CLinux
+import DataTransfer
 import Foundation
 import Glibc
 import Logging
@@ -19,9 +20,7 @@ package final class MariaDBProcess: RunningMariaDBHandle {
     /// - Parameter isChild: whether the process is this agent's child, which must be reaped.
     private init(pid: pid_t, isChild: Bool) {
         self.pid = pid
-        let watcher = Thread { self.watch(isChild: isChild) }
-        watcher.name = "mariadbd-\(pid)"
-        watcher.start()
+        OneShotThread("mariadbd-\(pid)") { self.watch(isChild: isChild) }
     }
 
     /// Starts `arguments[0]` with its output in `log`. It inherits none of the agent's other file descriptors.
@@ -53,20 +52,16 @@ package final class MariaDBProcess: RunningMariaDBHandle {
     /// A process that exists and has an empty command line is exiting. See "cmdline" in proc(5).
     private static func exitingPID(_ pidFile: String) -> pid_t? {
         guard let (pid, commandLine) = find(pidFile), kill(pid, 0) == 0, commandLine.isEmpty,
-            let status = text(of: "/proc/\(pid)/status"), status.contains("Name:\tmariadbd")
+            let status = FileManager.default.text(atPath: "/proc/\(pid)/status"), status.contains("Name:\tmariadbd")
         else { return nil }
         // A zombie without other threads has released its port and files.
         return status.contains("State:\tZ") && status.contains("Threads:\t1\n") ? nil : pid
     }
 
     private static func find(_ pidFile: String) -> (pid: pid_t, commandLine: String)? {
-        guard let pid = pid_t(text(of: pidFile)?.trimmingCharacters(in: .whitespacesAndNewlines) ?? ""), pid > 1
-        else { return nil }
-        return text(of: "/proc/\(pid)/cmdline").map { (pid, $0) }
-    }
-
-    private static func text(of path: String) -> String? {
-        FileManager.default.contents(atPath: path).map { String(decoding: $0, as: UTF8.self) }
+        let text = FileManager.default.text(atPath: pidFile) ?? ""
+        guard let pid = pid_t(text.trimmingCharacters(in: .whitespacesAndNewlines)), pid > 1 else { return nil }
+        return FileManager.default.text(atPath: "/proc/\(pid)/cmdline").map { (pid, $0) }
     }
 
     /// Returns when the process has ended.

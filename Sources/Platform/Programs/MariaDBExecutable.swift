@@ -63,7 +63,8 @@ package enum MariaDBExecutable {
 
     package static func require(_ name: String) throws(ServerControlError) -> String {
         if let path = MariaDBExecutable.find(name) { return path }
-        let package = name == "mariadb-binlog" ? "mariadb-client" : "mariadb-server"
+        let packages = ["mariadb-binlog": "client", "mariadb-backup": "backup", "mbstream": "backup"]
+        let package = "mariadb-" + packages[name, default: "server"]
         throw ServerControlError.cannotStart("\(name) is not installed; on Debian: apt-get install \(package)")
     }
 
