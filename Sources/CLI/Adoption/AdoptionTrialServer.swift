@@ -43,9 +43,7 @@ struct AdoptionTrialServer {
         let statements = try AgentAccount.load(paths).statements + [options.binlogExpiry]
         try giveToOwner(folder)
         do {
-            try DataDirectoryInstaller(
-                directory: paths.data, temporary: paths.temporary, log: paths.errorLog, options: options
-            ).run()
+            try DataDirectoryInstaller(directory: paths.data, options: options).run()
         } catch { throw StartFailure(description: "\(error)") }
 
         var profile = try run(

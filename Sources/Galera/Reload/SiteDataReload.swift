@@ -20,7 +20,7 @@ import Replication
 @NodeLoop
 final class SiteDataReload: UsesBridgeActionExecutor {
     let bridge: BridgeActionExecutor
-    private let timeouts: Timeouts
+    private let timeouts = Timeouts()
     private let job: Job
     /// Checks whether a reload may start automatically.
     private let startCheck: Job
@@ -41,9 +41,8 @@ final class SiteDataReload: UsesBridgeActionExecutor {
         var membership = Duration.seconds(30)
     }
 
-    init(_ bridge: BridgeActionExecutor, timeouts: Timeouts = Timeouts()) {
+    init(_ bridge: BridgeActionExecutor) {
         self.bridge = bridge
-        self.timeouts = timeouts
         job = bridge.jobs.makeJob("site reload", backoff: timeouts.retry)
         startCheck = bridge.jobs.makeJob("the check for an empty site", backoff: .fixed(timeouts.startCheck))
     }

@@ -6,14 +6,10 @@ import Platform
 /// Creates a new data directory with `mariadb-install-db`, matching the options of the server that will use it.
 package struct DataDirectoryInstaller {
     let directory: String
-    let temporary: String
-    let log: String
     let options: MariaDBOptionFileBuilder
 
-    package init(directory: String, temporary: String, log: String, options: MariaDBOptionFileBuilder) {
+    package init(directory: String, options: MariaDBOptionFileBuilder) {
         self.directory = directory
-        self.temporary = temporary
-        self.log = log
         self.options = options
     }
 
@@ -30,7 +26,7 @@ package struct DataDirectoryInstaller {
             "--no-defaults", "--datadir=\(directory)", "--auth-root-authentication-method=socket",
             "--auth-root-socket-user=root",
             // A starting server deletes all temporary tables in its tmpdir, even those of other servers.
-            "--tmpdir=\(temporary)",
+            "--tmpdir=\(options.paths.temporary)",
             "--skip-test-db", "--skip-name-resolve",
         ]
         // Without `--rpm`, `--user` takes over the host's PAM helper, which breaks other servers' PAM logins.
@@ -65,13 +61,14 @@ package struct DataDirectoryInstaller {
         defer { close(input) }
         var arguments = [
             try MariaDBExecutable.require("mariadbd"), "--no-defaults", "--bootstrap", "--datadir=\(directory)",
-            "--tmpdir=\(temporary)",
+            "--tmpdir=\(options.paths.temporary)",
         ]
         if let user = options.user { arguments.append("--user=\(user)") }
         let child = try ChildProcess.spawn(
-            arguments + Self.fileFormatOptions(options.extra), log: log, input: BlockingFileDescriptor(input))
+            arguments + Self.fileFormatOptions(options.extra), log: options.paths.errorLog,
+            input: BlockingFileDescriptor(input))
         guard ChildProcess.wait(for: child) == 0 else {
-            throw ServerControlError.cannotStart("the time zones could not be loaded; see \(log)")
+            throw ServerControlError.cannotStart("the time zones could not be loaded; see \(options.paths.errorLog)")
         }
     }
 }

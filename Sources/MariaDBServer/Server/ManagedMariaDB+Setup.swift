@@ -37,9 +37,7 @@ extension ManagedMariaDB {
         let unfinished = paths.files + ".installing"
         try DurableFile.remove(unfinished)
         logger.info("installing the database", metadata: ["path": "\(paths.data)"])
-        try DataDirectoryInstaller(
-            directory: unfinished, temporary: paths.temporary, log: paths.errorLog, options: options
-        ).run()
+        try DataDirectoryInstaller(directory: unfinished, options: options).run()
         // Not every release of `mariadb-install-db` records its version in the data directory.
         if UpgradeInfoFile.read(in: unfinished) == nil, let version = ServerVersion(programOutput: try version()) {
             try UpgradeInfoFile.write(version, in: unfinished)
