@@ -214,12 +214,12 @@ struct SchemaObjectImporter {
             }
         }
         items += try reader.programs()
-        try SchemaObjectWriter(cluster: cluster, note: note).create(items)
+        try cluster.create(items, note: note)
     }
 
     /// Creates the source's scheduled events, which then start to run in the cluster.
     func copyEvents() throws(SQLError) {
-        try SchemaObjectWriter(cluster: cluster, note: note).create(try reader.events())
+        try cluster.create(reader.events(), note: note)
     }
 
     private func note(_ name: String, _ error: SQLError) {

@@ -137,7 +137,7 @@ package final class TableRestore: Sendable {
         created.withLock { $0 = [] }
         let skipped = { (name: String, reason: String) in result.notes.append("not restored: \(name): \(reason)") }
         do throws(SQLError) {
-            try SchemaObjectWriter(cluster: session) { skipped($0, $1.message) }.create(backup.programs(skipped))
+            try session.create(backup.programs(skipped)) { skipped($0, $1.message) }
         } catch { result.notes.append("triggers and views are not restored: \(error)") }
         return result
     }

@@ -30,23 +30,13 @@ package struct NonTableSchemaObject: Codable, Equatable, Sendable {
     }
 }
 
-/// Creates accounts, triggers, routines, views and events on a server.
-package struct SchemaObjectWriter {
-    /// A session with administrative privileges on the target server.
-    private let cluster: SQLSession
-    private let note: (_ name: String, _ error: SQLError) -> Void
-
-    package init(cluster: SQLSession, note: @escaping (_ name: String, _ error: SQLError) -> Void) {
-        self.cluster = cluster
-        self.note = note
-    }
-
+extension SQLSession {
     private static let readOnly: UInt32 = 1290
     private static let eventExists: UInt32 = 1537
 
-    /// Creates the objects. Views and grants may depend on later objects, so failures are retried until a pass makes no
-    /// progress.
-    package func create(_ items: [NonTableSchemaObject]) throws(SQLError) {
+    /// Creates accounts, triggers, routines, views and events, which needs administrative privileges. Views and grants
+    /// may depend on later objects, so failures are retried until a pass makes no progress. `note` gets those left.
+    package func create(_ items: [NonTableSchemaObject], note: (_ name: String, SQLError) -> Void) throws(SQLError) {
         var open = items
         while !open.isEmpty {
             var failures: [(item: NonTableSchemaObject, error: SQLError)] = []
@@ -69,26 +59,26 @@ package struct SchemaObjectWriter {
         guard let collation = item.databaseCollation else { return try execute(item) }
         let alter = "ALTER DATABASE \(SQLSession.quoted(collation.schema)) COLLATE "
         let (old, current) = (SQLSession.quoted(collation.atCreation), SQLSession.quoted(collation.current))
-        try cluster.between(alter + old, and: alter + current) { () throws(SQLError) in try execute(item) }
+        try between(alter + old, and: alter + current) { () throws(SQLError) in try execute(item) }
     }
 
     private func execute(_ item: NonTableSchemaObject) throws(SQLError) {
-        for setting in item.settings { try cluster.query(setting) }
+        for setting in item.settings { try query(setting) }
         guard let name = item.characterSet, name != "utf8mb4" else {
-            try cluster.query(item.statement)
+            try query(item.statement)
             return
         }
         var bytes = Array(item.statement.utf8)
         let characterSet = SQLSession.quoted(name)
         if !name.hasPrefix("utf8"), name != "binary", bytes.contains(where: { $0 >= 128 }) {
-            try cluster.stream("SELECT CAST(CONVERT(_utf8mb4 X'\(bytes.hex)' USING \(characterSet)) AS BINARY)") {
+            try stream("SELECT CAST(CONVERT(_utf8mb4 X'\(bytes.hex)' USING \(characterSet)) AS BINARY)") {
                 row in
                 if let converted = row.bytes(0) { bytes = Array(converted) }
             }
         }
         let set = "SET SESSION character_set_client = "
-        try cluster.between(set + characterSet, and: set + "utf8mb4") { () throws(SQLError) in
-            try cluster.query(bytes: bytes)
+        try between(set + characterSet, and: set + "utf8mb4") { () throws(SQLError) in
+            try query(bytes: bytes)
         }
     }
 }

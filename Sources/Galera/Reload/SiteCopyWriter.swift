@@ -113,13 +113,12 @@ final class SiteCopyWriter: Sendable {
     /// - Returns: the objects that the server refused, each with the reason.
     private func execute(_ objects: [NonTableSchemaObject]) throws(SQLError) -> [String] {
         var failures: [String] = []
-        let writer = SchemaObjectWriter(cluster: administrator) { failures.append("\($0): \($1.message)") }
-        try writer.create(
-            objects.map { object in
-                var object = object
-                object.settings.insert(Self.objectSettings, at: 0)
-                return object
-            })
+        let prepared = objects.map { object in
+            var object = object
+            object.settings.insert(Self.objectSettings, at: 0)
+            return object
+        }
+        try administrator.create(prepared) { failures.append("\($0): \($1.message)") }
         return failures
     }
 
