@@ -207,14 +207,9 @@ extension AgentBuilder {
 
     /// The login with which the proxy reads accounts from the local server.
     private func administration() throws -> SQLConfiguration {
-        var login: SQLConfiguration
-        if configuration.database.managed {
-            let account = try AgentAccount.load(MariaDBPaths(dataDirectory: configuration.node.dataDirectory))
-            login = SQLConfiguration(
-                address: .unix(configuration.socketPath ?? ""), user: AgentAccount.name, password: account.password)
-        } else {
-            login = try configuration.attachedAdministration()
-        }
+        let paths = MariaDBPaths(dataDirectory: configuration.node.dataDirectory)
+        let isManaged = configuration.database.managed
+        var login = try isManaged ? AgentAccount.load(paths).login(paths) : configuration.attachedAdministration()
         (login.connectTimeout, login.readTimeout) = (.seconds(2), .seconds(5))
         return login
     }

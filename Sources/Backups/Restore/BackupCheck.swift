@@ -3,6 +3,7 @@ import Config
 import DataTransfer
 import Foundation
 import MariaDBClient
+import MariaDBServer
 import Platform
 
 extension ScratchRestoreServer {
@@ -77,7 +78,7 @@ struct LiveTableChecksums {
     static func take(_ configuration: Configuration) async throws -> LiveTableChecksums? {
         let paths = MariaDBPaths(dataDirectory: configuration.node.dataDirectory)
         guard configuration.database.managed, FileManager.default.fileExists(atPath: paths.socket) else { return nil }
-        let snapshot = try await ConsistentReadSession(try RestoredServerConnector(paths: paths).login())
+        let snapshot = try await ConsistentReadSession(try AgentAccount.load(paths).login(paths))
         defer { snapshot.close() }
         guard let gtid = snapshot.position[0] else { return nil }
         return try await snapshot.read { session throws(SQLError) in

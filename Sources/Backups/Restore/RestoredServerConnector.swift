@@ -5,29 +5,19 @@ import MariaDBClient
 import MariaDBServer
 import Platform
 
-package struct RestoredServerConnector {
-    let paths: MariaDBPaths
-
-    package init(paths: MariaDBPaths) { self.paths = paths }
-
-    package func login() throws -> SQLConfiguration {
-        SQLConfiguration(
-            address: .unix(paths.socket), user: AgentAccount.name, password: try AgentAccount.load(paths).password,
-            connectTimeout: .seconds(2))
-    }
-
+package enum RestoredServerConnector {
     /// Waits until the server has applied the whole log, which it shows by becoming writable.
     ///
     /// - Parameter check: Throws to stop waiting.
     /// - Parameter progress: Called periodically with the server's GTID position.
-    package func whenComplete(
-        check: () throws -> Void = {}, _ progress: (String) -> Void = { _ in }
+    package static func whenComplete(
+        _ paths: MariaDBPaths, check: () throws -> Void = {}, _ progress: (String) -> Void = { _ in }
     ) async throws -> SQLSession {
         var reportedAt = ContinuousClock.now
         while true {
             try check()
             // The login fails while the server is starting.
-            if let session = try? SQLSession(login()),
+            if let session = try? SQLSession(AgentAccount.load(paths).login(paths)),
                 let row = try? session.query("SELECT \(SQLSession.isReadOnly), @@gtid_slave_pos").rows.first
             {
                 if row.first == "0" { return session }
@@ -61,10 +51,9 @@ extension ScratchRestoreServer {
             toFile: folder + "/wolfscale.toml", atomically: true, encoding: .utf8)
         let agent = try start()
         progress("applying the log")
-        let restored = RestoredServerConnector(paths: MariaDBPaths(dataDirectory: folder))
         let end = point.gtid.map { " of \($0)" } ?? ""
         let deadline = ContinuousClock.now + Self.applyTimeout
-        return try await restored.whenComplete {
+        return try await RestoredServerConnector.whenComplete(MariaDBPaths(dataDirectory: folder)) {
             guard ContinuousClock.now < deadline else {
                 throw CLIError("the restored server has not applied the log within \(Self.applyTimeout)")
             }

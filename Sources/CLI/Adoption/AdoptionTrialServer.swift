@@ -47,7 +47,7 @@ struct AdoptionTrialServer {
         } catch { throw StartFailure(description: "\(error)") }
 
         var profile = try run(
-            options, initStatements: statements, login: RestoredServerConnector(paths: paths).login(),
+            options, initStatements: statements, login: AgentAccount.load(paths).login(paths),
             stopSignal: SIGKILL)
         profile.variables = profile.variables.mapValues { $0.replacing(folder, with: real) }
         return profile

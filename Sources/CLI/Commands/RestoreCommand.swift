@@ -91,7 +91,7 @@ struct RestoreCommand: AsyncParsableCommand {
         let paths = MariaDBPaths(dataDirectory: configuration.node.dataDirectory)
         printUnbuffered("applying the log")
         let ready = Task {
-            let session = try await RestoredServerConnector(paths: paths).whenComplete()
+            let session = try await RestoredServerConnector.whenComplete(paths)
             session.close()
             printUnbuffered("everything is there. Ask the server: mariadb -S \(paths.socket)\nCtrl-C ends it")
         }

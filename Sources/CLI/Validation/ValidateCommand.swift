@@ -1,6 +1,5 @@
 import Agent
 import ArgumentParser
-import Backups
 import ClusterCore
 import Config
 import Foundation
@@ -190,7 +189,7 @@ struct HostPrerequisiteChecks {
         guard !isManaged || FileManager.default.isReadableFile(atPath: paths.run + "/agent-password") else { return [] }
         do {
             let session = try SQLSession(
-                isManaged ? RestoredServerConnector(paths: paths).login() : configuration.attachedAdministration())
+                isManaged ? AgentAccount.load(paths).login(paths) : configuration.attachedAdministration())
             defer { session.close() }
             return try MariaDBAdminSession.excessPrivileges(of: configuration.database.user, session).map {
                 DiagnosticCheck("database.user", .warning, $0)
@@ -202,7 +201,7 @@ struct HostPrerequisiteChecks {
         // Without its data directory, mariadbd does not know the options of plugins from `INSTALL SONAME`.
         let plugins =
             isServerRunning
-            ? try? DatabaseProbe.plugins(SQLSession(RestoredServerConnector(paths: paths).login())) : nil
+            ? try? DatabaseProbe.plugins(SQLSession(AgentAccount.load(paths).login(paths))) : nil
         let options = configuration.database.serverOptions + (plugins ?? []).map { "plugin_load_add=\($0)" }
         guard let reason = MariaDBExecutable.refusal(of: options, by: server) else { return [] }
         let text = "the database does not start with these database.server_options: \(reason). Correct the option"

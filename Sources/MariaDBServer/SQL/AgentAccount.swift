@@ -26,6 +26,10 @@ package struct AgentAccount: Sendable {
         return account
     }
 
+    package func login(_ paths: MariaDBPaths, timeout: Duration = .seconds(2)) -> SQLConfiguration {
+        SQLConfiguration(address: .unix(paths.socket), user: Self.name, password: password, connectTimeout: timeout)
+    }
+
     /// The password hash, as stored in `mysql.global_priv`.
     var storedPassword: String { NativePassword.stored(password) }
 

@@ -46,11 +46,7 @@ package struct ManagedMariaDB: DatabaseServer {
     package var binlog: BinlogDirectory? { BinlogDirectory(directory: paths.data, threads: threads, logger: logger) }
     package var agentAccount: AgentAccount? { account }
 
-    package var administration: SQLConfiguration {
-        SQLConfiguration(
-            address: .unix(paths.socket), user: AgentAccount.name, password: account.password,
-            connectTimeout: .seconds(5))
-    }
+    package var administration: SQLConfiguration { account.login(paths, timeout: .seconds(5)) }
 
     package var strictness: [ServerRoleRequirements.RequiredVariable] {
         ServerRoleRequirements.strictness.map { .init(name: $0.name, value: options.value(of: $0.name) ?? $0.value) }
