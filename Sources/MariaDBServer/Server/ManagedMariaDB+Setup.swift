@@ -4,6 +4,7 @@ import Foundation
 import Glibc
 import Logging
 import MariaDBClient
+import NIOCore
 import NIOPosix
 import Platform
 import Probes
@@ -52,16 +53,9 @@ extension ManagedMariaDB {
         defer { close(descriptor) }
         var on: Int32 = 1
         setsockopt(descriptor, SOL_SOCKET, SO_REUSEADDR, &on, socklen_t(MemoryLayout<Int32>.size))
-        var address = sockaddr_in()
-        address.sin_family = sa_family_t(AF_INET)
-        address.sin_port = in_port_t(options.port).bigEndian
         let host = options.host == "localhost" ? "127.0.0.1" : options.host
-        guard inet_pton(AF_INET, host, &address.sin_addr) == 1 else { return }
-        let code = withUnsafePointer(to: &address) {
-            $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-                bind(descriptor, $0, socklen_t(MemoryLayout<sockaddr_in>.size))
-            }
-        }
+        guard let address = try? SocketAddress(ipAddress: host, port: options.port), case .v4 = address else { return }
+        let code = address.withSockAddr { bind(descriptor, $0, socklen_t($1)) }
         if code != 0 && errno == EADDRINUSE {
             throw ServerControlError.portInUse(
                 "\(host):\(options.port) is in use by another program, so the managed MariaDB can't listen there; "
