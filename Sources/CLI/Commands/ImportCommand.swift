@@ -55,23 +55,20 @@ struct ImportCommand: AsyncParsableCommand {
     struct Status: AsyncParsableCommand {
         static let configuration = CommandConfiguration(commandName: "status", abstract: "Show the import's progress.")
 
-        @OptionGroup var options: ConfigFileOption
-        @Flag(help: "Print the API's JSON response.") var json = false
+        @OptionGroup var options: CLIRequestOptions
 
         func run() async throws {
-            let api = try LocalAgentClient(options.load())
-            let body = try await api.send(.get, ImportCommand.path, timeout: .seconds(20))
-            if json { return body.printAsIs() }
-            let status = try api.decode(ImportStatus.self, from: body)
-            guard status.phase != .none else { return print("there is no import") }
-            print("from \(status.from ?? "?"): \(status.phase.rawValue)")
-            if status.phase != .finished { print(status.description) }
-            if let position = status.position, !position.isEmpty {
-                print(
-                    "imported through GTID \(position); the source is at \(status.sourcePosition ?? "?")")
+            try await options.show(.get, ImportCommand.path, timeout: .seconds(20)) { (status: ImportStatus) in
+                guard status.phase != .none else { return "there is no import" }
+                var lines = ["from \(status.from ?? "?"): \(status.phase.rawValue)"]
+                if status.phase != .finished { lines.append(status.description) }
+                if let position = status.position, !position.isEmpty {
+                    lines.append("imported through GTID \(position); the source is at \(status.sourcePosition ?? "?")")
+                }
+                lines += status.notes
+                if let failure = status.failure { lines.append("problem: \(failure)") }
+                return lines.joined(separator: "\n")
             }
-            for note in status.notes { print(note) }
-            if let failure = status.failure { print("problem: \(failure)") }
         }
     }
 
