@@ -22,16 +22,34 @@ extension LabTests {
         @Test(arguments: Peers.allCases) func aGTIDThatDDLRecoveryReusesHidesNoRolledBackWrite(peers: Peers) throws {
             try withCluster(peers) { cluster, databases in
                 let inserts = ["INSERT INTO t VALUES (1)", "INSERT INTO t VALUES (2)"]
-                let killed = try killLeader(of: cluster, awaitingQuorum: inserts) { leader in
-                    // The second insert holds the binlog's lock, so this statement takes effect without being logged.
-                    try send("DROP TABLE doomed", to: leader)
-                    try Lab.eventually("the table is dropped") {
-                        !FileManager.default.fileExists(atPath: leader.dataDirectory + "/mariadb/shop/doomed.frm")
-                    }
-                }
+                let killed = try killLeader(of: cluster, awaitingQuorum: inserts, meanwhile: dropTableUnlogged)
                 for node in databases { #expect(try rows("t", node) == ["1", "2"], "\(node.id)") }
                 if peers == .followers { try cluster.requireEqual() }
                 #expect(try cluster.command(killed, ["orphans", "show"]).contains("doomed"))
+            }
+        }
+
+        @Test func aFailedStartSkipsNoDDLRecovery() throws {
+            try withCluster(.followers) { cluster, _ in
+                // The export of the orphan has to work without this table.
+                try cluster.leader().administrator().query("DROP TABLE mysql.gtid_slave_pos")
+                // The server cannot truncate a binlog that ends with DDL, so its first start fails.
+                let statements = ["INSERT INTO t VALUES (1)", "CREATE TABLE u (id INT)"]
+                let killed = try killLeader(of: cluster, awaitingQuorum: statements, meanwhile: dropTableUnlogged)
+                #expect(cluster.tail(killed, lines: .max).contains("the end of the binary log cannot be undone"))
+                try cluster.requireEqual()
+                #expect(try cluster.command(killed, ["orphans", "show"]).contains("doomed"))
+            }
+        }
+
+        @Test func aReplayedWriteIsNoOrphanWhenThePositionTableIsDropped() throws {
+            try withCluster(.witnesses) { cluster, _ in
+                try killLeader(of: cluster, awaitingQuorum: ["INSERT INTO t VALUES (1)"])
+                let leader = try cluster.leader()
+                try leader.administrator().query("DROP TABLE mysql.gtid_slave_pos")
+                try killDatabase(of: leader)
+                #expect(try rows("t", cluster.leader()) == ["1"])
+                #expect(!cluster.tail(leader, lines: .max).contains("has diverged"))
             }
         }
 
@@ -60,14 +78,11 @@ extension LabTests {
             }
         }
 
-        @Test func anOrdinaryTruncationNeedsNoCopy() throws {
+        @Test(arguments: [["INSERT INTO t VALUES (1)", "INSERT INTO t VALUES (2)"], ["CREATE TABLE u SELECT 2"]])
+        func anOrdinaryTruncationNeedsNoCopy(statements: [String]) throws {
             try withCluster(.followers) { cluster, _ in
-                for statements in [
-                    ["INSERT INTO t VALUES (1)", "INSERT INTO t VALUES (2)"], ["CREATE TABLE u SELECT 2"],
-                ] {
-                    let killed = try killLeader(of: cluster, awaitingQuorum: statements)
-                    #expect(!cluster.tail(killed, lines: .max).contains("replacing the database"))
-                }
+                let killed = try killLeader(of: cluster, awaitingQuorum: statements)
+                #expect(!cluster.tail(killed, lines: .max).contains("replacing the database"))
                 try cluster.requireEqual()
             }
         }
@@ -95,12 +110,19 @@ extension LabTests {
             _ body: (LabCluster, _ databases: [LabNode]) throws -> Void
         ) throws {
             try LabTests.withCluster("truncated", nodes: 0, settings: TrapTests.patient) { cluster in
-                try preparingLeader(cluster.addNode())
+                let leader = try cluster.addNode()
+                try preparingLeader(leader)
+                try cluster.start(1)
+                for table in ["t", "doomed"] { try leader.client().query("CREATE TABLE \(table) (id INT)") }
+                // An agent that has seen the new accounts appear would write checksums between the test's statements.
+                leader.endAgent(SIGKILL)
+                try leader.start(.again)
+                try cluster.waitUntilWritable()
                 for _ in 1...2 {
                     try cluster.addNode(more: peers == .witnesses ? ["node": ["role = \"witness\""]] : [:])
+                        .start(.join(leader.address))
                 }
-                try cluster.start(3)
-                for table in ["t", "doomed"] { try cluster.leader().client().query("CREATE TABLE \(table) (id INT)") }
+                try cluster.waitUntilComplete()
                 try body(cluster, peers == .witnesses ? [cluster.nodes[0]] : cluster.nodes)
             }
         }
@@ -125,6 +147,14 @@ extension LabTests {
             try killDatabase(of: leader)
             try cluster.waitUntilComplete()
             return leader
+        }
+
+        /// The second of two waiting statements holds the binlog's lock, so this one takes effect without being logged.
+        private func dropTableUnlogged(_ leader: LabNode) throws {
+            try send("DROP TABLE doomed", to: leader)
+            try Lab.eventually("the table is dropped") {
+                !FileManager.default.fileExists(atPath: leader.dataDirectory + "/mariadb/shop/doomed.frm")
+            }
         }
 
         /// Kills the server, thaws its agent, and waits until the next server is in use.

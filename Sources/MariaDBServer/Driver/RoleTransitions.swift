@@ -76,6 +76,7 @@ final class RoleTransitions: UsesMariaDBSupervisor {
             )
         }
         inspector.skips.replicaCheckpoint = nil
+        records.promotedAt = GTIDState(held.slavePosition.gtids)
         try await inspector.schemas.updateDDLCheckpoint(control.runner)
     }
 

@@ -65,7 +65,7 @@ final class BinlogTruncationCheck: UsesLocalDatabase {
 
     /// No transaction through this position was rolled back. `gtid_slave_pos` is committed together with the rows.
     private func safePosition(_ seen: DatabaseObservation) -> GTIDPosition {
-        GTIDPosition(records.crashSafePosition.gtids + seen.slavePosition.gtids)
+        GTIDPosition(records.crashSafePosition.gtids + records.promotedAt.gtids + seen.slavePosition.gtids)
     }
 
     /// The GTID position at an offset of a binlog file; nil if no event ends there. The server reads the file up to it.

@@ -1,6 +1,7 @@
 import ClusterCore
 import Foundation
 import Logging
+import MariaDBClient
 import MariaDBWire
 import NIOPosix
 import Orphans
@@ -104,6 +105,8 @@ final class OrphanExporter: UsesLocalDatabase {
         try await threads.runIfActive {
             try DurableFile.makeDirectory(directory)
         }
+        // A server does not stream its binlog from a GTID while this table is missing.
+        _ = try await requireControl().runner.run(MariaDBAdminSession.makePositionTable)
         var configuration = database.dumpConfiguration(from: common, semiSync: false)
         configuration.gtidStrictMode = false
         var files: [String]

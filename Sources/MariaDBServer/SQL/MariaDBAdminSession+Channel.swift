@@ -142,6 +142,7 @@ extension MariaDBAdminSession {
     }
 
     private static func setPosition(_ position: GTIDPosition, _ session: SQLSession) throws(SQLError) {
+        try makePositionTable(session)
         try session.query("RESET MASTER")
         try session.query("SET GLOBAL gtid_slave_pos = '\(position)'")
         try session.query("SET GLOBAL gtid_binlog_state = '\(position)'")

@@ -15,8 +15,8 @@ final class DDLCrashProtection: UsesLocalDatabase {
     private var fileWatch: SchemaFileSyncWatcher?
     /// The files of all DDL statements through this position are on disk.
     private var synced = GTIDPosition()
-    /// Whether a DDL statement was captured since the last ``DDLIdleCheckpoint``.
-    private var hasNewDDL = false
+    /// Whether a DDL statement may have run since the last ``DDLIdleCheckpoint``, or before the agent started.
+    private var hasNewDDL = true
 
     private static let syncPauseMax = Duration.seconds(2)
 

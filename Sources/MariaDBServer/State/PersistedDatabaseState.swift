@@ -45,6 +45,10 @@ package final class PersistedDatabaseState: NodeComponent {
     /// The LSN at which the cluster last accepted a doubtful database, which may have differed from the log.
     var trustedAt: LSN? { didSet { if trustedAt != oldValue { saveState(trustedAt, as: Self.trustKey) } } }
 
+    /// The server's `gtid_slave_pos` at its last promotion. A client of the primary may reset it, or drop its table.
+    var promotedAt = GTIDState() { didSet { saveState(promotedAt, as: Self.promotionKey) } }
+
+    private static let promotionKey = "promoted_at"
     private static let trustKey = "trusted_at"
     private static let ddlCheckpointKey = "ddl_checkpoint"
     private static let flagsKey = "database_flags"
@@ -66,6 +70,7 @@ package final class PersistedDatabaseState: NodeComponent {
         halfFilledTables = loadState(Self.halfFilledKey, "cannot read which tables were being filled") ?? []
         ddlCheckpoint = loadState(Self.ddlCheckpointKey, "cannot read the last DDL checkpoint")
         trustedAt = loadState(Self.trustKey, "cannot read when a database was last trusted")
+        promotedAt = loadState(Self.promotionKey, "cannot read the position of the last promotion") ?? GTIDState()
         flags = loadState(Self.flagsKey, "cannot read the flags of the database") ?? []
         replacedForDamage = loadState(Self.damageKey, "cannot read which damage was repaired") ?? [:]
     }
@@ -90,7 +95,7 @@ package final class PersistedDatabaseState: NodeComponent {
     func replaced(holding position: GTIDPosition) async {
         applied = AppliedPosition(position: position)
         history.later { [applied] in try $0.save(applied) }
-        (halfFilledTables, flags, ddlCheckpoint) = ([], [], nil)
+        (halfFilledTables, flags, ddlCheckpoint, promotedAt) = ([], [], nil, GTIDState())
         await drain()
     }
 

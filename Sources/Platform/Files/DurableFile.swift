@@ -57,6 +57,13 @@ package enum DurableFile {
         try sync(parent(of: path))
     }
 
+    /// Replaces `path`. Does not create the link on a file system that has no hard links.
+    package static func makeHardLink(at path: String, to target: String) throws(CLIError) {
+        try delete(path)
+        guard link(target, path) == 0 || errno == EPERM || errno == ENOTSUP else { throw failure(path, "created") }
+        try sync(parent(of: path))
+    }
+
     /// Syncs a temporary file or directory, and then renames it to its final path.
     package static func publish(_ draft: String, as path: String) throws(CLIError) {
         try syncTree(draft)
