@@ -9,7 +9,7 @@ public struct NodeRoutingInfo: Sendable, Hashable, Codable {
     public var term: Term
     /// The database's role state: a `primary` accepts writes, and a `replica` applies the log.
     public var database: String
-    /// The database's advertised `host:port`; nil for a witness.
+    /// The database's advertised `host:port`; nil for a witness, and for a Galera site that serves no clients.
     @ExplicitJSONNull public var address: String?
     /// The age of the oldest transaction that the database has not applied; nil if unknown.
     @ExplicitJSONNull public var lagSeconds: Double?
@@ -25,9 +25,11 @@ public struct NodeRoutingInfo: Sendable, Hashable, Codable {
     @ExplicitJSONNull public var takesReads: Bool?
     /// The ID of the drain that a primary asks proxies to perform before a planned switchover.
     public var drain: UInt32?
+    /// The state of the node's Galera site; nil unless it serves one.
+    public var site: SiteRoutingInfo?
 
     enum CodingKeys: String, CodingKey {
-        case number, node, term, database, address, reason, members, drain
+        case number, node, term, database, address, reason, members, drain, site
         case clusterID = "cluster_id"
         case lagSeconds = "lag_seconds"
         case leaseMS = "lease_ms"
@@ -51,5 +53,30 @@ public struct NodeRoutingInfo: Sendable, Hashable, Codable {
         self.leaseMS = leaseMS
         self.reason = reason
         self.members = members
+    }
+}
+
+/// What a standalone proxy needs to keep routing to a Galera site while its agent is offline.
+public struct SiteRoutingInfo: Sendable, Hashable, Codable {
+    /// The GTID domain of the site's own writes; nil while its agent is joining.
+    public var domain: UInt32?
+    /// Whether this site is the primary of the reported term, or is taking over.
+    public var leads: Bool
+    /// Whether the agent has yet to assume a role, and has not fenced the site. Its earlier route stays valid.
+    public var isResuming: Bool
+    /// The primary site's remaining write lease, counted from when the request was sent; nil if it needs none.
+    public var leaseMS: UInt32?
+
+    enum CodingKeys: String, CodingKey {
+        case domain, leads
+        case isResuming = "resuming"
+        case leaseMS = "lease_ms"
+    }
+
+    public init(domain: UInt32?, leads: Bool, isResuming: Bool, leaseMS: UInt32?) {
+        self.domain = domain
+        self.leads = leads
+        self.isResuming = isResuming
+        self.leaseMS = leaseMS
     }
 }

@@ -20,7 +20,7 @@ package protocol DatabaseBackend: AppliedLSNProvider {
     func start()
     /// Compares the actual state of the database with the required one. Called twice a second.
     func reconcile()
-    /// Called before a planned shutdown, while consensus still runs.
+    /// Called before a planned shutdown, while consensus and the HTTP API still run.
     func prepareToStop() async
     /// Stops the backend so that no commit can bypass the quorum. (I5)
     func stop() async throws
@@ -75,6 +75,8 @@ package protocol DatabaseBackend: AppliedLSNProvider {
     var readableAddress: (address: BackendAddress, secondsBehind: Int)? { get }
     /// The state that standalone proxies route by. Unlike ``state``, it ignores repairs in progress.
     var routingState: DatabaseServingState { get }
+    /// Completes the answer to a standalone proxy's poll.
+    func fill(_ route: inout NodeRoutingInfo)
     /// Until when the proxy may send commands to the primary; nil if there is no such limit.
     var leaseExpiry: ClusterCore.Instant? { get }
     /// The GTID domains that arrive here asynchronously; nil if commits wait for a quorum.
@@ -178,6 +180,7 @@ extension DatabaseBackend {
     package var writableAddress: BackendAddress? { nil }
     package var readableAddress: (address: BackendAddress, secondsBehind: Int)? { nil }
     package var routingState: DatabaseServingState { state }
+    package func fill(_ route: inout NodeRoutingInfo) {}
     package var leaseExpiry: ClusterCore.Instant? { nil }
     package var remoteDomains: Set<UInt32>? { nil }
 

@@ -52,6 +52,15 @@ package final class ProxyDrain: NodeComponent {
         standaloneProxies[proxy] = (completed, clock.now)
     }
 
+    /// Returns when every standalone proxy has polled again, or has fallen silent.
+    package func awaitStandalonePolls() async {
+        let begun = clock.now
+        _ = try? await clock.wait(upTo: Self.silenceMax, pollingEvery: Self.pollInterval) {
+            forgetSilentProxies()
+            return standaloneProxies.values.allSatisfy { $0.polledAt > begun }
+        }
+    }
+
     private func announce(_ id: UInt32?) {
         announced = id
         peers.sendReport()

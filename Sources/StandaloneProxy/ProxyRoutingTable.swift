@@ -27,10 +27,13 @@ struct ProxyRoutingTable {
         var nearestWindow = Duration.milliseconds(15)
         /// Read weights by node ID. The default is 1, and 0 excludes a replica.
         var weights: [String: Int] = [:]
+        /// On a Galera bridge, the API of the agent at the proxy's site. No other standby site serves reads.
+        var localAPI: String?
     }
 
     let rules: ReplicaSelection
     private(set) var clusterID: String?
+    private(set) var bridge: BridgeRouteTracker = .init()
     /// The latest response of each member, by API address.
     private var answers: [String: MemberResponse] = [:]
     private var leader: (number: NodeNumber, term: Term, address: String)?
@@ -62,6 +65,7 @@ struct ProxyRoutingTable {
         }
         clusterID = answer.route.clusterID
         answers[api] = answer
+        bridge.record(answer, isLocal: api == rules.localAPI)
         roundTrips[api] = roundTrips[api, default: []].suffix(Self.samplesMax - 1) + [answer.roundTrip]
         return nil
     }
@@ -69,22 +73,27 @@ struct ProxyRoutingTable {
     /// An unreachable member's last response counts for a while, because its database may still be up.
     mutating func view(now: Instant) -> ProxyClusterView {
         let fresh = answers.values.filter { now.duration(since: $0.askedAt) < Self.answerLifetime }
-        var view = ProxyClusterView(reason: reason(fresh))
-        if let (primary, address) = primary(fresh), let target = PeerAddress(address) {
-            let isSame = leader.map { $0 == (primary.route.number, primary.route.term, address) } ?? false
+        var view = ProxyClusterView(reason: reason(fresh, now: now))
+        if bridge.isBridge { view.bridgedDomains = bridge.remoteDomains }
+        if let primary = bridge.isBridge ? bridge.primary(now: now) : primary(fresh),
+            let address = primary.route.address, let target = PeerAddress(address)
+        {
+            let current = (primary.route.number, primary.route.term, address)
+            // A Galera node keeps its sessions when its agent starts a new term.
+            let isSame = leader.map { bridge.isBridge ? $0.address == address : $0 == current } ?? false
             if !isSame {
                 predecessorIsUnresponsive = answers.values.contains {
                     $0.route.number == leader?.number
                         && now.duration(since: $0.askedAt) > ProxyClusterView.Leader.silence
                 }
-                leader = (primary.route.number, primary.route.term, address)
                 epoch += 1
             }
+            leader = current
             view.leader = .init(
                 address: .tcp(host: target.host, port: target.port), epoch: epoch,
                 predecessorIsUnresponsive: predecessorIsUnresponsive)
             view.reason = ""
-            if let id = primary.route.drain { view.beginDrain(id) }
+            if let id = primary.route.drain, fresh.contains(primary) { view.beginDrain(id) }
             leaderlessSince = nil
         } else {
             leaderlessSince = leaderlessSince ?? now
@@ -95,6 +104,8 @@ struct ProxyRoutingTable {
 
     /// The remaining time of the leader's lease, during which no other primary can exist.
     func lease(now: Instant) -> Duration {
+        // The proxy enforces a Galera site's lease separately.
+        if bridge.isBridge { return bridge.primary(now: now) == nil ? .zero : Self.answerLifetime }
         guard let leader, let answer = answers.values.first(where: { $0.route.number == leader.number }),
             answer.route.database == "primary", answer.route.term == leader.term
         else { return .zero }
@@ -102,17 +113,18 @@ struct ProxyRoutingTable {
     }
 
     /// The primary of the highest term that any member reports. A primary of an older term is about to be demoted.
-    private func primary(_ fresh: [MemberResponse]) -> (MemberResponse, String)? {
-        guard let term = fresh.map(\.route.term).max(),
-            let found = fresh.first(where: { $0.route.term == term && $0.route.database == "primary" }),
-            let address = found.route.address
-        else { return nil }
-        return (found, address)
+    private func primary(_ fresh: [MemberResponse]) -> MemberResponse? {
+        let term = fresh.map(\.route.term).max()
+        return fresh.first { $0.route.term == term && $0.route.database == "primary" }
     }
 
-    private func reason(_ fresh: [MemberResponse]) -> String {
+    private func reason(_ fresh: [MemberResponse], now: Instant) -> String {
+        if bridge.hasLeaseExpired(now: now) { return "the lease of the primary site has expired" }
         guard let newest = fresh.max(by: { $0.route.term < $1.route.term }) else {
             return "no member of the cluster answers"
+        }
+        if bridge.isBridge, !fresh.contains(where: { $0.route.site?.leads == true }) {
+            return "the agent of the primary site does not answer this proxy, or no site leads"
         }
         return newest.route.reason.isEmpty ? "the leader is changing" : newest.route.reason
     }
@@ -124,7 +136,7 @@ struct ProxyRoutingTable {
         for (api, answer) in answers where now.duration(since: answer.askedAt) < Self.answerLifetime {
             let weight = answer.route.node.flatMap { rules.weights[$0] } ?? 1
             guard answer.route.database == "replica", answer.route.takesReads != false, weight > 0,
-                isFresh(answer, now: now),
+                isFresh(answer, now: now), !bridge.isBridge || answer.route.node == bridge.localAgent,
                 let address = answer.route.address.flatMap({ PeerAddress($0) }),
                 let distance = roundTrips[api]?.min()
             else { continue }

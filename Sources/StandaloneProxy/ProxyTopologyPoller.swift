@@ -38,21 +38,25 @@ package final class ProxyTopologyPoller: Service {
     private let id = UInt32.random(in: 0 ... .max)
     private let completedDrain: @Sendable () async -> UInt32?
     private let onChange: @Sendable (ProxyClusterView) -> Void
-    private let onLease: @Sendable (Duration) -> Void
+    private let onLease: @Sendable (Duration, Instant?) -> Void
 
     /// Starts from the APIs in `proxy.members`, and discovers the other members from them.
     ///
     /// - Parameter onChange: Called whenever the routing changes.
-    /// - Parameter onLease: Called with the remaining time of the leader's lease.
+    /// - Parameter onLease: Called with the remaining time of the leader's lease, and the expiry of a Galera site's.
     package init(
         _ configuration: Configuration, trust: APITrustStore, clock: any NodeClock, logger: Logger,
         completedDrain: @escaping @Sendable () async -> UInt32?,
-        onChange: @escaping @Sendable (ProxyClusterView) -> Void, onLease: @escaping @Sendable (Duration) -> Void
+        onChange: @escaping @Sendable (ProxyClusterView) -> Void,
+        onLease: @escaping @Sendable (Duration, Instant?) -> Void
     ) throws {
         let proxy = configuration.proxy
+        let usesTLS = configuration.api.tls || configuration.api.tlsCA != nil
+        let members = proxy.members.map { usesTLS ? APIBaseURL.url($0, tls: true) : $0 }
         let rules = ProxyRoutingTable.ReplicaSelection(
             stalenessMax: proxy.maxStalenessSeconds > 0 ? .seconds(proxy.maxStalenessSeconds) : nil,
-            nearestWindow: .milliseconds(proxy.nearestWindowMs), weights: ReadWeights.weights(proxy.readWeights))
+            nearestWindow: .milliseconds(proxy.nearestWindowMs), weights: ReadWeights.weights(proxy.readWeights),
+            localAPI: members.first)
         token = try configuration.apiToken()
         self.clock = clock
         self.trust = trust
@@ -63,8 +67,7 @@ package final class ProxyTopologyPoller: Service {
         state = Mutex(State(table: ProxyRoutingTable(rules)))
         (discovered, discoveries) = AsyncStream.makeStream(
             of: String.self, bufferingPolicy: .bufferingOldest(ProxyRoutingTable.membersMax))
-        let usesTLS = configuration.api.tls || configuration.api.tlsCA != nil
-        discover(proxy.members.map { usesTLS ? APIBaseURL.url($0, tls: true) : $0 })
+        discover(members)
     }
 
     /// The known members, and whether their APIs respond.
@@ -121,8 +124,7 @@ package final class ProxyTopologyPoller: Service {
                 "it refuses the token in api.token_file. Make one there: wolfscale token create --role monitor --name proxy"
             )
         case .notFound:
-            throw AgentError(
-                "it does not know /cluster/route. Only members of a cluster with this release do, not Galera bridges")
+            throw AgentError("it does not know /cluster/route. Check the address, and upgrade its agent")
         default: throw AgentError("it answered \(answer.status.code)")
         }
     }
@@ -170,17 +172,16 @@ package final class ProxyTopologyPoller: Service {
         for member in new { discoveries.yield(member) }
     }
 
-    /// Passes the routing and lease to the proxy. `onChange` runs under the lock to keep updates in order.
+    /// Passes the routing and lease to the proxy. The callbacks run under the lock to keep updates in order.
     private func publish() {
-        let lease = state.withLock { state in
+        state.withLock { state in
             let now = clock.now
             let view = state.table.view(now: now)
             if view != state.publishedView {
                 state.publishedView = view
                 onChange(view)
             }
-            return state.table.lease(now: now)
+            onLease(state.table.lease(now: now), state.table.bridge.leaseExpiry)
         }
-        onLease(lease)
     }
 }

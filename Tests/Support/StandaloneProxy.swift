@@ -64,9 +64,31 @@ public final class StandaloneProxy: @unchecked Sendable {
         return try LabHTTP.send(URLRequest(url: url, timeoutInterval: 60))
     }
 
+    /// The replicas that get reads, from `GET /status`.
+    public func readAddresses() throws -> [String] {
+        let status = try JSONSerialization.jsonObject(with: http("/status").body) as? [String: Any]
+        guard let reads = status?["reads"] as? [[String: Any]] else { throw LabError("the status has no reads") }
+        return reads.compactMap { $0["address"] as? String }
+    }
+
     public func end() { process.end(SIGTERM) }
 
     public var exitStatus: Int32? { process.status }
+}
+
+extension BridgeLab {
+    /// Starts a standalone proxy at the site of `agent`, and waits until it has a route. The caller ends it.
+    public func startProxy(beside agent: LabNode) throws -> StandaloneProxy {
+        let directory = "\(folder)/proxy-\(UUID())"
+        try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
+        let proxy = try StandaloneProxy(
+            in: directory, member: agent, user: GaleraTemplate.user, password: GaleraTemplate.password)
+        do { try Lab.eventually("the proxy has a route") { try proxy.http("/health").status == 200 } } catch {
+            proxy.end()
+            throw error
+        }
+        return proxy
+    }
 }
 
 extension SQLSession {

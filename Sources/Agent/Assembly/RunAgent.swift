@@ -1,5 +1,6 @@
 import API
 import AccessControl
+import ClusterCore
 import Config
 import Foundation
 import Jobs
@@ -31,7 +32,8 @@ package enum NodeStartMode: Sendable, Equatable {
 package func runAgent(configuration: Configuration, mode: NodeStartMode, stopsOnHangup: Bool = false) async throws {
     let logger = prepareProcess(stopsOnHangup: stopsOnHangup)
     let (node, listeners) = try await AgentBuilder(configuration: configuration, logger: logger).assemble(mode)
-    try await serve(node, listeners, stopsOnHangup: stopsOnHangup, logger: logger)
+    try await serve(
+        node, listeners + [PlannedStopAnnouncer(node: node.node)], stopsOnHangup: stopsOnHangup, logger: logger)
 }
 
 /// Sets up signals, the allocator and metrics for an agent or a standalone proxy, and returns its logger.
@@ -49,6 +51,16 @@ func serve(_ core: any Service, _ listeners: [any Service], stopsOnHangup: Bool 
     group.services += listeners.map { .init(service: $0, failureTerminationBehavior: .gracefullyShutdownGroup) }
     group.gracefulShutdownSignals = [.sigterm, .sigint] + (stopsOnHangup ? [.sighup] : [])
     try await ServiceGroup(configuration: group).run()
+}
+
+/// The service that stops first, while standalone proxies can still poll the HTTP API.
+private struct PlannedStopAnnouncer: Service {
+    let node: Node
+
+    func run() async throws {
+        do { try await gracefulShutdown() } catch is CancellationError { return }
+        await node.announceStop()
+    }
 }
 
 /// The node as a service: it runs until the shutdown, or until its log fails.
@@ -115,7 +127,8 @@ package func runStandaloneProxy(configuration: Configuration) async throws {
                 "reads":
                     "\(view.replicas.isEmpty ? "as writes" : view.replicas.map(\.description).joined(separator: ", "))",
             ])
-    } onLease: { lease in
+    } onLease: { lease, siteExpiry in
+        proxy.setSiteLease(until: siteExpiry.map { .uptimeNanoseconds($0.nanoseconds) })
         proxy.trustLeader(for: .nanoseconds(Int64(lease / .nanoseconds(1))))
     }
     var listeners: [any Service] = [proxy]

@@ -77,14 +77,13 @@ extension Node {
 
     // MARK: Standalone proxies
 
-    /// The routing state that standalone proxies poll; nil if the backend does not support them.
-    var route: NodeRoutingInfo? {
-        guard backend.traits.gatewayRefusal == nil else { return nil }
+    /// The routing state that standalone proxies poll.
+    var route: NodeRoutingInfo {
         let state = backend.routingState
         let isPrimary = state == .primary && cluster.isLeader
         let lease = isPrimary ? cluster.leaderKnownUntil.map { $0.duration(since: clock.now) } ?? .zero : .zero
         let leader = cluster.leader.flatMap { cluster.membership[$0]?.id }
-        return NodeRoutingInfo(
+        var route = NodeRoutingInfo(
             clusterID: identity.clusterID, number: identity.number, node: cluster.membership[identity.number]?.id,
             term: cluster.term,
             // A node that has lost leadership is not reported as the primary, even before its database is fenced.
@@ -95,5 +94,7 @@ extension Node {
                 ? "" : leader.map { "\($0) leads, and its database is not writable yet" } ?? "no member is leader",
             members: cluster.membership.members.map(\.api).filter { !$0.isEmpty }, takesReads: readableAddress != nil,
             drain: leadership.drain.announced)
+        backend.fill(&route)
+        return route
     }
 }

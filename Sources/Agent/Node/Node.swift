@@ -135,11 +135,17 @@ final class Node: NodeComponent {
         }
     }
 
+    /// Lets the backend extend its lease for a restart, and standalone proxies learn the new expiry.
+    func announceStop() async {
+        guard !cluster.isStopping else { return }
+        await backend.prepareToStop()
+        if cluster.isLeader, backend.leaseExpiry != nil { await leadership.drain.awaitStandalonePolls() }
+    }
+
     /// Hands leadership over, and then stops the database, consensus and the links, in that order.
     func stop() async {
         guard !cluster.isStopping else { return }
         logger.notice("stopping")
-        await backend.prepareToStop()
         if cluster.isLeader, !backend.traits.outlivesAgent {
             await backend.prepareHandover()
             if let obstacle = await leadership.switchover(to: nil) {

@@ -44,9 +44,9 @@ struct ConfigurationRules {
         let hosts = (configuration.cluster.peers + [configuration.node.advertiseAddress ?? ""]).compactMap {
             PeerAddress($0)?.host
         }
-        configuration.proxy.members = Set(
-            ([own.host] + hosts).map { PeerAddress(host: $0, port: own.port).description }
-        ).sorted()
+        // On a bridge, the first member names the proxy's site.
+        let others = Set(hosts).subtracting([own.host]).sorted()
+        configuration.proxy.members = ([own.host] + others).map { PeerAddress(host: $0, port: own.port).description }
         configuration.api.tls = configuration.apiCertificate != nil
         // The API address and the tunnel setting belong to the node's agent, not to this proxy.
         configuration.given.remove("api.bind_address")

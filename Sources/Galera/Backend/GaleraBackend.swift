@@ -148,6 +148,19 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
         if case .following(.running(let id)) = site.state { site[id] } else { nil }
     }
 
+    package func fill(_ route: inout NodeRoutingInfo) {
+        // A node on this host may be configured by its loopback address, which is useless on the proxy's host.
+        let ownHost = cluster.membership[identity.number].flatMap { PeerAddress($0.address) }
+        route.address = (writableNode ?? readableNode?.address).map { node in
+            guard node.isLoopback, let ownHost, !ownHost.isLoopback else { return node.description }
+            return PeerAddress(host: ownHost.host, port: node.port).description
+        }
+        route.site = SiteRoutingInfo(
+            domain: site.ownDomain, leads: cluster.isLeader && !site.lease.awaitsRestart,
+            isResuming: !site.isSource && site.policy != .closed,
+            leaseMS: leaseExpiry.map { UInt32(clamping: Int($0.duration(since: clock.now) / .milliseconds(1))) })
+    }
+
     package var resultSettings: ResultAffectingVariables? { (readableNode ?? site.chosen)?.observation?.resultSettings }
     package var writableAddress: BackendAddress? { writableNode.map { .tcp(host: $0.host, port: $0.port) } }
 

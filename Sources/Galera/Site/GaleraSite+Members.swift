@@ -17,6 +17,8 @@ struct PersistedSiteState: Codable, Sendable, Equatable {
     var isApplierStopped: Bool?
     /// `host:port` of the nodes whose binary log turned itself off.
     var quarantined: Set<String>?
+    /// `host:port` of the node that was chosen last.
+    var lastChosen: String?
 }
 
 /// Which nodes belong to the site. Galera's membership decides; the configured endpoints are where discovery starts.

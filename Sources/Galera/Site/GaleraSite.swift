@@ -214,12 +214,16 @@ final class GaleraSite: NodeComponent {
 
     // MARK: Choosing a node
 
+    /// The node that was chosen last, also before a restart. Standalone proxies may still be writing there.
+    private var lastChosen: MonitoredGaleraNode? { chosen ?? endpoints.first { $0.name == memory.lastChosen } }
+
     func best(for need: BinlogRangeNeededByReader?) -> GaleraNodeChoice {
-        GaleraNodeChoice.choose(endpoints.map { $0.candidate(for: need) }, current: choice.id, now: clock.now)
+        GaleraNodeChoice.choose(endpoints.map { $0.candidate(for: need) }, current: lastChosen?.id, now: clock.now)
     }
 
     /// Updates the chosen node. Call this after each probe, and when the capture needs other binary logs.
     func choose() {
+        if let lastChosen, lastChosen.probedAt == nil { return }
         let new = best(for: delegate?.neededBinlogs)
         guard new.id != choice.id else {
             // The reason why no node is usable may have changed.
@@ -227,8 +231,10 @@ final class GaleraSite: NodeComponent {
             return
         }
         choice = new
-        logger.notice("the best Galera node is \(chosen?.name ?? "none")", metadata: ["reason": "\(new.reason)"])
-        history.record("endpoint", "\(chosen?.name ?? "none"): \(named(new.reason))")
+        if new.reason.isEmpty { choice.reason = "it was in use before" }
+        if let chosen { memory.lastChosen = chosen.name }
+        logger.notice("the best Galera node is \(chosen?.name ?? "none")", metadata: ["reason": "\(choice.reason)"])
+        history.record("endpoint", "\(chosen?.name ?? "none"): \(named(choice.reason))")
         reconciler.handle(.endpoint(new.id, reason: named(new.reason)))
     }
 }

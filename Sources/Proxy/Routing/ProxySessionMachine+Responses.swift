@@ -283,9 +283,9 @@ extension MySQLErrorPacket {
 /// A server whose binary log has switched itself off still commits, but reports no GTID with the OK. Neither does a
 /// write that needs no log entry, so the proxy then asks the server before it passes the OK on.
 extension ProxySessionMachine {
-    /// Whether the answer in flight may confirm a write.
+    /// Whether the answer in flight may confirm a write that needs a quorum.
     var mayHaveUnloggedWrite: Bool {
-        current?.role == .leader && current?.command != MySQLCommandCode.prepare
+        !servers.isGalera && current?.role == .leader && current?.command != MySQLCommandCode.prepare
             && (current?.summary.effects.contains(.writes) == true || leader?.hasUnloggedWrite == true)
     }
 
