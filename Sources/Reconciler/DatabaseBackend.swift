@@ -37,8 +37,10 @@ package protocol DatabaseBackend: AppliedLSNProvider {
     func stepDown(to target: NodeNumber?, abandoning: Bool)
     /// Runs a switchover by the backend's own rules. Returns nil to leave it to the leader's standard procedure.
     func switchover(_ request: SwitchoverRequest) async throws(AdministrationError) -> SwitchoverResult?
-    /// Why the member `id` cannot be removed or replaced at the moment; nil if it can.
+    /// Why the member `id` cannot be removed at the moment; nil if it can.
     func obstacle(toRemoving id: String) -> String?
+    /// Called before a node joins, possibly in a lost member's place. Returns an answer if it cannot join here and now.
+    func prepareToAdmit(_ applicant: PeerRequest.JoinRequest) async -> PeerAnswer?
     /// Why no member's role can change at the moment; nil if it can.
     var roleChangeObstacle: String? { get }
 
@@ -157,6 +159,7 @@ extension DatabaseBackend {
         return nil
     }
     package func obstacle(toRemoving id: String) -> String? { nil }
+    package func prepareToAdmit(_ applicant: PeerRequest.JoinRequest) async -> PeerAnswer? { nil }
     package var roleChangeObstacle: String? { nil }
 
     package var lagSeconds: Double? { 0 }

@@ -157,7 +157,7 @@ public final class ReplicatedLog {
     /// committed.
     public func admission(of joining: Member, now: Instant) -> JoinDecision {
         guard raft.noOpCommitted, raft.membershipLSN <= raft.committed else { return .changePending }
-        return JoinDecision.decide(joining, into: raft.membership) { raft.isSilent($0, now) }
+        return JoinDecision.decide(joining, into: raft.membership) { $0 != raft.node && raft.isSilent($0, now) }
     }
 
     private func encode(_ new: [RaftLogEntry], first: LSN, codec: CompressionCodec) throws(WALError) -> LogBatch {

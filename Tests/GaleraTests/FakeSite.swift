@@ -17,6 +17,7 @@ final class FakeSite: DatabaseBackend, RoleActionExecutor, SwitchoverSiteView {
     let node: TestNode
     let reconciler: RoleReconciler<BridgeRoleMachine>
     private(set) lazy var mover = SiteSwitchover(node.leadership, reconciler, site: self)
+    private(set) lazy var replacement: SiteAgentReplacement = .init(node.consensus, reconciler)
     private(set) var isWritable = false
     /// The actions that have completed, in order.
     var actions: [BridgeAction] = []
@@ -55,7 +56,15 @@ final class FakeSite: DatabaseBackend, RoleActionExecutor, SwitchoverSiteView {
         reconciler.handle(.endpoint(GaleraNodeID(0), reason: ""))
     }
 
-    func reconcile() { mover.returnLentVote() }
+    func reconcile() {
+        replacement.reconcile()
+        mover.returnLentVote()
+    }
+
+    func effectiveLeadership(_ view: LocalLeadershipState) -> LocalLeadershipState {
+        replacement.effectiveLeadership(view)
+    }
+
     func stop() { reconciler.stop() }
     func leadershipChanged(to view: LocalLeadershipState) { reconciler.leadershipChanged(to: view) }
     func stepDown(to target: NodeNumber?, abandoning: Bool) { mover.stepDown(to: target, abandoning: abandoning) }

@@ -72,6 +72,45 @@ import Testing
         }
     }
 
+    private func newAgentOfSiteA(cluster: String = "a") -> PeerRequest.JoinRequest {
+        .init(
+            id: "db1", role: .voter, site: "a", address: "new:1", api: "", clusterName: "",
+            galera: GaleraClusterIdentity(stateID: cluster, domain: 1, baseline: "1-1-99"), log: LogIncarnationID(99))
+    }
+
+    @Test func onlyASilentAgentOfTheSameGaleraClusterIsReplaced() async throws {
+        try await withBridge { bridge, a, b in
+            let (applicant, stranger) = (newAgentOfSiteA(), newAgentOfSiteA(cluster: "other"))
+            let before = a.cluster.membership
+            let early = try await bridge.complete { await b.replacement.prepareToAdmit(applicant) }
+            #expect("\(early as Any)".contains("stop it if it still runs"))
+            let atLeader = try await bridge.complete { await a.node.answer(.join(applicant)) }
+            #expect("\(atLeader)".contains("is running at"))
+            await bridge.isolate(a)
+            _ = try await bridge.complete { await b.replacement.prepareToAdmit(stranger) }
+            #expect(a.cluster.membership == before && b.cluster.membership == before)
+        }
+    }
+
+    @Test func anInterimLeaderTakesWritesOnlyByForce() async throws {
+        try await withBridge { bridge, a, b in
+            let applicant = newAgentOfSiteA()
+            await bridge.isolate(a)
+            _ = try await bridge.complete { await b.replacement.prepareToAdmit(applicant) }
+            await bridge.clock.run(for: .seconds(10))
+            _ = try await bridge.complete { await b.node.answer(.join(applicant)) }
+            await bridge.clock.run(for: .seconds(60))
+            let successor = try #require(b.cluster.resumingPrimary)
+            #expect(successor.address == "new:1" && successor.promoteTo == nil)
+            #expect(successor.galera == a.cluster.membership[id: "db1"]?.galera, "unshipped writes are not accepted")
+            #expect(b.cluster.isLeader && b.state == .replica && b.actions.isEmpty)
+
+            _ = try await bridge.run(.init(force: true), at: b)
+            try await bridge.wait("b takes writes") { b.isWritable }
+            #expect(b.cluster.resumingPrimary == nil)
+        }
+    }
+
     @Test func aTroubledPrimaryIsLeftOnlyByForceAndWithoutADrain() async throws {
         try await withBridge { bridge, a, b in
             a.problemReason = "no Galera node can be used"

@@ -41,6 +41,7 @@ struct RaftLogInitializer {
         }
         if let known = try OpenedRaftLog.metadata(in: directory.wal) {
             try configuration.check(known.identity)
+            try await ReplacedAgentCheck(network: network, client: .init(network: network, logger: logger)).run(known)
             if case .join(let address, _) = mode { try await confirm(known, at: address) }
             logger.notice(
                 "continuing as a member",

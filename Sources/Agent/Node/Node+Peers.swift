@@ -166,6 +166,9 @@ extension Node {
         NodeLoop.assumeIsolated {
             let membership = cluster.knownMembership
             guard let number = hello.number, let member = membership[number] else {
+                if let old = hello.number, let new = membership[id: hello.id], new.galera != nil, new.number > old {
+                    return ReplacedAgentCheck.refusal(of: hello.id)
+                }
                 return "\(hello.id) is not a member of this cluster; it joins with: wolfscale join HOST:PORT"
             }
             guard member.id == hello.id else { return "member \(number) is \(member.id), not \(hello.id)" }
@@ -256,7 +259,7 @@ extension Node {
         case .join where cluster.isLeader && address.readdressed != nil:
             return .tryLater(reason: "the leader has a new address, and is about to tell it")
         case .join(let applicant):
-            if let reason = backend.obstacle(toRemoving: applicant.id) { return .tryLater(reason: reason) }
+            if let answer = await backend.prepareToAdmit(applicant) { return answer }
             let answer = await consensus.members.answer(request)
             guard case .welcome(var welcome) = answer else { return answer }
             welcome.isCopyQuicker = await permits.isCopyQuicker()
@@ -266,7 +269,10 @@ extension Node {
             return await credentials.certificates?.issuer.renew(id, request, isWanted: isWanted)
                 ?? .refused(reason: "members talk without TLS here")
         case .rebuild(let id, let isWanted): return permits.answer(toRebuild: id, isWanted: isWanted)
-        case .baseline: do { return try consensus.answerBaseline() } catch { return .tryLater(reason: "\(error)") }
+        case .baseline(_, let atOldestEntry):
+            do { return try consensus.answerBaseline(atOldestEntry: atOldestEntry == true) } catch {
+                return .tryLater(reason: "\(error)")
+            }
         case .checks, .accounts:
             return await backend.answer(request) ?? .refused(reason: "\(identity.nodeID) has no database of its own")
         case .recover(_, let request):
@@ -289,7 +295,7 @@ extension PeerRequest {
             switch self {
             case .join(let applicant): applicant.id
             case .readdress(let member): member.id
-            case .rebuild(let id, _), .baseline(let id), .checks(let id, _, _), .accounts(let id, _),
+            case .rebuild(let id, _), .baseline(let id, _), .checks(let id, _, _), .accounts(let id, _),
                 .session(let id, _), .site(let id, _), .renew(let id, _, _), .recover(let id, _), .orphans(let id, _):
                 id
             case .enrol: ""

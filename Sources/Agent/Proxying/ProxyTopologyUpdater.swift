@@ -91,7 +91,7 @@ final class ProxyTopologyUpdater: NodeComponent {
     }
 
     private var replica: BackendAddress? {
-        guard !cluster.isLeader, let own = node.readableAddress else { return nil }
+        guard !cluster.isLeader || cluster.isInBridge, let own = node.readableAddress else { return nil }
         let bound = environment.configuration.proxy.maxStalenessSeconds
         guard bound > 0 else { return own.address }
         var behind = Duration.seconds(own.secondsBehind)

@@ -34,6 +34,8 @@ public struct Member: Sendable, Hashable, Codable {
     public var galera: GaleraClusterIdentity?
     /// Set on a bridge learner that votes temporarily, while leadership moves between sites.
     public var voteIsLent: Bool?
+    /// Set while the agent of a bridge's primary site is being replaced. No other site takes writes meanwhile.
+    public var resumesAsPrimary: Bool?
     /// The site's write lease on a bridge with automatic failover. Present while its Galera nodes may be writable.
     public var lease: SiteLeaseRecord?
     /// The id of the member's log, to which its vote is tied; nil if an older release added the member.

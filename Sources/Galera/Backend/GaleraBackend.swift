@@ -78,8 +78,18 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
         try await bridge.switchover.run(request)
     }
 
-    /// Removing the lease holder would remove its lease record too, so no site would wait for the expiry.
     package func obstacle(toRemoving id: String) -> String? {
+        guard cluster.resumingPrimary?.id == id else { return leaseObstacle(toRemoving: id) }
+        return "the site of \(id) is still the primary. If it is lost, first run `wolfscale switchover --force`"
+    }
+
+    package func prepareToAdmit(_ applicant: PeerRequest.JoinRequest) async -> PeerAnswer? {
+        if let reason = leaseObstacle(toRemoving: applicant.id) { return .tryLater(reason: reason) }
+        return await bridge.replacement.prepareToAdmit(applicant)
+    }
+
+    /// Removing the lease holder would remove its lease record too, so no site would wait for the expiry.
+    private func leaseObstacle(toRemoving id: String) -> String? {
         guard let lease = site.lease.awaited, lease.site == id else { return nil }
         return "the site of \(id) may be writable for another \(lease.seconds) s; try again when its lease has expired"
     }
@@ -156,7 +166,7 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
             return PeerAddress(host: ownHost.host, port: node.port).description
         }
         route.site = SiteRoutingInfo(
-            domain: site.ownDomain, leads: cluster.isLeader && !site.lease.awaitsRestart,
+            domain: site.ownDomain, leads: cluster.leadsForOwnSite && !site.lease.awaitsRestart,
             isResuming: !site.isSource && site.policy != .closed,
             leaseMS: leaseExpiry.map { UInt32(clamping: Int($0.duration(since: clock.now) / .milliseconds(1))) })
     }
@@ -193,7 +203,8 @@ extension GaleraBackend {
     package var warnings: [String] {
         let nodes = site.unreachableMembers + bridge.monitor.fencingWarnings + bridge.monitor.errantWarnings
         let settings = bridge.events.warnings + site.settingFindings.map(\.message)
-        return nodes + settings + [reload.warning, bridge.switchover.voteWarning].compactMap { $0 }
+        return nodes + settings
+            + [reload.warning, bridge.replacement.warning ?? bridge.switchover.voteWarning].compactMap { $0 }
     }
 
     package var problem: MemberProblem? {

@@ -21,6 +21,7 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
     private(set) lazy var monitor = SiteMonitor(capture, channel)
     private(set) lazy var events = ScheduledEventReconciler(site)
     private(set) lazy var switchover = SiteSwitchover(leadership, site.reconciler, site: self)
+    private(set) lazy var replacement: SiteAgentReplacement = .init(consensus, site.reconciler)
     private lazy var strayWrites = StandbyWriteDetector(exporter)
     private lazy var measuring = jobs.makeJob("finding the applied position")
     private var attempts = BridgeRetryPolicy()
@@ -45,6 +46,7 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
     }
 
     func reconcile() {
+        replacement.reconcile()
         capture.applyBackpressure()
         monitor.update(lastFailure: attempts.lastReason, strayWrite: strayWrites.strayWrite)
         events.reconcile()
@@ -124,7 +126,7 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
             case .following, .draining, .diverged, .needsCopy, .stopped: break
             }
         }
-        return view
+        return replacement.effectiveLeadership(view)
     }
 
     func report(_ notice: BridgeNotice) {

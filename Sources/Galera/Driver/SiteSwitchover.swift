@@ -76,7 +76,7 @@ final class SiteSwitchover: NodeComponent {
             request.to = member.id
         }
         await cluster.awaitFirstReports()
-        let leads = cluster.isLeader
+        let leads = cluster.leadsForOwnSite
         if !leads, let leader = cluster.leader, cluster.recentReport(of: leader) != nil { return nil }
         let isForced = request.force == true
         let target = try moveTarget(request.to, leads: leads, isForced: isForced)
@@ -127,13 +127,14 @@ final class SiteSwitchover: NodeComponent {
 
     private func siteMove(to target: Member) -> SiteSwitchoverPolicy {
         SiteSwitchoverPolicy(
-            source: cluster.isLeader ? asSource : .silent,
+            source: cluster.leadsForOwnSite ? asSource : .silent,
             target: target.number == identity.number ? asTarget : targetSite(target),
-            from: cluster.isLeader ? identity.nodeID : cluster.sourceSite?.id ?? "the leader", to: target.id)
+            from: cluster.leadsForOwnSite ? identity.nodeID : cluster.sourceSite?.id ?? "the leader", to: target.id)
     }
 
     /// This site's condition as the primary that gives up the writes.
     private var asSource: SiteSwitchoverPolicy.PrimarySiteCondition {
+        if cluster.resumingPrimary != nil { return .busy(state: "changing its agent") }
         switch state {
         case .needsCopy: return .closed
         case .sourcing(.running, _) where site.problemReason == nil:
@@ -271,14 +272,7 @@ final class SiteSwitchover: NodeComponent {
                             metadata: ["error": "\(error)"])
                     }
                 }
-                let membership = cluster.membership
-                if var member = membership[target], member.role == .learner {
-                    member.role = .voter
-                    member.promoteTo = nil
-                    member.voteIsLent = true
-                    try await consensus.members.change(to: membership.setting(member))
-                }
-                consensus.transferLeadership(to: target)
+                try await consensus.lendVoteAndTransferLeadership(to: target)
             } catch {
                 reconciler.handle(.handOverFailed(reason: "the other site got no vote: \(error)"))
                 leadership.transferEnded(.noCandidate)
@@ -288,7 +282,7 @@ final class SiteSwitchover: NodeComponent {
 
     /// Demotes the standby site to a learner again once a switchover has finished or failed. Call this periodically.
     func returnLentVote() {
-        guard !isHandingOver, !leadership.isSwitchingOver, cluster.isLeader, cluster.noOpCommitted,
+        guard !isHandingOver, !leadership.isSwitchingOver, cluster.leadsForOwnSite, cluster.noOpCommitted,
             cluster.transferTarget == nil,
             var own = cluster.membership[identity.number],
             var other = cluster.membership.voters.first(where: {
@@ -306,10 +300,25 @@ final class SiteSwitchover: NodeComponent {
     }
 }
 
+extension Consensus {
+    /// Transfers leadership to another site. A learner first gets a vote, until ``SiteSwitchover/returnLentVote()``.
+    func lendVoteAndTransferLeadership(to target: NodeNumber) async throws {
+        if var member = cluster.membership[target], member.role == .learner {
+            member.role = .voter
+            member.promoteTo = nil
+            member.voteIsLent = true
+            try await members.change(to: cluster.membership.setting(member))
+        }
+        transferLeadership(to: target)
+    }
+}
+
 extension Membership {
     /// The membership after a forced takeover: `own` is the only voter. With a witness, the others regain their votes
     /// once they have caught up.
-    func takenOver(by own: Member) -> Membership {
+    ///
+    /// - Parameter primary: The member whose site stays the primary, and only needs a new agent.
+    func takenOver(by own: Member, onBehalfOf primary: Member? = nil) -> Membership {
         let hasWitness = members.contains { ($0.promoteTo ?? $0.role) == .witness }
         return Membership(
             members.map { member in
@@ -319,6 +328,7 @@ extension Membership {
                 member.role = isOwn ? .voter : .learner
                 member.promoteTo = isOwn || !hasWitness ? nil : role.hasDatabase ? .voter : role
                 member.voteIsLent = nil
+                member.resumesAsPrimary = member.number == primary?.number ? true : nil
                 return member
             })
     }

@@ -62,7 +62,7 @@ final class SiteMonitor: GaleraSiteComponent {
         let membership = cluster.membership
         let other = membership.members.first { $0.number != identity.number && $0.role.hasDatabase }
         return SiteProblem.HealthFacts(
-            state: site.state, isSource: cluster.isLeader,
+            state: site.state, isSource: cluster.leadsForOwnSite,
             noNodeReason: site.choice.id == nil
                 ? SiteProblem.list(site.endpoints.map { ($0.name, $0.tracker.assessment) }) : nil,
             hasNonPrimaryNode: site.endpoints.contains { $0.verdict == .nonPrimary },

@@ -80,7 +80,9 @@ final class SiteDataReload: UsesBridgeActionExecutor {
 
     /// Called periodically. Starts a reload only if nothing can be lost: the site is empty or partly reloaded.
     func runIfNeeded() {
-        if cluster.isLeftBehind, case .following = site.state {
+        // The leader's report may predate a restart of this log, which has caught up since.
+        let lags = cluster.leader.flatMap { cluster.reports[$0] }.map { cluster.last < $0.content.applied } ?? false
+        if cluster.isLeftBehind, lags, case .following = site.state {
             let reason = "the log no longer reaches back to what this site has. Run `wolfscale bridge reload` here"
             site.reconciler.handle(.reload(reason: reason))
         }

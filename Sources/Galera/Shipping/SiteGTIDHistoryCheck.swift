@@ -64,11 +64,11 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
     }
 
     /// Whether this site has taken writes since the last switchover, even if none is in the log yet. That is so if it
-    /// is the only voter.
+    /// is the only voter, or if its agent replaces the only voter.
     ///
     /// A site that took over by force is the only voter too, but may hold older orphans, so it does not count.
     nonisolated static func wasLastPrimary(_ number: NodeNumber, _ membership: Membership, _ term: Term) -> Bool {
-        term.era == 0 && membership.voters.map(\.number) == [number]
+        membership[number]?.resumesAsPrimary == true || term.era == 0 && membership.voters.map(\.number) == [number]
     }
 
     /// Removes other sites' accepted orphans from `wanted`: neither the log nor the baseline has them.

@@ -172,6 +172,12 @@ package final class ClusterView: @NodeLoop ReadOnlyRaftState {
             })
     }
 
+    /// The member of a bridge's primary site while its agent is being replaced.
+    package var resumingPrimary: Member? { knownMembership.members.first { $0.resumesAsPrimary == true } }
+
+    /// Whether this agent leads for its own site, and not on behalf of ``resumingPrimary``.
+    package var leadsForOwnSite: Bool { isLeader && (resumingPrimary?.number ?? node) == node }
+
     /// The other site of a bridge that leads, else one that votes, else any other site.
     package var sourceSite: Member? {
         otherSites.first { $0.number == leader } ?? otherSites.first(where: \.role.votes) ?? otherSites.first

@@ -21,8 +21,8 @@ package enum PeerRequest: Codable, Sendable {
 
     /// Asks the leader for permission to rebuild. `isWanted` is set if an administrator requested the rebuild.
     case rebuild(id: String, isWanted: Bool)
-    /// Asks the leader for the position at which a new log starts.
-    case baseline(id: String)
+    /// Asks the leader for the position at which a new log starts: its commit index, or its oldest entry.
+    case baseline(id: String, atOldestEntry: Bool? = nil)
     /// Fetches the checksums of a verification run, once the receiver has applied the log through an LSN.
     case checks(id: String, run: String, through: LSN)
     /// Fetches the database accounts with a user name, for a proxy login.

@@ -283,23 +283,28 @@ extension Consensus {
 
     /// Restarts this node's log at the leader's commit index, because the leader no longer has the entries in between.
     /// From then on this node stores every entry, however long the copy of its database takes.
-    package func restartLog() async throws {
+    ///
+    /// - Parameter atOldestEntry: Fetches all entries that the leader still has, for a database that gets no copy.
+    package func restartLog(atOldestEntry: Bool = false) async throws {
         guard cluster.leaderMember != nil else { throw AgentError("the cluster has no leader at the moment") }
-        let answer = await peers.askLeader(.baseline(id: identity.nodeID))
+        let answer = await peers.askLeader(.baseline(id: identity.nodeID, atOldestEntry: atOldestEntry))
         guard case .success(.baseline(let baseline, let term)) = answer else {
             throw AgentError("the leader sent no starting position for the log: \(answer)")
         }
         install(baseline, asOf: term)
+        if atOldestEntry { return }
         logger.notice(
             "starting a new log at the position of the copied database", metadata: ["lsn": "\(baseline.position.lsn)"])
     }
 
-    /// The leader's answer to a member that calls ``restartLog()``.
-    package func answerBaseline() throws -> PeerAnswer {
-        let lsn = try log.start(ofCopyAt: raft.committed)
+    /// The leader's answer to a member that calls ``restartLog(atOldestEntry:)``.
+    package func answerBaseline(atOldestEntry: Bool = false) throws -> PeerAnswer {
+        let lsn = atOldestEntry ? log.first.previous : try log.start(ofCopyAt: raft.committed)
         guard raft.role == .leader, raft.noOpCommitted, let term = raft.log.term(at: lsn),
-            let record = replica.committedMembership
+            var record = replica.committedMembership
         else { return .tryLater(reason: "the cluster has no settled leader at the moment") }
+        // The membership of that time is purged. The current one can stand in, since the asking member is a learner.
+        if atOldestEntry { record.position = RaftLogPosition(lsn: lsn, term: term) }
         guard record.position.lsn <= lsn else { return .tryLater(reason: "a large transaction is in flight") }
         let baseline = RaftSnapshotMetadata(
             position: RaftLogPosition(lsn: lsn, term: term), membership: record, state: try log.state(through: lsn))

@@ -58,9 +58,15 @@ package final class MembershipAdministration: NodeComponent {
             let accepted = logged[$0.domain] == nil ? $0.baseline : nil
             return GaleraClusterIdentity(stateID: $0.stateID, domain: $0.domain, baseline: "", accepted: accepted)
         }
-        let joining = Member(
+        var joining = Member(
             id: applicant.id, number: NodeNumber(1), role: applicant.role, site: applicant.site,
             address: applicant.address, api: applicant.api, galera: galera, log: applicant.log)
+        if let predecessor = membership.predecessor(of: applicant) {
+            // A site's baseline, accepted orphans and vote do not depend on its agent's host or configuration file.
+            joining.galera = predecessor.galera
+            joining.role = predecessor.voteIsLent == true ? .learner : predecessor.promoteTo ?? predecessor.role
+            joining.resumesAsPrimary = predecessor.resumesAsPrimary
+        }
         switch consensus.replica.admission(of: joining, now: clock.now) {
         case .known(let number): return .welcome(welcome(number))
         case .change(let changed, let number):
@@ -195,14 +201,21 @@ extension Membership {
             + "wolfscale members remove \(first)"
     }
 
+    /// The bridge agent that `applicant` replaces: the member with the same name and the same Galera cluster.
+    package func predecessor(of applicant: PeerRequest.JoinRequest) -> Member? {
+        guard let member = self[id: applicant.id], let known = member.galera else { return nil }
+        return known.stateID == applicant.galera?.stateID && known.domain == applicant.galera?.domain ? member : nil
+    }
+
     /// Why a bridge cannot admit a node: its Galera cluster or GTID domain is already in use. Nil if it can.
     func galeraObstacle(to applicant: PeerRequest.JoinRequest) -> String? {
-        guard let galera = applicant.galera else { return nil }
+        guard let galera = applicant.galera, predecessor(of: applicant) == nil else { return nil }
         for member in members {
             guard let other = member.galera else { continue }
             if other.stateID == galera.stateID {
                 return
-                    "\(member.id) stands beside the same Galera cluster (\(galera.stateID)); correct [[galera.endpoint]]"
+                    "\(member.id) stands beside the same Galera cluster (\(galera.stateID)); correct [[galera.endpoint]]. "
+                    + "To replace that agent, use its node.id"
             }
             if other.domain == galera.domain {
                 return

@@ -1,0 +1,34 @@
+import ClusterCore
+import NIOCore
+import Platform
+import ReplicatedLog
+import Replication
+import WANLink
+
+/// Keeps the old host of a replaced bridge agent from starting. It would fence the Galera nodes, or make them writable,
+/// against the new agent.
+struct ReplacedAgentCheck {
+    let network: PeerNetwork
+    let client: PeerRequestClient
+
+    /// A site must start while its links are down, so the other members get little time to answer.
+    private static let timeout: Duration = .seconds(2)
+
+    /// How a member refuses the requests of a replaced node. Agents compare this text, so it must not change.
+    static func refusal(of id: String) -> String { "\(id) was replaced by a newer member of that name" }
+
+    @NodeLoop
+    func run(_ log: LogMetadata) async throws {
+        let own = log.identity
+        guard let membership = log.membership?.membership, membership[own.number]?.galera != nil else { return }
+        network.setIdentity(LocalHandshakeIdentity(clusterID: own.clusterID, number: own.number, id: own.nodeID))
+        for member in membership.members where member.number != own.number {
+            let result = await client.ask(.baseline(id: own.nodeID), member.address, within: Self.timeout)
+            guard case .success(let answer) = result else { continue }
+            guard case .refused(Self.refusal(of: own.nodeID)) = answer else { return }
+            throw AgentError(
+                "\(Self.refusal(of: own.nodeID)), and two agents must not manage one Galera cluster. "
+                    + "Run `systemctl disable --now wolfscale` on this host")
+        }
+    }
+}
