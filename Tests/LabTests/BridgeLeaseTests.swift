@@ -8,7 +8,7 @@ import Testing
 /// With a witness, the Galera nodes enforce the primary site's lease. The protocol itself runs in the simulator.
 @Suite(.serialized)
 struct BridgeLeaseTests {
-    private static let settings = [
+    static let settings = [
         "cluster": ["election_timeout_min_ms = 6000", "election_timeout_max_ms = 7000", "heartbeat_interval_ms = 200"],
         "proxy": ["enabled = true", "tunnel = true"],
     ]

@@ -40,7 +40,8 @@ struct BridgeStandaloneProxyTests {
     }
 
     @Test func noStatementFailsWhileAgentsRestartOrThePrimarySiteMoves() throws {
-        try BridgeTests.withBridge("bridge-standalone", nodes: 1, witness: true) { lab in
+        try BridgeTests.withBridge("bridge-standalone", nodes: 1, witness: true, settings: BridgeLeaseTests.settings) {
+            lab in
             try BridgeWorkload.prepare(lab.a)
             try lab.waitUntilEqualPositions(from: lab.a)
             var proxies: [StandaloneProxy] = []
@@ -60,8 +61,8 @@ struct BridgeStandaloneProxyTests {
             try stateful.query("SET @kept = 42")
 
             lab.agentA.endAgent()
-            // An ordinary lease lasts 4 s, so only the extended one outlasts this.
-            let restart = ContinuousClock.now + .seconds(5)
+            // An ordinary lease lasts 6 s, so only the extended one outlasts this.
+            let restart = ContinuousClock.now + .seconds(7)
             repeat { try requireProgress("without the primary site's agent") } while .now < restart
             try lab.agentA.start(.again)
             try lab.waitUntil(lab.agentA, is: "primary")

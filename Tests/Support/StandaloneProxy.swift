@@ -82,7 +82,8 @@ extension BridgeLab {
         let directory = "\(folder)/proxy-\(UUID())"
         try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
         let proxy = try StandaloneProxy(
-            in: directory, member: agent, user: GaleraTemplate.user, password: GaleraTemplate.password)
+            in: directory, member: agent, user: GaleraTemplate.user, password: GaleraTemplate.password,
+            more: ["failover_wait_ms = 60000"])
         do { try Lab.eventually("the proxy has a route") { try proxy.http("/health").status == 200 } } catch {
             proxy.end()
             throw error
