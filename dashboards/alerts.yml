@@ -2,6 +2,7 @@
 # They expect the job `wolfscale`, as in docs/METRICS.md, which also says what each alert means.
 # severity: critical should wake somebody, warning can wait until the morning.
 # runbook: a page of the manual, where the package installs it on the hosts.
+# Only the agents of Galera sites report wolfscale_bridge_channel_running, so rules recognise a bridge by it.
 groups:
   - name: wolfscale
     rules:
@@ -19,7 +20,7 @@ groups:
         expr: 'wolfscale_disk_takes_writes == 0'
         labels: {severity: critical}
         annotations:
-          summary: "The disk of {{ $labels.instance }} is full. When most disks are, commits wait."
+          summary: "The disk of {{ $labels.instance }} is full, so its agent stores no more writes."
           runbook: /usr/share/doc/wolfscale/docs/recover.md#a-disk-is-full
       - alert: ClientsRefused
         expr: 'wolfscale_database_refuses_clients == 1'
@@ -48,13 +49,6 @@ groups:
         annotations:
           summary: "A commit on {{ $labels.instance }} went through without a majority."
           runbook: /usr/share/doc/wolfscale/docs/recover.md#commits-went-through-without-their-quorum
-      - alert: BridgeMissesWrites
-        expr: 'wolfscale_bridge_misses_writes == 1'
-        for: 1m
-        labels: {severity: warning}
-        annotations:
-          summary: "Some writes at the site of {{ $labels.instance }} do not cross the bridge."
-          runbook: /usr/share/doc/wolfscale/docs/galera-bridge.md#writes-that-the-bridge-would-miss
       - alert: DatabaseDiverged
         expr: 'wolfscale_orphans > 0 or wolfscale_database_state{state="diverged"} == 1'
         labels: {severity: warning}
@@ -69,7 +63,7 @@ groups:
           summary: 'The leader changed {{ $value | printf "%.0f" }} times in 15 minutes.'
           runbook: /usr/share/doc/wolfscale/docs/recover.md#the-leader-changes-again-and-again
       - alert: FollowerBehind
-        expr: 'wolfscale_log_apply_lag_seconds > 60'
+        expr: 'wolfscale_log_apply_lag_seconds > 60 unless on (job) wolfscale_bridge_channel_running'
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -90,6 +84,7 @@ groups:
           (wolfscale_log_first_lsn + 0.1 * (wolfscale_log_last_lsn - wolfscale_log_first_lsn))
           and on (job, instance) wolfscale_log_size_bytes / wolfscale_log_size_max_bytes > 0.9
           and on (job, instance) wolfscale_raft_is_leader == 1
+          unless on (job) wolfscale_bridge_channel_running
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -100,6 +95,7 @@ groups:
         expr: >-
           wolfscale_link_up == 0
           and on (job, peer) label_replace(wolfscale_node_info, "peer", "$1", "node", "(.*)")
+          unless on (job) wolfscale_bridge_channel_running
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -176,3 +172,85 @@ groups:
         annotations:
           summary: "Somebody tries tokens of the HTTP API. The warnings in the log say from where."
           runbook: /usr/share/doc/wolfscale/docs/recover.md#somebody-tries-tokens
+  - name: wolfscale-bridge
+    rules:
+      - alert: BridgeMissesWrites
+        expr: 'wolfscale_bridge_misses_writes == 1'
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Some writes at the site of {{ $labels.instance }} do not cross the bridge."
+          runbook: /usr/share/doc/wolfscale/docs/galera-bridge.md#writes-that-the-bridge-would-miss
+      - alert: BridgeApplierStopped
+        expr: >-
+          wolfscale_database_state{state=~"faulted|diverged"} == 1
+          and on (job, instance) wolfscale_bridge_channel_running
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The site of {{ $labels.instance }} is {{ $labels.state }}, and applies nothing until you repair it."
+          runbook: /usr/share/doc/wolfscale/docs/bridge-runbook.md#the-applier-has-stopped
+      - alert: BridgeLag
+        expr: >-
+          wolfscale_bridge_channel_lag_seconds > 60
+          unless on (job, instance) wolfscale_database_state{state=~"faulted|diverged"} == 1
+          unless on (job, instance) wolfscale_raft_is_leader == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The site of {{ $labels.instance }} is {{ $value | humanizeDuration }} behind."
+          runbook: /usr/share/doc/wolfscale/docs/bridge-runbook.md#the-standby-site-is-behind
+      - alert: BridgeWritesAtRisk
+        expr: 'wolfscale_bridge_at_risk_seconds > 60'
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The writes of the last {{ $value | humanizeDuration }} are only at the site of {{ $labels.instance }}."
+          runbook: /usr/share/doc/wolfscale/docs/bridge-runbook.md#writes-are-at-risk
+      - alert: BridgeLinkDown
+        expr: 'wolfscale_link_up == 0 and on (job) wolfscale_bridge_channel_running'
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has no link to {{ $labels.peer }}."
+          runbook: /usr/share/doc/wolfscale/docs/bridge-runbook.md#the-link-is-down
+      - alert: BridgeTwoWritableSites
+        expr: >-
+          count by (job) (group by (job, instance) (wolfscale_galera_read_only == 0
+          and on (job, instance, endpoint) wolfscale_galera_verdict{verdict=~"healthy|degraded|donor|desynced"} == 1)) > 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} sites take writes, so their data can diverge."
+          runbook: /usr/share/doc/wolfscale/docs/bridge-runbook.md#two-sites-are-writable
+      - alert: GaleraNonPrimary
+        expr: >-
+          count by (job, instance) (wolfscale_galera_verdict{verdict="non-primary"} == 1)
+          unless on (job, instance) wolfscale_galera_verdict{verdict=~"healthy|degraded|donor|desynced"} == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "The Galera cluster of {{ $labels.instance }} has lost its quorum."
+          runbook: /usr/share/doc/wolfscale/docs/bridge-runbook.md#a-galera-cluster-is-non-primary
+      - alert: GaleraNodeUnusable
+        expr: >-
+          group by (job, instance, endpoint)
+          (wolfscale_galera_verdict{verdict=~"non-primary|rejecting|mismatched|unreachable"} == 1)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot use the Galera node {{ $labels.endpoint }}."
+          runbook: /usr/share/doc/wolfscale/docs/bridge-runbook.md#a-galera-cluster-is-non-primary
+      # When the oldest unread binlog reaches half of its retention. The last value is kept while the agent is offline.
+      - record: instance:unshipped_binlogs:alert_time_seconds
+        expr: >-
+          time() - max by (job, instance) (wolfscale_bridge_capture_lag_seconds)
+          + min by (job, instance) (wolfscale_galera_binlog_retention_seconds > 0) / 2
+          or instance:unshipped_binlogs:alert_time_seconds and on (job, instance) up == 0
+      - alert: BridgeBinlogsExpiring
+        expr: 'time() > instance:unshipped_binlogs:alert_time_seconds'
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Binlogs that {{ $labels.instance }} has not read are past half of their retention."
+          runbook: /usr/share/doc/wolfscale/docs/bridge-runbook.md#binlogs-are-about-to-expire

@@ -22,6 +22,8 @@ package struct DiagnosticCheck: Encodable, Equatable {
         case ok
         case warning
         case failed
+        /// The check does not apply, or could not run. The message says what was skipped, and why.
+        case skipped
     }
 
     /// The check's machine-readable identifier.

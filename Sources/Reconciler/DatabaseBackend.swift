@@ -55,6 +55,8 @@ package protocol DatabaseBackend: AppliedLSNProvider {
     var problem: MemberProblem? { get }
     var warnings: [String] { get }
     var details: BackendSpecificStatus { get }
+    /// The metrics that only this kind of backend has.
+    var metrics: [MetricFamily] { get }
     /// The server variables that affect query results; nil until the database has been probed.
     var resultSettings: ResultAffectingVariables? { get }
 
@@ -118,8 +120,6 @@ package struct BackendSpecificStatus: Sendable {
     package var lockedSeconds = 0
     /// Whether the server has reached `max_connections`.
     package var refusesClients = false
-    /// Whether some writes of this site do not reach the other sites.
-    package var missesWrites = false
     package var bridge: BridgeStatus?
     package var endpoints: [GaleraNodeHealthSummary] = []
 
@@ -170,6 +170,7 @@ extension DatabaseBackend {
     package var problem: MemberProblem? { environment.logDisk.fault.map { MemberProblem(stall: $0, leads: false) } }
     package var warnings: [String] { [] }
     package var details: BackendSpecificStatus { BackendSpecificStatus() }
+    package var metrics: [MetricFamily] { [] }
     package var resultSettings: ResultAffectingVariables? { nil }
 
     package func fill(_ report: inout PeerStatusReport) {}

@@ -33,6 +33,7 @@ struct BridgeSafetyTests {
             lost.kill()
             lab.a.forget(lost)
             try waitForStatus(lab.agentA, begins: "", with: "`\(statement)`")
+            #expect(try MetricsCheck.nodes("non-primary", at: lab.agentA) == 1)
             try survivor.administrator().query(statement)
 
             try Lab.eventually("the site takes writes") {
@@ -101,6 +102,8 @@ struct BridgeSafetyTests {
             try waitForStatus(lab.agentA, begins: "Healthy")
             try aWriteAtTheStandbySiteIsAnAlarmUntilItIsApplied(lab)
             try aMoveToASiteThatDoesNotCatchUpIsRefused(lab)
+            try theProductionAdviceWorks(lab)
+            try theCaptureLagSurvivesARestart(lab)
             try filtersAreRefused(lab)
             try aWriteSetLimitIsNamedAndTheLagGrows(lab)
             try writesAfterABootstrapAreShipped(lab)
@@ -140,6 +143,38 @@ struct BridgeSafetyTests {
         try waitForStatus(lab.agentA, begins: "Healthy")
     }
 
+    private func theProductionAdviceWorks(_ lab: BridgeLab) throws {
+        let node = lab.a.nodes[0]
+        let session = try node.administrator()
+        try session.query("SET GLOBAL binlog_expire_logs_seconds = 3600")
+        try session.query("GRANT ALL ON *.* TO careless IDENTIFIED BY 'secret'")
+        let before = try command(lab.agentA, "validate", "--production")
+        let findings = ["expire after 3600 s", "gap in the binlog", "'careless'@'%'"]
+        #expect((findings + ["has one node", "\nskipped "]).allSatisfy { before.contains($0) }, "\(before)")
+        for advice in before.matches(of: /SET GLOBAL \w+=\d+|REVOKE .+ FROM …/) {
+            try session.query(String(advice.0).replacing("…", with: "careless"))
+        }
+        let after = try command(lab.agentA, "validate", "--production")
+        #expect(!findings.contains { after.contains($0) }, "\(after)")
+        let retention = #"wolfscale_galera_binlog_retention_seconds{endpoint="\#(node.address)"}"#
+        try MetricsCheck.wait(for: retention, at: lab.agentA) { $0 == 604_800 }
+    }
+
+    private func theCaptureLagSurvivesARestart(_ lab: BridgeLab) throws {
+        let (session, lag) = (try lab.a.nodes[0].administrator(), "wolfscale_bridge_capture_lag_seconds")
+        lab.agentA.endAgent()
+        try lab.a.nodes[0].client().query("INSERT INTO appends VALUES (903, 'a1', 'only in the binlog')")
+        let written = Date()
+        try session.query("SET SESSION wsrep_on = OFF, sql_log_bin = 0")
+        try session.query("REVOKE REPLICATION SLAVE ON *.* FROM wolfscale")
+        try lab.agentA.start(.again)
+        try MetricsCheck.wait(for: "wolfscale_bridge_at_risk_seconds", at: lab.agentA) { $0 > 0 }
+        try MetricsCheck.wait(for: lag, at: lab.agentA) { $0 > Date().timeIntervalSince(written) }
+        try session.query("GRANT REPLICATION SLAVE ON *.* TO wolfscale")
+        try MetricsCheck.wait(for: lag, at: lab.agentA) { $0 == 0 }
+        try waitForStatus(lab.agentA, begins: "Healthy")
+    }
+
     private func filtersAreRefused(_ lab: BridgeLab) throws {
         let password = lab.folder + "/password"
         try "wolfscale-secret".write(toFile: password, atomically: true, encoding: .utf8)
@@ -176,6 +211,7 @@ struct BridgeSafetyTests {
         try writer.query("INSERT INTO appends SELECT seq + 1000, 'a1', REPEAT('x', 80) FROM seq_1_to_2000")
         try lab.waitUntil(lab.agentB, is: "faulted")
         try waitForStatus(lab.agentA, begins: "Degraded", with: "wsrep_max_ws_size (65536 bytes)")
+        #expect(try lab.agentB.metric(#"wolfscale_database_state{state="faulted"}"#) == 1)
         let first = try #require(try MetricsCheck.read(lab.agentB).value("wolfscale_log_apply_lag_seconds"))
         try Lab.eventually("the lag grows") {
             try MetricsCheck.read(lab.agentB).value("wolfscale_bridge_channel_lag_seconds") ?? 0 > first + 1

@@ -57,10 +57,9 @@ struct BridgeTests {
     private func metricsAreAsDocumented(_ lab: BridgeLab) throws {
         // A node that stands still for a moment is not healthy meanwhile.
         try Lab.eventually("all nodes are healthy, and the channel runs") {
-            let verdicts = try MetricsCheck.read(lab.agentA).samples("wolfscale_galera_verdict")
-            let healthy = verdicts.filter { $0.labels["verdict"] == "healthy" && $0.value == 1 }
+            let healthy = try MetricsCheck.nodes("healthy", at: lab.agentA)
             let running = try MetricsCheck.read(lab.agentB).value("wolfscale_bridge_channel_running")
-            return healthy.count == lab.a.nodes.count && running == 1
+            return healthy == lab.a.nodes.count && running == 1
         }
         let primary = try MetricsCheck.read(lab.agentA)
         let absent = ["wolfscale_proxy_", "wolfscale_tls_", "wolfscale_backup_", "wolfscale_verification_"]
@@ -68,7 +67,8 @@ struct BridgeTests {
         #expect(primary.samples("wolfscale_galera_in_use").filter { $0.value == 1 }.count == 1)
         #expect(primary.value("wolfscale_capture_transactions_total") ?? 0 >= 50)
         let replica = try MetricsCheck.read(lab.agentB)
-        try MetricsCheck.requireTable(replica, without: absent)
+        try MetricsCheck.requireTable(
+            replica, without: absent + ["wolfscale_bridge_capture_lag_", "wolfscale_bridge_at_risk_"])
         #expect(replica.samples("wolfscale_galera_read_only").allSatisfy { $0.value == 1 })
     }
 
@@ -131,6 +131,9 @@ struct BridgeTests {
             }
             let session = try lab.a.nodes[1].client()
             for id in 1...7 { try session.query("INSERT INTO appends VALUES (\(id), 'a2', 'only at A')") }
+            try MetricsCheck.wait(for: #"wolfscale_link_up{peer="agent-b"}"#, at: lab.agentA) { $0 == 0 }
+            try MetricsCheck.wait(for: "wolfscale_bridge_at_risk_seconds", at: lab.agentA) { $0 > 1 }
+            try MetricsCheck.wait(for: "wolfscale_bridge_capture_lag_seconds", at: lab.agentA) { $0 == 0 }
             for (agent, line) in [(lab.agentA, "Degraded: applications write at"), (lab.agentB, "No contact with")] {
                 try Lab.eventually("\(agent.id) says that the line is down", within: .seconds(5)) {
                     let text = try BridgeMoveTests.words(agent)
@@ -148,6 +151,9 @@ struct BridgeTests {
             try lab.waitUntil(lab.agentB, is: "primary")
             let other = try lab.b.nodes[2].client()
             for id in 101...105 { try other.query("INSERT INTO appends VALUES (\(id), 'b3', 'at B')") }
+            for agent in lab.agents {
+                #expect(try MetricsCheck.read(agent).samples("wolfscale_galera_read_only").contains { $0.value == 0 })
+            }
             for line in lab.lines { line.setRefusing(false) }
             try lab.waitUntil(lab.agentA, is: "diverged")
             try Lab.eventually("its nodes take no writes") {
@@ -177,6 +183,7 @@ struct BridgeTests {
             lab.agentB.endAgent(SIGTERM)
             try lab.agentB.start(.again)
             try other.query("INSERT INTO appends VALUES (106, 'b3', 'after the restart')")
+            try MetricsCheck.wait(for: "wolfscale_bridge_at_risk_seconds", at: lab.agentB) { $0 == 0 }
             try lab.waitUntilEqualPositions(from: lab.b)
             try lab.requireEqual()
             try lab.switchOver(to: lab.agentA, at: lab.agentB)

@@ -22,7 +22,7 @@ enum MetricsCheck {
 
     static func read(_ node: LabNode) throws -> PrometheusText.Metrics { try PrometheusText.parse(text(node)) }
 
-    /// For a metric without labels.
+    /// - Parameter name: The metric's name, with its labels if it has any.
     static func wait(for name: String, at node: LabNode, until isRight: (Double) -> Bool) throws {
         try Lab.eventually("\(name) of \(node.id) is right") {
             let lines = String(decoding: try node.http("GET", "/metrics").body, as: UTF8.self).split(separator: "\n")
@@ -30,6 +30,11 @@ enum MetricsCheck {
                 $0.hasPrefix(name + " ") && Double($0.dropFirst(name.count + 1)).map(isRight) == true
             }
         }
+    }
+
+    /// The number of Galera nodes that have this verdict.
+    static func nodes(_ verdict: String, at agent: LabNode) throws -> Int {
+        try read(agent).samples("wolfscale_galera_verdict").count { $0.labels["verdict"] == verdict && $0.value == 1 }
     }
 
     /// Every name there is stands in the table, and every name of the table is there but for those that begin as given.

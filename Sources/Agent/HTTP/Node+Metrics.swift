@@ -16,7 +16,7 @@ extension Node {
     var metrics: [MetricFamily] {
         let status = status
         return identityMetrics(status) + raftMetrics(status) + memberMetrics + logMetrics(status)
-            + databaseMetrics(status) + linkMetrics(status.links) + tlsMetrics + bridgeMetrics(status.bridge)
+            + databaseMetrics(status) + linkMetrics(status.links) + tlsMetrics + backend.metrics
             + safetyMetrics(status)
     }
 
@@ -209,45 +209,6 @@ extension Node {
             .gauge(
                 "wolfscale_tls_ca_end_seconds", "When the last trusted CA expires, since 1970.",
                 material.authoritiesExpiry.timeIntervalSince1970),
-        ]
-    }
-
-    private func bridgeMetrics(_ bridge: BridgeStatus?) -> [MetricFamily] {
-        guard let own = bridge?.sites.first else { return [] }
-        let verdicts = GaleraNodeVerdict.allCases.map(\.rawValue)
-        func each(
-            _ kind: MetricFamily.Kind, _ name: String, _ help: String, _ value: (GaleraNodeStatus) -> Double?
-        ) -> MetricFamily {
-            .each(kind, "wolfscale_galera_\(name)", help, own.nodes) { node in
-                value(node).map { (["endpoint": node.endpoint], $0) }
-            }
-        }
-        return [
-            .each(
-                .gauge, "wolfscale_galera_verdict", "1 for the current verdict on the node.",
-                own.nodes.flatMap { node in verdicts.map { (node, $0) } }
-            ) { (["endpoint": $0.0.endpoint, "verdict": $0.1], $0.0.verdict == $0.1 ? 1 : 0) },
-            each(.gauge, "in_use", "1 for the node that the bridge uses.") { $0.inUse ? 1 : 0 },
-            each(.gauge, "read_only", "1 where read_only is on.") { $0.readOnly ? 1 : 0 },
-            each(.gauge, "receive_queue", "wsrep_local_recv_queue.") { Double($0.receiveQueue) },
-            each(.counter, "flow_control_paused_seconds_total", "wsrep_flow_control_paused_ns.") {
-                Double($0.flowControlPausedNs) / 1e9
-            },
-            each(.gauge, "rtt_seconds", "Round trip to the node.") { $0.roundTripMS.map { $0 / 1_000 } },
-            .counter(
-                "wolfscale_bridge_errant_total", "Transactions that only one node of the cluster has; not shipped.",
-                own.capture?.errant ?? 0),
-            .gauge(
-                "wolfscale_bridge_misses_writes", "1 while some writes of this site do not reach the other one.",
-                backend.details.missesWrites),
-            .gauge(
-                "wolfscale_bridge_capture_paused", "1 while the bridge waits for room in the log.",
-                own.capture?.paused ?? false),
-            .gauge(
-                "wolfscale_bridge_channel_running", "1 while the replica channel runs.", own.channel?.running ?? false),
-            .gauge(
-                "wolfscale_bridge_channel_lag_seconds", "How far the replica channel is behind.",
-                own.capture == nil ? lagSeconds : nil),
         ]
     }
 }

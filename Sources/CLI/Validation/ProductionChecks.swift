@@ -3,6 +3,7 @@ import Backups
 import ClusterCore
 import Config
 import Foundation
+import Galera
 import Platform
 import Probes
 
@@ -13,13 +14,25 @@ struct ProductionChecks {
 
     init(_ configuration: Configuration) { self.configuration = configuration }
 
-    func run() async -> [DiagnosticCheck] { memory() + disk() + backups() + authority() + (await cluster()) }
+    func run() async -> [DiagnosticCheck] {
+        let host = memory() + disk() + backups() + restorePrograms() + authority()
+        return host + (servesGalera ? GaleraProductionChecks.run(configuration) : []) + (await cluster())
+    }
+
+    private var servesGalera: Bool { configuration.replication.mode == .async && configuration.node.role.hasDatabase }
 
     // MARK: This host
 
     /// Warns if the InnoDB buffer pool takes nearly all memory, or so little that it causes needless disk reads.
     func memory() -> [DiagnosticCheck] {
-        guard configuration.node.role.hasDatabase, configuration.database.managed else { return [] }
+        guard configuration.node.role.hasDatabase else {
+            return [DiagnosticCheck("memory", .skipped, "memory and backups: a witness has no database")]
+        }
+        guard configuration.database.managed else {
+            let text =
+                "whether MariaDB has enough memory and disk space: the agent does not run it, so check that on its hosts"
+            return [DiagnosticCheck("memory", .skipped, text)]
+        }
         let text = MariaDBOptionFileBuilder.value(
             of: "innodb_buffer_pool_size", in: configuration.database.serverOptions)
         guard let bytes = text.map(Self.bytes) ?? 128 << 20 else { return [] }
@@ -69,12 +82,6 @@ struct ProductionChecks {
 
     private func backups() -> [DiagnosticCheck] {
         guard configuration.node.role.hasDatabase else { return [] }
-        guard configuration.replication.mode == .quorum else {
-            return [
-                DiagnosticCheck(
-                    "backups", .warning, "a Galera bridge makes no backups: back up a node with mariadb-backup")
-            ]
-        }
         guard let destination = configuration.backup.destination else {
             return [DiagnosticCheck("backups", .warning, "there are no backups: set backup.destination on all hosts")]
         }
@@ -86,6 +93,19 @@ struct ProductionChecks {
         }
         return [DiagnosticCheck("backups", .ok, "backups go to \(destination); keep a copy of their key elsewhere")]
             + bucket()
+    }
+
+    /// Trial and table restores start a scratch server on this host, which may have no MariaDB of its own.
+    func restorePrograms(find: (String) -> String? = { MariaDBExecutable.find($0) }) -> [DiagnosticCheck] {
+        guard servesGalera, configuration.backup.destination != nil else { return [] }
+        let missing = ["mariadbd", "mariadb-install-db"].filter { find($0) == nil }
+        if missing.isEmpty {
+            return [DiagnosticCheck("restores", .ok, "this host has the programs for trial and table restores")]
+        }
+        let text =
+            "trial and table restores need \(missing.joined(separator: " and ")) on this host: install the release of "
+            + "the Galera nodes (Debian: apt install mariadb-server-core)"
+        return [DiagnosticCheck("restores", .warning, text)]
     }
 
     private func bucket() -> [DiagnosticCheck] {
@@ -121,7 +141,7 @@ struct ProductionChecks {
             let api = try LocalAgentClient(configuration)
             let members: [MemberStatus] = try await api.call(.get, "/cluster/nodes")
             let metrics = String(decoding: try await api.send(.get, "/metrics"), as: UTF8.self)
-            return (configuration.replication.mode == .quorum ? [hosts(members)] : []) + [monitoring(metrics)]
+            return [configuration.replication.mode == .quorum ? hosts(members) : sites(members), monitoring(metrics)]
         } catch {
             return [DiagnosticCheck("cluster", .warning, "the cluster was not checked: \(error.description)")]
         }
@@ -135,12 +155,29 @@ struct ProductionChecks {
                 "\(voters.count == 1 ? "one host votes" : "two hosts vote"), so the cluster can lose none: add hosts until there are three. The last may be a witness"
             )
         }
-        let away = members.filter { $0.state != .active }.map(\.id)
-        guard away.isEmpty else {
+        return inactive(members) ?? DiagnosticCheck("hosts", .ok, "\(voters.count) hosts vote, and all are active")
+    }
+
+    /// Checks that a bridge can fail over. It needs either one voter, or at least three.
+    func sites(_ members: [MemberStatus]) -> DiagnosticCheck {
+        if let warning = inactive(members) { return warning }
+        let (sites, voters) = (members.count(where: \.role.hasDatabase), members.count(where: \.role.votes))
+        if voters == 2 {
             return DiagnosticCheck(
-                "hosts", .warning, "not active: \(away.joined(separator: ", ")); see `wolfscale members`")
+                "hosts", .warning,
+                "two agents vote, so the loss of either one fences the primary site: see /usr/share/doc/wolfscale/docs/galera-bridge.md#add-or-remove-a-witness"
+            )
         }
-        return DiagnosticCheck("hosts", .ok, "\(voters.count) hosts vote, and all are active")
+        guard sites > 1 else { return DiagnosticCheck("hosts", .skipped, "failover: there is no other site") }
+        let isAutomatic = voters > 2 && !configuration.cluster.disableAutoElection
+        let failover = isAutomatic ? "is automatic" : "needs `wolfscale switchover --force`"
+        return DiagnosticCheck("hosts", .ok, "\(sites) sites are active, and a failover \(failover)")
+    }
+
+    private func inactive(_ members: [MemberStatus]) -> DiagnosticCheck? {
+        let ids = members.filter { $0.state != .active }.map(\.id)
+        if ids.isEmpty { return nil }
+        return DiagnosticCheck("hosts", .warning, "not active: \(ids.joined(separator: ", ")); see `wolfscale members`")
     }
 
     /// Checks that something scrapes `/metrics`. Prometheus does so every few seconds.

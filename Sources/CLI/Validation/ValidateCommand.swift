@@ -33,7 +33,11 @@ struct ValidateCommand: AsyncParsableCommand {
                 (proxy
                     ? HostPrerequisiteChecks(configuration).runForProxy()
                     : HostPrerequisiteChecks(configuration).run() + GaleraSettingChecks(configuration).run())
-            if production, !proxy { checks += await ProductionChecks(configuration).run() }
+            if production, proxy {
+                checks.append(DiagnosticCheck("production", .skipped, "the production checks: run them on the members"))
+            } else if production {
+                checks += await ProductionChecks(configuration).run()
+            }
         } catch {
             checks = error.problems.map { DiagnosticCheck("configuration", .failed, $0.description) }
         }

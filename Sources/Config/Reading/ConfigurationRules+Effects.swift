@@ -86,6 +86,8 @@ extension ConfigurationRules {
             (isBridge, ["backup."], "a Galera bridge makes no backups"),
             (isBridge, server, "a Galera bridge does not use it"),
             (!isBridge, bridge, "only a Galera bridge uses it"),
+            (isBridge, ["database.host", "database.port"], "a Galera bridge finds its nodes by [[galera.endpoint]]"),
+            (isBridge, ["cluster.site_takeover"], "the witness of a Galera bridge allows a failover without it"),
             (configuration.database.managed, attached, "the agent runs this server itself (database.managed)"),
             (!configuration.database.managed, managed, "the agent does not run this server (database.managed)"),
             (

@@ -181,7 +181,7 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
     }
 }
 
-/// The site's part of `/status`, `/health` and `/metrics`.
+/// The site's part of `/status` and `/health`.
 extension GaleraBackend {
     package var state: DatabaseServingState { site.state.serving }
     package var lagSeconds: Double? { bridge.channel.lagSeconds }
@@ -218,7 +218,6 @@ extension GaleraBackend {
 
     package var details: BackendSpecificStatus {
         var details = BackendSpecificStatus()
-        details.missesWrites = bridge.monitor.problem?.isAlarm ?? false
         let otherSites = cluster.others.compactMap { cluster.reports[$0.number]?.content.site }
         details.bridge = BridgeStatus(sites: [siteStatus] + otherSites, links: cluster.others.map(linkStatus))
         details.endpoints = site.endpoints.map(endpointHealth)

@@ -19,6 +19,7 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
     private let leadership: LeadershipCoordinator
     private(set) lazy var exporter = SiteOrphanExporter(site)
     private(set) lazy var monitor = SiteMonitor(capture, channel)
+    private(set) lazy var unshipped: UnshippedWriteMonitor = UnshippedWriteMonitor(capture)
     private(set) lazy var events = ScheduledEventReconciler(site)
     private(set) lazy var switchover = SiteSwitchover(leadership, site.reconciler, site: self)
     private(set) lazy var replacement: SiteAgentReplacement = .init(consensus, site.reconciler)
@@ -48,6 +49,7 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
     func reconcile() {
         replacement.reconcile()
         capture.applyBackpressure()
+        unshipped.update()
         monitor.update(lastFailure: attempts.lastReason, strayWrite: strayWrites.strayWrite)
         events.reconcile()
     }

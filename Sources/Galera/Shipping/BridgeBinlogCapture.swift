@@ -1,7 +1,9 @@
 import ClusterCore
 import Config
+import Foundation
 import Logging
 import MariaDBWire
+import NIOCore
 import Platform
 import Probes
 import Reconciler
@@ -25,6 +27,8 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
     private var shippedDomain: UInt32 = 0
     /// The position after which the capture must resume; nil while that is unknown.
     var resumePosition: GTIDPosition?
+    /// The binlog timestamp of the last transaction that was read.
+    private(set) var lastEventTime: Date?
     /// How many unshipped transactions were read in each other domain, as from non-InnoDB tables or RSU.
     private var errant: [UInt32: UInt64] = [:]
 
@@ -156,6 +160,11 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
             } else if !captured.covers(transaction.gtid) {
                 noteErrant(transaction)
             }
+        }
+        if let last = transactions.last(where: { $0.part == .whole || $0.part == .first }),
+            let header = BinlogEventHeader(last.events, at: last.events.readerIndex)
+        {
+            lastEventTime = Date(timeIntervalSince1970: TimeInterval(header.timestamp))
         }
         applyBackpressure()
         if isSettled || flush != nil { return }

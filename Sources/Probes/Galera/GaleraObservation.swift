@@ -51,6 +51,8 @@ public struct GaleraObservation: Sendable, Hashable {
     public var writeSetRowsMax: UInt64 = 0
     public var filters: [ReplicationFilter] = []
     public var binlog = BinlogStatus.open
+    /// `binlog_expire_logs_seconds`; 0 if binlogs never expire.
+    public var binlogRetentionSeconds: UInt64 = 0
     public var resultSettings: ResultAffectingVariables?
 
     public enum BinlogStatus: Sendable, Hashable {

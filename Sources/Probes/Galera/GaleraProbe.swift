@@ -15,7 +15,7 @@ public enum GaleraProbe {
         @@wsrep_sst_donor_rejects_queries AS wsrep_sst_donor_rejects_queries, @@wsrep_node_name AS wsrep_node_name, \
         @@event_scheduler AS event_scheduler, @@GLOBAL.gtid_domain_id AS gtid_domain_id, \
         @@wsrep_max_ws_size AS wsrep_max_ws_size, @@wsrep_max_ws_rows AS wsrep_max_ws_rows, \
-        @@log_bin_basename IS NOT NULL AS has_binlog
+        @@log_bin_basename IS NOT NULL AS has_binlog, @@binlog_expire_logs_seconds AS binlog_retention
         """
 
     /// Reads the node's variables and wsrep status. This blocks, so call it on an `SQLRunner`'s thread.
@@ -54,6 +54,7 @@ public enum GaleraProbe {
             filters: try ReplicationFilter.read(session, channel: channel),
             binlog: try DatabaseProbe.isBinlogOpen(session)
                 ? .open : variables.flag("has_binlog") ? .failed : .disabled,
+            binlogRetentionSeconds: variables.number("binlog_retention"),
             resultSettings: try ResultAffectingVariables.read(session))
     }
 

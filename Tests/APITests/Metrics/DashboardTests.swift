@@ -3,7 +3,8 @@ import Testing
 
 @Suite("Dashboards") struct DashboardTests {
     @Test(
-        "They use metrics that docs/METRICS.md lists", arguments: ["dashboards/grafana.json", "dashboards/alerts.yml"])
+        "They use metrics that docs/METRICS.md lists",
+        arguments: ["dashboards/grafana.json", "dashboards/grafana-bridge.json", "dashboards/alerts.yml"])
     func names(file: String) throws {
         let documented = Set(
             try Self.read("docs/METRICS.md").matches(of: /`((?:wolfscale|process)_[a-z_]+)`/).map { String($0.1) })

@@ -18,6 +18,12 @@ import Testing
         return checks
     }
 
+    private func member(_ id: String, _ role: Role = .voter, _ state: MemberHealthState = .active) -> MemberStatus {
+        MemberStatus(Member(id: id, number: NodeNumber(1), role: role, address: ""), state: state)
+    }
+
+    private let bridge: String = "[replication]\nmode = \"async\"\n[[galera.endpoint]]\nhost = \"127.0.0.1\"\n"
+
     private func pool(_ size: String) -> String {
         "[database]\nserver_options = [\"innodb-buffer-pool-size=\(size)\"]\n"
     }
@@ -33,14 +39,36 @@ import Testing
     }
 
     @Test func twoVotersAndLostHostsAreNamed() throws {
-        func member(_ id: String, _ role: Role = .voter, _ state: MemberHealthState = .active) -> MemberStatus {
-            MemberStatus(Member(id: id, number: NodeNumber(1), role: role, address: ""), state: state)
-        }
         let checks = try checks()
         #expect(checks.hosts([member("a"), member("b"), member("c", .witness)]).result == .ok)
         #expect(checks.hosts([member("a"), member("b"), member("c", .learner)]).message.hasPrefix("two hosts vote"))
         let lost = checks.hosts([member("a"), member("b"), member("c", .voter, .offline)])
         #expect(lost.message.hasPrefix("not active: c;"))
+    }
+
+    @Test func aBridgeIsCheckedForFailover() throws {
+        let checks = try checks(bridge)
+        #expect(checks.sites([member("a")]).result == .skipped)
+        #expect(checks.sites([member("a"), member("b", .learner)]).message.hasSuffix("--force`"))
+        #expect(checks.sites([member("a"), member("b"), member("w", .witness)]).message.hasSuffix("is automatic"))
+        #expect(checks.sites([member("a"), member("b")]).result == .warning)
+        #expect(checks.sites([member("a"), member("b", .learner, .diverged)]).message.hasPrefix("not active: b;"))
+    }
+
+    @Test func backupsOfABridgeNeedALocalServer() throws {
+        #expect(try checks(bridge).restorePrograms { _ in nil } == [])
+        let checks = try checks(bridge + "[backup]\ndestination = \"/mnt/backup\"\n")
+        #expect(checks.restorePrograms { $0 }.map(\.result) == [.ok])
+        let missing = try #require(checks.restorePrograms { $0 == "mariadbd" ? $0 : nil }.first)
+        #expect(missing.result == .warning && missing.message.contains("need mariadb-install-db on"))
+    }
+
+    @Test(arguments: [
+        "[database]\nhost = \"db1\"", "[database]\nport = 3307", "[database]\nrebuild = \"ask\"",
+        "role = \"witness\"\n[cluster]\nsite_takeover = true",
+    ])
+    func aSettingThatABridgeIgnoresIsReported(setting: String) throws {
+        #expect(try checks(setting + "\n" + bridge).configuration.notices.count { $0.contains("Galera bridge") } == 1)
     }
 
     @Test func somebodyWhoAsksOnceIsNoMonitoring() throws {

@@ -41,7 +41,9 @@ import Testing
     }
 
     @Test func eachIsTested() throws {
-        let tests = try ["alerts", "alerts.days"].map { try ManualPages.read("dashboards/\($0).test.yml") }.joined()
+        let tests = try ["alerts", "alerts.days", "alerts.bridge"].map {
+            try ManualPages.read("dashboards/\($0).test.yml")
+        }.joined()
         #expect(try alerts().filter { !tests.contains("alertname=\"\($0.name)\"") } == [])
     }
 }

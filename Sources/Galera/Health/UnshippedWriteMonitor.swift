@@ -1,0 +1,74 @@
+import ClusterCore
+import Foundation
+import Logging
+import Platform
+import Probes
+import Reconciler
+import Replication
+
+/// Measures the age of the primary site's writes that have not left the site yet.
+@NodeLoop
+final class UnshippedWriteMonitor: GaleraSiteComponent {
+    private let capture: BridgeBinlogCapture
+    private var watermark: CaptureWatermark
+    private var savedTime: Date = .distantPast
+    /// The age of the oldest write that is only in the nodes' binlogs; nil at a standby site.
+    private(set) var captureLagSeconds: Double?
+    /// The age of the oldest write that no other member has acknowledged; nil at a standby site, and at the only site.
+    private(set) var atRiskSeconds: Double?
+
+    private static let watermarkKey: String = "capture_watermark"
+    private static let saveIntervalSeconds: TimeInterval = 60
+
+    init(_ capture: BridgeBinlogCapture) {
+        self.capture = capture
+        // Binlogs keep ageing while the agent is offline, so the watermark must survive a restart.
+        watermark =
+            capture.loadState(Self.watermarkKey, "cannot read the capture's lag; it is measured from now")
+            ?? CaptureWatermark(time: capture.clock.date)
+    }
+
+    var site: GaleraSite { capture.site }
+
+    func update() {
+        (captureLagSeconds, atRiskSeconds) = (nil, nil)
+        if cluster.isLeader, var captured = capture.resumePosition {
+            captured.advance(to: capture.captured)
+            let lag = watermark.advance(
+                isCaughtUp: captured.covers(written), lastCaptured: capture.lastEventTime, now: clock.date)
+            captureLagSeconds = lag
+            if !cluster.otherSites.isEmpty {
+                let acknowledged = cluster.peers.map(\.match).max() ?? .zero
+                atRiskSeconds = max(lag, cluster.ageOfTransaction(after: acknowledged) ?? 0)
+            }
+        } else if site.state.serving == .replica {
+            watermark.time = clock.date
+        }
+        guard abs(watermark.time.timeIntervalSince(savedTime)) >= Self.saveIntervalSeconds else { return }
+        savedTime = watermark.time
+        saveState(watermark, as: Self.watermarkKey)
+    }
+
+    /// The cluster's last known write. Unreachable nodes count too: losing them ships nothing.
+    private var written: GTIDPosition {
+        let nodes = site.ownNodes.compactMap(\.observation).filter { $0.stateID == site.expected?.stateID }
+        return GTIDPosition(nodes.compactMap { $0.binlogPosition[$0.domain] })
+    }
+}
+
+/// The time before which all writes of a Galera cluster have been captured.
+struct CaptureWatermark: Codable, Sendable {
+    var time: Date
+
+    /// - Parameter lastCaptured: The binlog timestamp of the last captured transaction.
+    /// - Returns: The maximum age of a write that has not been captured, in seconds.
+    mutating func advance(isCaughtUp: Bool, lastCaptured: Date?, now: Date) -> Double {
+        if isCaughtUp {
+            time = now
+        } else if let lastCaptured, lastCaptured <= now {
+            // A session can set any timestamp, so one in the future proves nothing.
+            time = max(time, lastCaptured)
+        }
+        return max(0, now.timeIntervalSince(time))
+    }
+}
