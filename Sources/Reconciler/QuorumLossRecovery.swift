@@ -66,7 +66,10 @@ package final class QuorumLossRecovery: NodeComponent {
 
     private func recoveryPlan(forSite: Bool) throws(AdministrationError) -> QuorumRecoveryPlan {
         guard !cluster.isInBridge else {
-            throw .refused(reason: "a site of a Galera bridge takes over by: wolfscale switchover --force")
+            throw .refused(
+                reason: cluster.isOnlyDatabase
+                    ? "there is no other site; `wolfscale status` says how to restart this Galera cluster"
+                    : "a site of a Galera bridge takes over by: wolfscale switchover --force")
         }
         guard configuration.node.role.hasDatabase else {
             throw .refused(reason: "this node has no database; run the command on one that has")

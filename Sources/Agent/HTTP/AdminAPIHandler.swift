@@ -33,7 +33,7 @@ struct AdminAPIHandler: ClusterAdministration {
             return node.memberStatus(try requireLeader().permits.askForRebuild(id: id, request))
         case .verify(let request): return try require(requireLeader().backend.comparison).begin(request)
         case .stopVerification: return try require(requireLeader().backend.comparison).cancel()
-        case .importData(let request): return try await require(requireLeader().importer).answer(request)
+        case .importData(let request): return try await importer().answer(request)
         case .makeRestoreAccount(let request):
             let database = try require(requireLeader().backend.jobDatabase)
             return try await database.makeRestoreAccount(request, at: node.clock.date)
@@ -42,10 +42,10 @@ struct AdminAPIHandler: ClusterAdministration {
             await node.history.drain()
             return result
         case .restartDatabase:
-            try require(node.backend.serverRepair).restart()
+            try server().restart()
             return try ownStatus()
         case .trustDatabase:
-            try require(node.backend.serverRepair).trust()
+            try server().trust()
             return try ownStatus()
         case .renewCertificate(let request):
             let renewed = try await node.credentials.renewCertificate(isStolen: request.stolen == true)
@@ -159,10 +159,24 @@ struct AdminAPIHandler: ClusterAdministration {
 
     /// Refuses a command for which the backend lacks the capability.
     private func require<Capability>(
-        _ capability: Capability?, or reason: String = "this node has no database"
+        _ capability: Capability?, or reason: String = "a witness has no database"
     ) throws(AdministrationError) -> Capability {
         guard let capability else { throw .refused(reason: reason) }
         return capability
+    }
+
+    private func server() throws(AdministrationError) -> any ServerRepairOperations {
+        if node.cluster.isInBridge {
+            throw .refused(reason: "the agent does not run the Galera nodes: restart or bootstrap them on their hosts")
+        }
+        return try require(node.backend.serverRepair)
+    }
+
+    private func importer() throws(AdministrationError) -> DataImportService {
+        if node.cluster.isInBridge {
+            throw .refused(reason: "the agent cannot import into a Galera cluster: load a dump at the primary site")
+        }
+        return try require(requireLeader().importer)
     }
 
     private func site() throws(AdministrationError) -> any SiteRepairOperations {

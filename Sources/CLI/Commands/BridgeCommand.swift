@@ -69,7 +69,7 @@ struct BridgeCommand: AsyncParsableCommand {
             let configuration = try options.load()
             guard !configuration.galera.endpoints.isEmpty else {
                 throw CLIError(
-                    "\(configuration.file ?? "the configuration") has no [[galera.endpoint]]; list the nodes of this site"
+                    "\(configuration.file ?? "the configuration") has no [[galera.endpoint]], so this node bridges no Galera cluster; list the nodes of this site"
                 )
             }
             try makePassword(configuration)

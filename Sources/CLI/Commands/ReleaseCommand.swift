@@ -25,6 +25,11 @@ struct ReleaseCommand: ParsableCommand {
     func run() throws {
         let configuration = try options.load()
         let paths = MariaDBPaths(dataDirectory: configuration.node.dataDirectory)
+        guard configuration.replication.mode == .quorum else {
+            throw CLIError(
+                "the agent does not run the Galera nodes. To remove a bridge, see /usr/share/doc/wolfscale/docs/maintain-bridge.md"
+            )
+        }
         guard configuration.database.managed else {
             throw CLIError(
                 "this server is not the agent's: stop the agent, and run STOP SLAVE, RESET SLAVE ALL and SET GLOBAL read_only = OFF"

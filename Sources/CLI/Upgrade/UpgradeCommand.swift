@@ -56,12 +56,13 @@ struct HostUpgradeRunner {
     private static let packageDetectionDelay = Duration.seconds(3)
 
     func plan() async throws -> UpgradePlan {
-        if try await api.status().bridge != nil {
+        let cluster = try await api.cluster()
+        if cluster.bridge == true {
             throw CLIError(
-                "this agent bridges a Galera cluster. Upgrade the nodes of that cluster as usual, and the agents one after another"
+                "the agent does not run the Galera nodes. Upgrade them as usual, and the agents one after another"
             )
         }
-        return UpgradePlan(try await api.cluster())
+        return UpgradePlan(cluster)
     }
 
     /// Upgrades this host if it is next, and returns the remaining plan.

@@ -67,6 +67,7 @@ final class SiteSwitchover: NodeComponent {
 
     /// - Returns: Nil if the request must be forwarded to the leader.
     func run(_ request: SwitchoverRequest) async throws(AdministrationError) -> SwitchoverResult? {
+        guard !cluster.otherSites.isEmpty || !cluster.isLeader else { throw .refused(reason: "there is no other site") }
         var request = request
         // A bridge has one agent at each site.
         if let site = request.site {

@@ -99,10 +99,10 @@ final class SiteDataReload: UsesBridgeActionExecutor {
 
     /// Why this site cannot be loaded now; nil when it can.
     var obstacle: String? {
+        guard let other = cluster.sourceSite else { return "there is no other site" }
         guard !cluster.isLeader else {
             return "this site leads. Let the other one lead first: wolfscale switchover"
         }
-        guard let other = cluster.sourceSite else { return "there is no other site" }
         guard let report = cluster.recentReport(of: other.number) else {
             return "\(other.id) does not answer; see `wolfscale status` there"
         }

@@ -40,7 +40,12 @@ package final class RebuildPermits: NodeComponent {
     ) throws(AdministrationError) -> Member {
         let membership = cluster.membership
         guard let member = membership[id: id] else { throw .notFound(reason: "there is no member \(id)") }
-        guard !cluster.isInBridge else { throw .refused(reason: "a Galera cluster copies its nodes itself") }
+        guard !cluster.isInBridge else {
+            throw .refused(
+                reason:
+                    "a Galera cluster copies its nodes itself. To replace a whole standby site, run `wolfscale bridge reload` there"
+            )
+        }
         guard member.role.hasDatabase else { throw .refused(reason: "\(id) is a witness and has no database") }
         guard member.number != identity.number else {
             throw .refused(reason: "\(id) leads; hand leadership over first: wolfscale switchover")
