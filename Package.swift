@@ -164,7 +164,8 @@ let package = Package(
         .target(
             name: "Backups",
             dependencies: [
-                "APIModel", "CCurl", "ClusterCore", "Config", "Cryptography", "DataTransfer", "Jobs", "MariaDBClient",
+                "APIModel", "CCurl", "ClusterCore", "Config", "Cryptography", "DataTransfer", "Galera", "Jobs",
+                "MariaDBClient",
                 "MariaDBServer", "Platform", "Probes", "Reconciler", "ReplicatedLog", "Replication", "WANLink",
             ], swiftSettings: strict),
         .target(

@@ -3,6 +3,7 @@
 #   scripts/chaos.sh [bridge | backup] [--faults N] [--seed S] [--acts] [--json] [--only a,b] [--through-proxy [--pool N]] [--tls] [--no-build]
 #   bridge            two Galera clusters and the bridge between them; --witness adds automatic failover.
 #                     The standby site is kept behind, so that faults hit batches; --no-backlog lets it keep up
+#                     --restores N also makes backups, and restores N random moments
 #   backup            backups to MinIO, and restores to random moments
 #   --power           power cuts and hung disks, on loop devices; needs root
 #   --starved         no faults, but a busy machine, long statements and locks; nothing may fail over

@@ -17,7 +17,7 @@ import WANLink
 @NodeLoop
 package final class DataImportService: NodeComponent {
     package let environment: NodeEnvironment
-    private let database: any BackupCapableDatabase
+    private let database: any ImportCapableDatabase
     private var state: ImportStateTable.State?
     /// The term in which `state` was read.
     private var loadedInTerm: Term?
@@ -29,7 +29,7 @@ package final class DataImportService: NodeComponent {
 
     private static let backoff = Backoff(from: .seconds(2), upTo: .seconds(30))
 
-    package init(_ environment: NodeEnvironment, _ database: any BackupCapableDatabase) {
+    package init(_ environment: NodeEnvironment, _ database: any ImportCapableDatabase) {
         self.environment = environment
         self.database = database
         job = environment.jobs.makeJob("import", backoff: Self.backoff)

@@ -93,7 +93,8 @@ package protocol DatabaseBackend: AppliedLSNProvider {
     /// A forced recovery is discarding the tail of this node's log, which is saved in `export`.
     func logAbandoned(_ export: OrphanExport)
     var comparison: (any DataVerificationBackend)? { get }
-    var jobDatabase: (any BackupCapableDatabase)? { get }
+    var backupSource: (any BackupCapableDatabase)? { get }
+    var importTarget: (any ImportCapableDatabase)? { get }
     var serverRepair: (any ServerRepairOperations)? { get }
     var siteRepair: (any SiteRepairOperations)? { get }
 }
@@ -191,25 +192,20 @@ extension DatabaseBackend {
     package var orphans: OrphanExport? { nil }
     package func logAbandoned(_ export: OrphanExport) {}
     package var comparison: (any DataVerificationBackend)? { nil }
-    package var jobDatabase: (any BackupCapableDatabase)? { nil }
+    package var backupSource: (any BackupCapableDatabase)? { nil }
+    package var importTarget: (any ImportCapableDatabase)? { nil }
     package var serverRepair: (any ServerRepairOperations)? { nil }
     package var siteRepair: (any SiteRepairOperations)? { nil }
 }
 
-/// What backups, restores and imports need from the local database.
+/// What imports need from the local database.
 @NodeLoop
-package protocol BackupCapableDatabase: AnyObject, Sendable {
+package protocol ImportCapableDatabase: AnyObject, Sendable {
     var isPrimary: Bool { get }
     /// The agent's own login.
     var login: SQLConfiguration { get }
     /// The agent's administrative session; nil while the server is down.
     var runner: SQLRunner? { get }
-    /// Whether the database is healthy enough to be backed up.
-    var isFitForBackup: Bool { get }
-    var versionText: String? { get }
-    /// The scheduled events that an administrator has disabled, as `schema.name`; nil if unknown.
-    var disabledEvents: [String]? { get }
-    func openBackupCopy(isSpooled: Bool) -> DatabaseCopyResponse
 }
 
 /// The repair commands of a database whose process and files the agent controls.

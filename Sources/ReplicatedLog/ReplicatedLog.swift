@@ -129,11 +129,13 @@ public final class ReplicatedLog {
     /// ``WALError/queueFull(queuedBytes:limit:)`` while the disk lags too far.
     ///
     /// - Returns: The LSN of the first entry.
-    public func propose(_ new: [RaftLogEntry]) throws -> LSN {
+    ///
+    /// - Parameter isTimed: False for transactions that committed too long ago to be dated by the present time.
+    public func propose(_ new: [RaftLogEntry], isTimed: Bool = true) throws -> LSN {
         if let failure { throw WALError.failed(cause: failure) }
         guard raft.role == .leader else { throw ProposeError.notLeader(hint: raft.leader) }
         // Encode first, so that entries that cannot form a batch never reach Raft's log.
-        let batch = try encode(new, first: raft.last.next, codec: codec)
+        let batch = try encode(new, first: raft.last.next, codec: codec, isTimed: isTimed)
         try entries.checkRoom(for: batch)
         let descriptor = try raft.propose(count: new.count, bytes: batch.bytes.readableBytes)
         precondition(
@@ -160,8 +162,11 @@ public final class ReplicatedLog {
         return JoinDecision.decide(joining, into: raft.membership) { $0 != raft.node && raft.isSilent($0, now) }
     }
 
-    private func encode(_ new: [RaftLogEntry], first: LSN, codec: CompressionCodec) throws(WALError) -> LogBatch {
-        try LogBatch.encode(new, first: first, term: raft.term, codec: codec, appendedMs: entries.nextAppendedMs())
+    private func encode(_ new: [RaftLogEntry], first: LSN, codec: CompressionCodec, isTimed: Bool = true)
+        throws(WALError) -> LogBatch
+    {
+        let appendedMs = isTimed ? entries.nextAppendedMs() : nil
+        return try LogBatch.encode(new, first: first, term: raft.term, codec: codec, appendedMs: appendedMs)
     }
 
     // MARK: Baselines

@@ -126,10 +126,10 @@ import WANLink
     }
 }
 
-@NodeLoop private final class FakeJobDatabase: BackupCapableDatabase {
+@NodeLoop private final class FakeJobDatabase: BackupCapableDatabase, PhysicalBackupSource {
     let isPrimary = true
     let isFitForBackup = true
-    let login = SQLConfiguration(address: .unix("/nonexistent"), user: "", password: "")
+    var backupMethod: BackupMethod { .physical(self) }
     let runner: SQLRunner? = nil
     let versionText: String? = "11.4.5"
     let disabledEvents: [String]? = []

@@ -46,9 +46,12 @@ import Testing
         func piece(_ first: UInt64, _ last: UInt64, era: UInt64 = 0) -> ArchivedLogRange {
             ArchivedLogRange(era: era, first: LSN(first), last: LSN(last))
         }
-        let chains = BackupChain.find(
-            [copy("a", 0, 5), copy("b", 8, 9), copy("c", 30, 31), copy("d", 35, 60), copy("e", 40, 40, era: 1)],
-            [piece(1, 6), piece(5, 20), piece(31, 50), piece(41, 44, era: 1)])
+        let chains = BackupInventory(
+            copies: [
+                copy("a", 0, 5), copy("b", 8, 9), copy("c", 30, 31), copy("d", 35, 60), copy("e", 40, 40, era: 1),
+            ],
+            log: [piece(1, 6), piece(5, 20), piece(31, 50), piece(41, 44, era: 1)]
+        ).chains
         // The log after `d` does not reach to its end.
         #expect(chains.map { $0.copies.map(\.id) } == [["a", "b"], ["c"], ["e"]])
         #expect(chains.map(\.end) == [LSN(20), LSN(50), LSN(44)])

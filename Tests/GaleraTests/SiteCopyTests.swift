@@ -64,7 +64,9 @@ import Testing
                     """
                     CREATE DATABASE shop; CREATE TABLE shop.a SELECT seq FROM shop.seq_1_to_5000; \
                     CREATE TABLE shop.b ENGINE=Aria SELECT 7 AS n; \
-                    CREATE VIEW shop.v AS SELECT SUM(n) AS total FROM shop.a, shop.b
+                    CREATE USER anna; GRANT SELECT ON shop.* TO anna; \
+                    CREATE DEFINER = anna VIEW shop.w AS SELECT n FROM shop.a, shop.b; \
+                    CREATE DEFINER = anna VIEW shop.v AS SELECT SUM(n) AS total FROM shop.w
                     """)
                 try await BlockingThread.run("test") { [from = source.login(), to = target.login()] in
                     var stream: [UInt8] = []

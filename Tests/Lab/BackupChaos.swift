@@ -17,12 +17,6 @@ struct BackupChaos: ParsableCommand {
         case switchover, leaderKilled, followerKilled, storeKilled, storeFrozen, nobodyWrites
     }
 
-    /// What `wolfscale backup list` says of a copy.
-    private struct Listed: Decodable {
-        var since: Date
-        var until: Date?
-    }
-
     func run() throws {
         progress("seed \(seed)")
         for (name, value) in MinIO.credentials { setenv(name, value, 1) }
@@ -77,7 +71,7 @@ struct BackupChaos: ParsableCommand {
         }
         let end = Date()
         try Lab.eventually("there is no gap from the oldest copy until now", every: .seconds(1)) {
-            try list(cluster).first?.until ?? .distantPast >= end
+            try cluster.nodes[0].listBackups().first?.until ?? .distantPast >= end
         }
         failed = false
         printLine(
@@ -87,7 +81,7 @@ struct BackupChaos: ParsableCommand {
     /// - Returns: how many rows there were then; nil when it was rightly refused.
     private func restore(_ moment: Date, _ cluster: LabCluster, _ journal: Journal) throws -> Int? {
         func isListed() throws -> Bool {
-            try list(cluster).contains { $0.since <= moment && moment <= $0.until ?? .distantPast }
+            try cluster.nodes[0].listBackups().contains { $0.covers(moment) }
         }
         let wasListed = try isListed()
         do {
@@ -101,12 +95,5 @@ struct BackupChaos: ParsableCommand {
         let rows = try journal.require("earlier", asOf: moment)
         try cluster.leader().client().query("DROP TABLE earlier")
         return rows
-    }
-
-    private func list(_ cluster: LabCluster) throws -> [Listed] {
-        let decoder = JSONDecoder()
-        decoder.dateDecodingStrategy = .iso8601
-        return try cluster.command(cluster.nodes[0], ["backup", "list", "--json"]).split(separator: "\n")
-            .map { try decoder.decode(Listed.self, from: Data($0.utf8)) }
     }
 }

@@ -1,4 +1,5 @@
 import ArgumentParser
+import ClusterCore
 import Foundation
 import LabSupport
 
@@ -17,6 +18,7 @@ struct BridgeChaos: ParsableCommand {
     var rest: UInt32 = 10_000
     @Option(help: "Only these faults, separated by commas.") var only: String?
     @Option(help: "Ends after so many minutes, if faults are left then.") var minutes: Double?
+    @Option(help: "Makes backups, and restores so many random moments.") var restores = 0
     @Flag(help: "Adds a witness, so that failover is automatic.") var witness = false
     @Flag(inversion: .prefixedNo, help: "Keeps the standby site behind, so that faults hit batches.") var backlog = true
     @Flag(help: "Clients use only the proxies of both sites.") var throughProxy = false
@@ -25,7 +27,9 @@ struct BridgeChaos: ParsableCommand {
 
     func run() throws {
         progress("seed \(seed)")
+        let backups = restores > 0 ? try Lab.makeFolder("backups") : nil
         let settings = [
+            "backup": backups.map { ["destination = \"\($0)\"", "log_interval_seconds = 2", "keep = 1000"] } ?? [],
             "proxy": ["enabled = true", "tunnel = true"],
             "cluster": ["election_timeout_min_ms = 4000", "election_timeout_max_ms = 6000"],
         ]
@@ -34,7 +38,10 @@ struct BridgeChaos: ParsableCommand {
             wan: Line(delay: .milliseconds(10)))
         progress("folder \(lab.folder)")
         var failed = true
-        defer { lab.remove(keep: keep || failed) }
+        defer {
+            lab.remove(keep: keep || failed)
+            if let backups, !keep, !failed { try? FileManager.default.removeItem(atPath: backups) }
+        }
         try lab.start()
         try BridgeWorkload.prepare(lab.a)
         var injector = BridgeFaultInjector(lab: lab, seed: seed)
@@ -48,9 +55,23 @@ struct BridgeChaos: ParsableCommand {
         let plan = try wanted() ?? injector.plan(faults)
         let end = Workload.now + (minutes ?? .infinity) * 60
         var done = 0
+        var restoring = BridgeRestoreAudit(lab: lab, workload: workload)
+        var generator = SplitMix64(seed: seed)
+        let begun = Date()
+        func restoreRandomMoments(until count: Int) throws {
+            if restoring.restored < count { try restoring.requireNoGap() }
+            while restoring.restored < count {
+                let time = Double.random(
+                    in: begun.timeIntervalSince1970...Date().timeIntervalSince1970, using: &generator)
+                try restoring.check(Date(timeIntervalSince1970: time.rounded(.up)), forced: injector.forcedPeriods)
+                progress("moments restored: \(restoring.restored), excluded beforehand: \(restoring.excluded)")
+            }
+        }
         for (index, fault) in plan.enumerated() where Workload.now < end {
             done += 1
             try standingBacklog?.waitForBatch()
+            // Some faults hit a backup in progress.
+            if restores > 0, index % 3 == 1 { _ = try lab.agentA.http("POST", "/backup") }
             let mark = Workload.now
             let before = workload.acknowledgedCount
             do {
@@ -74,6 +95,14 @@ struct BridgeChaos: ParsableCommand {
                     "\(index + 1)/\(plan.count) \(fault.rawValue): writes paused \(gap) ms, "
                         + "acknowledged \(workload.acknowledgedCount)")
             }
+            let share = max(
+                Double(done) / Double(plan.count), -begun.timeIntervalSinceNow / 60 / (minutes ?? .infinity))
+            try restoreRandomMoments(until: Int(min(share, 1) * Double(restores)))
+        }
+        try restoreRandomMoments(until: restores)
+        if restores > 0 {
+            let milliseconds = [0.5, 1].map { Int(restoring.shortfalls.percentile($0) * 1_000) }
+            progress("restores ended early by \(milliseconds[0]) ms in the median, and \(milliseconds[1]) ms at most")
         }
         truth.stop()
         workload.stop()

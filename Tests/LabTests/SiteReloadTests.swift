@@ -76,7 +76,7 @@ extension BridgeTests {
         #expect(try lab.requireEqual() > 20_000)
     }
 
-    private static func makeExistingData(_ cluster: GaleraCluster) throws {
+    static func makeExistingData(_ cluster: GaleraCluster) throws {
         let session = try cluster.nodes[0].administrator()
         defer { session.close() }
         for statement in [

@@ -25,9 +25,28 @@ extension LabCluster {
     public func restore(at node: LabNode, _ arguments: [String] = [], query: String) throws -> (
         value: String?, output: String
     ) {
-        let (directory, log) = (folder + "/restored", folder + "/restored.log")
-        let command = [node.agent, "restore", "--config", node.configuration, "--inspect", "--data-dir", directory]
-        let process = try Child(node.prefix + command + arguments, output: .file(log))
+        try node.inspectBackup(arguments) { try $0.query(query).scalar }
+    }
+
+    /// Restarts an agent with its database, after `wolfscale validate` has passed.
+    public func restart(_ node: LabNode) throws {
+        try command(node, ["validate"])
+        node.endAgent()
+        try node.start(.again)
+        try Lab.eventually("\(node.id) serves again") {
+            ["primary", "replica"].contains(try node.status().database.state)
+        }
+    }
+}
+
+extension LabNode {
+    /// Runs `wolfscale restore --inspect`, and calls `body` with a session at the restored server.
+    public func inspectBackup<Value>(_ arguments: [String], _ body: (SQLSession) throws -> Value) throws -> (
+        value: Value, output: String
+    ) {
+        let (directory, log) = ((folder as NSString).deletingLastPathComponent + "/restored", folder + "/restored.log")
+        let command = [agent, "restore", "--config", configuration, "--inspect", "--data-dir", directory]
+        let process = try Child(prefix + command + arguments, output: .file(log))
         defer {
             process.end(SIGHUP)
             for path in [directory, log] { try? FileManager.default.removeItem(atPath: path) }
@@ -41,16 +60,32 @@ extension LabCluster {
         let login = SQLConfiguration(
             address: .unix(directory + "/run/mariadbd.sock"), user: "wolfscale_agent", password: password,
             connectTimeout: .seconds(60))
-        return (try SQLSession(login).query(query).scalar, try output())
+        return (try body(SQLSession(login)), try output())
     }
 
-    /// Restarts an agent with its database, after `wolfscale validate` has passed.
-    public func restart(_ node: LabNode) throws {
-        try command(node, ["validate"])
-        node.endAgent()
-        try node.start(.again)
-        try Lab.eventually("\(node.id) serves again") {
-            ["primary", "replica"].contains(try node.status().database.state)
-        }
+    /// The output of `wolfscale backup list`.
+    public func listBackups() throws -> [ListedBackup] {
+        let decoder = JSONDecoder()
+        decoder.dateDecodingStrategy = .iso8601
+        return try Lab.run(agent, ["backup", "list", "--json", "--config", configuration]).output.split(separator: "\n")
+            .filter { $0.hasPrefix("{") }.map { try decoder.decode(ListedBackup.self, from: Data($0.utf8)) }
+    }
+}
+
+public struct ListedBackup: Decodable {
+    public struct Exclusion: Decodable {
+        public var after: Date
+        public var before: Date
+    }
+
+    public var id: String
+    public var node: String
+    public var since: Date
+    public var until: Date?
+    public var excluded: [Exclusion]
+
+    public func covers(_ moment: Date) -> Bool {
+        since <= moment && moment <= until ?? .distantPast
+            && !excluded.contains { $0.after < moment && moment < $0.before }
     }
 }

@@ -105,6 +105,7 @@ struct RaftLogInitializer {
     private func bootstrap(_ log: LogIncarnationID) async throws -> MemberIdentity {
         // With an empty log, a new member's empty database could later replace the existing data.
         if hasDatabase { throw Self.databaseWithoutLog(directory) }
+        if configuration.replication.mode == .async { try GaleraRestoreTarget.requireNoPartialData(configuration) }
         let held = try await attached?.heldTransactions()
         if let held {
             logger.notice(

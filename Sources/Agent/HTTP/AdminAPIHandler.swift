@@ -35,7 +35,7 @@ struct AdminAPIHandler: ClusterAdministration {
         case .stopVerification: return try require(requireLeader().backend.comparison).cancel()
         case .importData(let request): return try await importer().answer(request)
         case .makeRestoreAccount(let request):
-            let database = try require(requireLeader().backend.jobDatabase)
+            let database = try require(requireLeader().backend.backupSource)
             return try await database.makeRestoreAccount(request, at: node.clock.date)
         case .pause(let request):
             let result = node.peers.setPause(seconds: request.seconds)

@@ -69,9 +69,10 @@ final class Node: NodeComponent {
                     leadership, relayServer: relayServer, flow: flow, timeline: timeline, permits: permits)
             case (_, .async): try GaleraBackend(leadership, relayServer: relayServer)
             }
-        backups = backend.jobDatabase.flatMap { [backupCoordinator] in BackupService(environment, $0, backupCoordinator)
+        backups = backend.backupSource.flatMap { [backupCoordinator] in
+            BackupService(environment, $0, backupCoordinator)
         }
-        importer = backend.jobDatabase.map { DataImportService(environment, $0) }
+        importer = backend.importTarget.map { DataImportService(environment, $0) }
         orphanService = OrphanTransactionService(environment, backend: backend)
         settings = SettingsDriftDetector(environment, backend: backend)
         raftLog = RaftNoticeLogger(environment)

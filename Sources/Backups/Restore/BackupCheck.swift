@@ -2,6 +2,7 @@ import ClusterCore
 import Config
 import DataTransfer
 import Foundation
+import Galera
 import MariaDBClient
 import MariaDBServer
 import Platform
@@ -24,7 +25,7 @@ extension ScratchRestoreServer {
         var (point, sample) = (try BackupRestorePlan.find(.latest, in: catalog), LiveTableChecksums?.none)
         do {
             if let taken = try await LiveTableChecksums.take(configuration) {
-                point = try await RestoreSourceAndTarget(catalog: catalog, target: .gtid(taken.gtid)).point(
+                point = try await RestoreSourceAndTarget(catalog: catalog, target: taken.target).point(
                     configuration, progress)
                 sample = taken
             }
@@ -67,24 +68,37 @@ extension ScratchRestoreServer {
 
 /// The checksums of a random sample of live tables at one transaction, for comparison with a restored backup.
 struct LiveTableChecksums {
-    let gtid: GTID
+    let target: RestoreTargetPoint
     let tables: [TableChecksumQueries]
     /// The row count and checksum of each table.
     private let sums: [[String?]]
 
     private static let count = 5
 
-    /// Returns nil if the agent does not manage the database, or the database has no transactions yet.
+    /// Returns nil if the agent has no access to the database, or that has no transactions yet.
     static func take(_ configuration: Configuration) async throws -> LiveTableChecksums? {
-        let paths = MariaDBPaths(dataDirectory: configuration.node.dataDirectory)
-        guard configuration.database.managed, FileManager.default.fileExists(atPath: paths.socket) else { return nil }
-        let snapshot = try await ConsistentReadSession(try AgentAccount.load(paths).login(paths))
+        guard let login = try login(configuration) else { return nil }
+        // What a Galera site got by a reload is in its `gtid_slave_pos`, but not in its binlog.
+        let applied = try SQLSession(login).query("SELECT @@gtid_slave_pos").scalar.flatMap { GTIDPosition($0) }
+        let snapshot = try await ConsistentReadSession(login)
         defer { snapshot.close() }
-        guard let gtid = snapshot.position[0] else { return nil }
+        var target = snapshot.position[0].map(RestoreTargetPoint.gtid)
+        // A Galera site has a GTID domain for each site, and GTIDs that are not in the log.
+        if configuration.replication.mode == .async {
+            target = .snapshot(GTIDPosition(snapshot.position.gtids + (applied?.gtids ?? [])), at: Date())
+        }
+        guard let target else { return nil }
         return try await snapshot.read { session throws(SQLError) in
             let tables = Array(try TableChecksumQueries.find(needsKey: false, session).tables.shuffled().prefix(count))
-            return LiveTableChecksums(gtid: gtid, tables: tables, sums: try Self.sums(of: tables, session))
+            return LiveTableChecksums(target: target, tables: tables, sums: try Self.sums(of: tables, session))
         }
+    }
+
+    private static func login(_ configuration: Configuration) throws -> SQLConfiguration? {
+        if configuration.replication.mode == .async { return try configuration.syncedGaleraNode() }
+        let paths = MariaDBPaths(dataDirectory: configuration.node.dataDirectory)
+        guard configuration.database.managed, FileManager.default.fileExists(atPath: paths.socket) else { return nil }
+        return try AgentAccount.load(paths).login(paths)
     }
 
     private static func sums(of tables: [TableChecksumQueries], _ session: SQLSession) throws(SQLError) -> [[String?]] {

@@ -14,6 +14,12 @@ package struct BackupRestorePlan {
     /// The last transaction, if the log after the copy has one.
     package let gtid: GTID?
     let pieces: [ArchivedLogRange]
+    let era: UInt64
+
+    private init(_ copy: BaseBackupMetadata, _ chain: BackupChain, end: LSN, time: Date?, gtid: GTID?) {
+        (self.copy, self.end, self.time, self.gtid) = (copy, end, time, gtid)
+        (pieces, era) = (chain.pieces.filter { $0.last > copy.position.lsn }, chain.era)
+    }
 
     /// The backups do not cover the requested time or transaction.
     struct NotRestorable: Error, CustomStringConvertible {
@@ -26,34 +32,46 @@ package struct BackupRestorePlan {
     package static func find(_ target: RestoreTargetPoint, in catalog: BackupCatalog) throws -> BackupRestorePlan {
         let inventory = try catalog.inventory()
         let intervals = try RestorableInterval.all(inventory, in: catalog)
-        guard let newest = intervals.last, let copy = newest.chain.copies.last else {
+        let chains = inventory.chains
+        guard let newest = chains.last, let copy = newest.copies.last else {
             let reason = inventory.unusable.max { $0.key < $1.key }.map { " (\($0.key): \($0.value))" } ?? ""
             throw CLIError("there is no complete backup at this destination\(reason)\(catalog.recoveryHint)")
         }
         switch target {
-        case .latestAvailable: return try point(after: copy, newest.chain, catalog) { _ in true }
+        case .latestAvailable: return try point(after: copy, newest, catalog) { _ in true }
         case .latest:
-            let point = try point(after: copy, newest.chain, catalog) { _ in true }
+            let point = try point(after: copy, newest, catalog) { _ in true }
             // Reading the end marker again throws if the inventory skipped it as unreadable.
             if inventory.storedEnd == nil { _ = try catalog.storedEnd() }
-            guard let stored = inventory.newestEntry, stored > (copy.era, point.end) else { return point }
+            guard let stored = inventory.newestEntry, stored > (newest.era, point.end) else { return point }
+            let moment = intervals.last.map { ", of \(RestoreTimeFormat.show($0.until))" } ?? ""
             throw NotRestorable(
                 description:
                     "a part of the stored log is missing: it reached entry \(stored.lsn), but can be restored only to entry "
-                    + "\(point.end), of \(RestoreTimeFormat.show(newest.until)). To restore without the later transactions, add "
+                    + "\(point.end)\(moment). To restore without the later transactions, add "
                     + "--allow-incomplete\(catalog.recoveryHint)")
         case .time(let time):
             guard let interval = intervals.last(where: { $0.contains(time) }),
                 let copy = interval.chain.copies.last(where: { $0.sinceTime <= time })
             else { throw missing(time, intervals) }
-            return try point(after: copy, interval.chain, catalog) { $0.time.map { $0 <= time } ?? true }
+            let entries = interval.entries
+            return try point(after: copy, interval.chain, catalog) { batch in
+                batch.last <= entries.lowerBound || batch.last <= entries.upperBound && batch.time ?? time <= time
+            }
         case .gtid(let gtid):
-            for interval in intervals.reversed() {
-                for copy in interval.chain.copies.reversed() {
-                    if let point = try point(at: gtid, after: copy, interval.chain, catalog) { return point }
+            for chain in chains.reversed() {
+                for copy in chain.copies.reversed() {
+                    if let point = try point(at: gtid, after: copy, chain, catalog) { return point }
                 }
             }
             throw missing(gtid, intervals)
+        case .snapshot(let position, let time):
+            guard position.covers(copy.endState.position) else {
+                throw NotRestorable(description: "the newest backup is ahead of this database")
+            }
+            let next = try firstTransaction(after: copy, newest, catalog) { !position.covers($0) }
+            guard next != nil || intervals.last?.until ?? time > time else { throw missing(time, intervals) }
+            return BackupRestorePlan(copy, newest, end: next?.lsn.previous ?? newest.end, time: nil, gtid: nil)
         }
     }
 
@@ -61,15 +79,23 @@ package struct BackupRestorePlan {
         let before = intervals.last { $0.until < time }.map { RestoreTimeFormat.show($0.until) }
         let after = intervals.first { $0.since > time }.map { RestoreTimeFormat.show($0.since) }
         let near = [before, after].compactMap { $0 }.joined(separator: " and ")
+        var advice = near.isEmpty ? "" : ". The nearest moments that can be restored are \(near)"
+        if RecoveryWindow.all(intervals).contains(where: { $0.since < time && time < $0.until }) {
+            advice +=
+                ". In between, the agent did not see the commits as they happened. To restore to one of them, find it "
+                + "with `wolfscale wal inspect --find`, and use --to-gtid"
+        }
         return NotRestorable(
             isNewer: after == nil,
             description:
-                "the backups do not have \(RestoreTimeFormat.show(time)). The nearest moments that can be restored are \(near)"
+                "the backups do not have \(RestoreTimeFormat.show(time))\(advice)"
         )
     }
 
     private static func missing(_ gtid: GTID, _ intervals: [RestorableInterval]) -> NotRestorable {
-        let texts = intervals.map { "\(RestoreTimeFormat.show($0.since)) to \(RestoreTimeFormat.show($0.until))" }
+        let texts = RecoveryWindow.all(intervals).map {
+            "\(RestoreTimeFormat.show($0.since)) to \(RestoreTimeFormat.show($0.until))"
+        }
         return NotRestorable(
             isNewer: true,
             description:
@@ -101,27 +127,33 @@ package struct BackupRestorePlan {
         }
         let last = low > 0 ? try batches(low - 1).last(where: belongs) : nil
         return BackupRestorePlan(
-            copy: copy, end: max(last?.last ?? copy.position.lsn, copy.end), time: last?.time ?? copy.endTime,
-            gtid: last.flatMap { $0.gtid(at: $0.last) }, pieces: pieces)
+            copy, chain, end: max(last?.last ?? copy.position.lsn, copy.end), time: last?.time ?? copy.endTime,
+            gtid: last.flatMap { $0.gtid(at: $0.last) })
     }
 
     /// Nil when the transaction is not in the log after the copy.
     private static func point(
         at gtid: GTID, after copy: BaseBackupMetadata, _ chain: BackupChain, _ catalog: BackupCatalog
     ) throws -> BackupRestorePlan? {
-        let pieces = chain.pieces.filter { $0.last > copy.position.lsn }
-        if copy.endState.position[gtid.domain] == gtid {
-            return BackupRestorePlan(copy: copy, end: copy.end, time: copy.endTime, gtid: gtid, pieces: pieces)
+        if copy.ends(with: gtid) {
+            return BackupRestorePlan(copy, chain, end: copy.end, time: copy.endTime, gtid: gtid)
         }
         // Transactions that the base backup may already contain cannot be undone.
         if copy.endState.position.covers(gtid) { return nil }
-        for piece in pieces where piece.last > copy.end {
-            for batch in try catalog.batches(piece) where batch.last > copy.end {
-                // A fragmented transaction commits with its last fragment.
-                guard batch.kind == .transactions || batch.kind == .fragmentLast else { continue }
-                let entries = (0..<batch.count).map { batch.first + $0 }
-                if let lsn = entries.first(where: { batch.gtid(at: $0) == gtid }) {
-                    return BackupRestorePlan(copy: copy, end: lsn, time: batch.time, gtid: gtid, pieces: pieces)
+        return try firstTransaction(after: copy, chain, catalog) { $0 == gtid }.map {
+            BackupRestorePlan(copy, chain, end: $0.lsn, time: $0.time, gtid: gtid)
+        }
+    }
+
+    private static func firstTransaction(
+        after copy: BaseBackupMetadata, _ chain: BackupChain, _ catalog: BackupCatalog, where matches: (GTID) -> Bool
+    ) throws -> (lsn: LSN, time: Date?)? {
+        for piece in chain.pieces where piece.last > copy.end {
+            // A fragmented transaction commits with its last fragment.
+            for batch in try catalog.batches(piece) where batch.kind == .transactions || batch.kind == .fragmentLast {
+                let entries = (0..<batch.count).lazy.map { batch.first + $0 }
+                if let lsn = entries.first(where: { $0 > copy.end && batch.gtid(at: $0).map(matches) == true }) {
+                    return (lsn, batch.time)
                 }
             }
         }
@@ -143,45 +175,9 @@ extension BackupCatalog {
         while bytes.readableBytes > 0 {
             batches.append(try LogBatch(parsing: &bytes, bytesMax: ReplicatedLog.batchBytesMax))
         }
-        guard batches.last?.last == piece.last else {
+        guard batches.last?.last == piece.storedLast ?? piece.last else {
             throw BackupError("\(piece.name) is damaged: it lacks its last entries", isUnreadable: true)
         }
-        return batches
+        return batches.filter { $0.last <= piece.last }
     }
-}
-
-/// A time range in which every moment can be restored. `backup list`, the status, the metrics and `restore` all use it.
-package struct RestorableInterval: Sendable {
-    package let chain: BackupChain
-    /// The start of the interval. Both bounds are whole seconds.
-    package let since: Date
-    package let until: Date
-
-    var sinceText: String { since.formatted(.iso8601) }
-    var untilText: String { until.formatted(.iso8601) }
-
-    func contains(_ time: Date) -> Bool { since <= time && time <= until }
-
-    /// The restorable intervals of a backup destination, the oldest first.
-    package static func all(_ inventory: BackupInventory, in catalog: BackupCatalog) throws -> [RestorableInterval] {
-        try inventory.chains.map { chain in
-            var until = chain.copies[0].sinceTime
-            if let piece = chain.pieces.last(where: { $0.last == chain.end }),
-                let last = try ifReadable({ try catalog.batches(piece).last?.time })
-            {
-                until = max(until, last)
-            }
-            if let stored = inventory.storedEnd, stored.era == chain.copies[0].era, stored.lsn <= chain.end {
-                until = max(until, stored.time)
-            }
-            return RestorableInterval(
-                chain: chain, since: chain.copies[0].sinceTime,
-                until: Date(timeIntervalSince1970: until.timeIntervalSince1970.rounded(.down)))
-        }
-    }
-}
-
-extension LogBatch {
-    /// When the leader appended this batch.
-    var time: Date? { header.appendedMs.map { Date(timeIntervalSince1970: Double($0) / 1_000) } }
 }

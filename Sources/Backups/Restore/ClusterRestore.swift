@@ -48,7 +48,9 @@ package struct ClusterRestore {
             try DurableFile.makeDirectory(log)
             try unpack(point.copy, paths)
             try makeLog(point, in: log)
-            if runsEvents { try restoreDisabledEvents(at: point, in: directory) }
+            if runsEvents, let disabled = catalog.disabledEvents(at: point, logger) {
+                try PersistedDatabaseState.begin(in: NodeStateStore.open(in: directory), disabledEvents: disabled)
+            }
             try DurableFile.move(paths.copy, to: paths.data)
             try DurableFile.publish(log, as: directory.wal)
         } catch {
@@ -63,22 +65,6 @@ package struct ClusterRestore {
         withExtendedLifetime(directory) {}
     }
 
-    private func restoreDisabledEvents(at point: BackupRestorePlan, in directory: AgentDataDirectory) throws {
-        let advice =
-            "After the start, list them with SHOW EVENTS, and switch on each that should run: ALTER EVENT … ENABLE"
-        let disabled: [String]?
-        // An unreadable list of events must not prevent restoring the data.
-        do { disabled = try catalog.disabledEvents().names(at: point.end, era: point.copy.era) } catch {
-            return logger.warning(
-                "scheduled events may stay off, because their list cannot be read: \(error). \(advice)")
-        }
-        guard let disabled else {
-            return logger.warning(
-                "scheduled events may stay off, because this backup does not say which ones ran. \(advice)")
-        }
-        try PersistedDatabaseState.begin(in: NodeStateStore.open(in: directory), disabledEvents: disabled)
-    }
-
     private func unpack(_ copy: BaseBackupMetadata, _ paths: MariaDBPaths) throws {
         let space = try DiskSpace(of: paths.dataDirectory).availableBytes
         guard space > copy.dataBytes + copy.dataBytes / 8 else {
@@ -87,18 +73,21 @@ package struct ClusterRestore {
             )
         }
         try DurableFile.makeDirectory(paths.run)
+        let source = catalog.copy(copy.id).source(parts: copy.parts)
+        var meter = RestoreProgressMeter(totalBytes: copy.dataBytes, report: progress)
+        if copy.isLogical {
+            let loader = LogicalBackupLoader(copy: copy, configuration: configuration)
+            for note in try loader.run(from: source, progress: { meter.update($0) }) {
+                logger.error("not restored: \(note)")
+            }
+            return
+        }
         var receiver = PhysicalCopyReceiver(
             directory: paths.copy, backupProgram: try MariaDBExecutable.require("mariadb-backup"),
             unpackProgram: try MariaDBExecutable.require("mbstream"), log: paths.run + "/restore.log")
         receiver.needsAllData = false
-        let source = catalog.copy(copy.id).source(parts: copy.parts)
         _ = try receiver.begin(from: source)
-        var reportedAt = ContinuousClock.now
-        try receiver.receive(from: source) { bytes in
-            guard ContinuousClock.now - reportedAt > .seconds(2) else { return }
-            reportedAt = .now
-            progress("\(bytes >> 20) of \(copy.dataBytes >> 20) MB")
-        }
+        try receiver.receive(from: source) { meter.update($0) }
     }
 
     private func makeLog(_ point: BackupRestorePlan, in directory: String) throws {
@@ -129,6 +118,34 @@ package struct ClusterRestore {
         guard log.durable == point.end else {
             throw BackupError("the log of the backup ends at \(log.durable), before \(point.end)")
         }
+    }
+}
+
+/// Reports every few seconds how much data is restored.
+struct RestoreProgressMeter {
+    let totalBytes: UInt64
+    let report: (String) -> Void
+    var reportedAt: ContinuousClock.Instant = .now
+
+    mutating func update(_ bytes: UInt64) {
+        guard ContinuousClock.now - reportedAt > .seconds(2) else { return }
+        reportedAt = .now
+        report("\(bytes >> 20) of \(max(bytes, totalBytes) >> 20) MB")
+    }
+}
+
+extension BackupCatalog {
+    /// The scheduled events that were disabled at `point`. If that is unknown, warns and returns nil, because it must
+    /// not prevent restoring the data.
+    func disabledEvents(at point: BackupRestorePlan, _ logger: Logger) -> [String]? {
+        var reason = "this backup does not say which ones ran"
+        do {
+            if let names = try disabledEvents().names(at: point.end, era: point.era) { return names }
+        } catch { reason = "their list cannot be read: \(error)" }
+        let advice =
+            "After the start, list them with SHOW EVENTS, and switch on each that should run: ALTER EVENT … ENABLE"
+        logger.warning("scheduled events may stay off, because \(reason). \(advice)")
+        return nil
     }
 }
 

@@ -12,6 +12,8 @@ package enum RestoreTargetPoint: Sendable, Equatable {
     case time(Date)
     /// Restores through this transaction.
     case gtid(GTID)
+    /// Restores what a snapshot of a live database holds, which was taken at that time.
+    case snapshot(GTIDPosition, at: Date)
 
     package init(to: String?, gtid: String?) throws(CLIError) {
         switch (to, gtid) {

@@ -6,6 +6,9 @@ import MariaDBServer
 import Platform
 
 package enum RestoredServerConnector {
+    /// How long the server may fail at one transaction. Its agent repairs some errors in that time.
+    private static let applierErrorLimit: Duration = .seconds(30)
+
     /// Waits until the server has applied the whole log, which it shows by becoming writable.
     ///
     /// - Parameter check: Throws to stop waiting.
@@ -14,6 +17,7 @@ package enum RestoredServerConnector {
         _ paths: MariaDBPaths, check: () throws -> Void = {}, _ progress: (String) -> Void = { _ in }
     ) async throws -> SQLSession {
         var reportedAt = ContinuousClock.now
+        var failing: (position: String?, since: ContinuousClock.Instant)?
         while true {
             try check()
             // The login fails while the server is starting.
@@ -21,7 +25,18 @@ package enum RestoredServerConnector {
                 let row = try? session.query("SELECT \(SQLSession.isReadOnly), @@gtid_slave_pos").rows.first
             {
                 if row.first == "0" { return session }
+                let error = (try? session.query("SHOW ALL SLAVES STATUS"))?.dictionaries.first?["Last_SQL_Error"] ?? ""
                 session.close()
+                if failing?.position != row[1] { failing = nil }
+                if !error.isEmpty {
+                    let since = failing?.since ?? .now
+                    failing = (row[1], since)
+                    guard ContinuousClock.now - since < applierErrorLimit else {
+                        throw CLIError(
+                            "the log cannot be applied to the backup after '\(row[1] ?? "")': \(error). Restore an earlier moment. "
+                                + "Then run `wolfscale verify` and `wolfscale backup now`")
+                    }
+                }
                 if let position = row.last ?? nil, !position.isEmpty, ContinuousClock.now - reportedAt > .seconds(5) {
                     reportedAt = .now
                     progress(position)
@@ -41,7 +56,8 @@ extension ScratchRestoreServer {
         _ point: BackupRestorePlan, from catalog: BackupCatalog, of live: Configuration,
         _ progress: @escaping (String) -> Void
     ) async throws -> SQLSession {
-        let values = try Configuration.scratchValues(folder, live.database.serverOptions)
+        let values = try Configuration.scratchValues(
+            folder, point.copy.serverOptions(adding: live.database.serverOptions))
         let logger = Logger(label: "wolfscale")
         progress("unpacking the copy \(point.copy.id)")
         try ClusterRestore(catalog: catalog, configuration: Configuration(values), logger: logger, progress: progress)

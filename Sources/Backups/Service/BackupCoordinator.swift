@@ -17,6 +17,8 @@ package final class BackupCoordinator: NodeComponent {
     /// The member to which this node has assigned the backups; nil unless this node leads.
     private var chosen: NodeNumber?
     private var assigneeSeenAt: ClusterCore.Instant
+    /// Until when the leader leaves the backups with this member, even if they lose contact.
+    private var assignedUntil: ClusterCore.Instant = .zero
     /// A pending `backup now` request. It lasts until the newest backup is no longer `after`.
     private var request: (id: Int64, after: String?)?
 
@@ -35,7 +37,11 @@ package final class BackupCoordinator: NodeComponent {
         return leader == identity.number ? chosen : cluster.recentReport(of: leader)?.backupKeeper
     }
 
-    var isAssignedHere: Bool { assignee == identity.number && !cluster.isStopping }
+    /// A standby site keeps its assignment through a short outage of the link, which must not cancel a backup.
+    var isAssignedHere: Bool {
+        guard !cluster.isStopping else { return false }
+        return assignee.map { $0 == identity.number } ?? (cluster.isInBridge && clock.now < assignedUntil)
+    }
 
     /// The backup status that the assigned member reports.
     package var status: BackupStatus? { own?.report ?? assignee.flatMap { cluster.recentReport(of: $0)?.backup } }
@@ -56,6 +62,7 @@ package final class BackupCoordinator: NodeComponent {
     }
 
     package func runPeriodicTasks() {
+        if let assignee { assignedUntil = assignee == identity.number ? clock.now + Self.reassignmentDelay : .zero }
         own?.reconcile()
         lastKnown = status ?? lastKnown
         lastKnown?.copyingMB = nil

@@ -29,8 +29,8 @@ package final class BackupService: NodeComponent {
     /// The open destination. Setting it to nil makes the scheduler read the destination again.
     private var catalog: BackupCatalog?
     private var catalogExpiry = ClusterCore.Instant.zero
-    /// The id of the newest base backup that the archived log continues; nil if a new one is needed.
-    private var newest: String?
+    /// The newest base backup that the archived log continues; nil if a new one is needed.
+    private var newest: BaseBackupMetadata?
     /// The `backup now` requests that the last base backup has served.
     private var servedRequests: Set<Int64> = []
 
@@ -82,6 +82,11 @@ package final class BackupService: NodeComponent {
             (catalog, newest, status) = (nil, nil, BackupStatus())
             return
         }
+        if archiver.era != archiver.currentEra {
+            baseBackup.abandon()
+            archiver.job.postpone(by: .zero)
+            (self.catalog, archiver.archivedEvents) = (nil, nil)
+        }
         let catalog = try await openCatalog()
         if archiver.job.isDue {
             archiver.job.postpone(by: .seconds(configuration.backup.logIntervalSeconds))
@@ -90,20 +95,32 @@ package final class BackupService: NodeComponent {
             await archiver.job.waitUntilFinished()
             guard archiver.job.state == .finished else { return }
         }
-        guard !baseBackup.job.isRunning else { return }
+        guard !baseBackup.job.isRunning, database.isFitForBackup else { return }
         let isRequested = !coordinator.requests.isSubset(of: servedRequests)
         if isRequested {
             // `backup now` skips the backoff. It polls the status, where it must not find an old failure.
             (servedRequests, status.failure) = (coordinator.requests, nil)
             baseBackup.job.skipBackoff()
         }
-        if isRequested || schedule.isDue(last: newest.flatMap(BaseBackupMetadata.time), now: clock.date) {
+        if isRequested || isBaseBackupDue {
             baseBackup.job.startIfDue({ try await self.takeBaseBackup(into: catalog) }, onFailure: failed)
         }
-        // A trial restore would slow down the primary, so it runs there only if there is no other database.
-        if !baseBackup.job.isRunning, !database.isPrimary || cluster.isOnlyDatabase {
+        // A trial restore would slow down the primary, so it runs there only if there is no other database. A
+        // bridge's agent usually has a host of its own, and may be the only one with a destination.
+        if !baseBackup.job.isRunning, !database.isPrimary || cluster.isOnlyDatabase || cluster.isInBridge {
             trial.startIfDue { self.catalog = nil }
         }
+    }
+
+    /// A base backup is due on schedule, and when the last one and the log no longer add up to the database.
+    private var isBaseBackupDue: Bool {
+        guard let newest, archiver.timeline?.gaps.last ?? .zero <= newest.position.lsn else { return true }
+        if case .logical(let source) = database.backupMethod, newest.node == identity.nodeID,
+            newest.logical?.unloggedWrites != source.unloggedWrites
+        {
+            return true
+        }
+        return schedule.isDue(last: BaseBackupMetadata.time(of: newest.id), now: clock.date)
     }
 
     private func openCatalog() async throws -> BackupCatalog {
@@ -115,7 +132,7 @@ package final class BackupService: NodeComponent {
         keys.update()
         let (ring, policy, configuration) = (keys.ring, keys.policy, configuration)
         let owner = BackupCatalog.OwningCluster(id: identity.clusterID, name: identity.clusterName)
-        let (era, state, isRequested) = (cluster.term.era, history.store, !coordinator.requests.isEmpty)
+        let (state, isRequested) = (history.store, !coordinator.requests.isEmpty)
         let (opened, inventory, intervals, lastTrial) = try await BlockingThread.run("backup") {
             let destination = configuration.backup.destination.flatMap { $0.hasPrefix("s3://") ? nil : $0 }
             let folder = destination.map { [UInt8]($0.utf8) }
@@ -129,18 +146,18 @@ package final class BackupService: NodeComponent {
             let intervals = try RestorableInterval.all(inventory, in: catalog)
             return (catalog, inventory, intervals, try ifReadable(catalog.lastTrial))
         }
-        let present = inventory.copies.filter { $0.era == era && !inventory.incomplete.contains($0.id) }
-        let pieces = inventory.log.filter { $0.era == era }
+        archiver.resume(inventory, orAfter: baseBackup.start)
+        let era = archiver.era
         status.key = opened.currentKey?.description
         status.warnings = inventory.unreadable.max { $0.key < $1.key }.map { ["a backup cannot be read: \($0.value)"] }
-        newest = present.last?.id
-        status.lastCopy = newest
-        let interval = intervals.last { $0.chain.copies[0].era == era }
-        (status.restorableSince, status.restorableUntil) = (interval?.sinceText, interval?.untilText)
-        trial.candidate = interval.flatMap { $0.chain.copies.last }.map { ($0, lastTrial?.at) }
+        newest = inventory.copies.last { $0.era == era && !inventory.incomplete.contains($0.id) }
+        status.lastCopy = newest?.id
+        let usable = inventory.usable.last { $0.era == era }
+        let window = usable.flatMap { copy in RecoveryWindow.all(intervals).last { $0.copies.contains(copy.id) } }
+        status.restorableSince = window?.since.formatted(.iso8601)
+        status.restorableUntil = window?.until.formatted(.iso8601)
+        trial.candidate = usable.map { ($0, lastTrial?.at) }
         status.provenAt = lastTrial?.at.formatted(.iso8601)
-        let end = ArchivedLogRange.continuation(of: pieces, from: present.map(\.position.lsn), log: cluster.log.first)
-        archiver.archivedThrough = end ?? baseBackup.start
         catalog = opened
         catalogExpiry = clock.now + Self.catalogLifetime
         return opened
@@ -153,7 +170,10 @@ package final class BackupService: NodeComponent {
             if let time = end.time, status.restorableSince != nil {
                 status.restorableUntil = max(status.restorableUntil ?? "", time.formatted(.iso8601))
             }
-            (status.loggedThrough, status.loggedAt) = (end.lsn, now.formatted(.iso8601))
+            // On a bridge, the first restorable moment comes a little after the first base backup.
+            if newest?.logical != nil, status.restorableSince == nil { catalogExpiry = .zero }
+            let loggedAt = cluster.isInBridge ? end.time : now
+            (status.loggedThrough, status.loggedAt) = (end.lsn, loggedAt?.formatted(.iso8601))
             // The failure of a base backup stays in the status although the log is being archived.
             if !baseBackup.job.isRunning { status.failure = baseBackup.job.failure }
         } catch WALError.purged {
@@ -167,7 +187,7 @@ package final class BackupService: NodeComponent {
     private func takeBaseBackup(into catalog: BackupCatalog) async throws {
         let record = try await baseBackup.run(catalog, of: database, retryingFor: schedule.interval)
         servedRequests = coordinator.requests
-        (newest, status.lastCopy, status.failure) = (record.id, record.id, nil)
+        (newest, status.lastCopy, status.failure) = (record, record.id, nil)
         // Reading the destination again finds the restorable interval of the new backup.
         self.catalog = nil
         archiver.archivedEvents = nil

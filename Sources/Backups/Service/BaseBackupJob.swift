@@ -26,6 +26,7 @@ final class BaseBackupJob: NodeComponent {
     private var retry: BackupStoreRetry?
     private var pruneFailure: String?
 
+    private nonisolated static let spoolChunkBytes: Int = 1 << 20
     private static let backoff = Backoff(from: .seconds(60), upTo: .seconds(3_600))
     /// How long an unspooled backup waits for an unreachable destination. `mariadb-backup` waits too, and may hold a lock.
     private static let unspooledRetryLimit = Duration.seconds(300)
@@ -69,36 +70,21 @@ final class BaseBackupJob: NodeComponent {
         self.start = start
         if archiver.archivedThrough == nil { archiver.archivedThrough = start }
         logger.notice("copying the database to the backup destination", metadata: ["id": "\(id)"])
-        let isSpooled = (try? await hasSpaceForSpool()) ?? false
-        let donor: BlockingFileDescriptor
-        switch database.openBackupCopy(isSpooled: isSpooled) {
-        case .socket(let number): donor = BlockingFileDescriptor(number)
-        case .refused(let reason): throw BackupError(reason)
-        }
-        let retry = BackupStoreRetry(for: isSpooled ? limit : Self.unspooledRetryLimit)
-        self.retry = retry
-        let size = try await withTaskCancellationHandler {
-            try await BlockingThread.run("backup") {
-                defer { donor.close() }
-                try donor.write(try PhysicalCopyRequest(through: committed).message())
-                return try catalog.copy(id).receive(from: donor, retry: retry) {
-                    self.storedBytes.store($0.storedBytes, ordering: .relaxed)
-                }
+        let copy: StoredCopy =
+            switch database.backupMethod {
+            case .physical(let source):
+                try await copyFiles(of: source, containing: committed, to: catalog.copy(id), retryingFor: limit)
+            case .logical(let source):
+                try await copyRows(of: source, containing: start, to: catalog.copy(id), retryingFor: limit)
             }
-        } onCancel: {
-            retry.cancel()
-            donor.shutDown()
-        }
         // A base backup is restorable only with the log that was written while it was taken.
-        let end = cluster.committed
-        try await archiver.flush(through: end)
-        let (endState, endTime) = try await threads.runIfActive {
-            (try log.state(through: end), end < log.first ? nil : try log.read(from: end, bytesMax: 1).first?.time)
-        }
+        try await archiver.flush(through: copy.end.lsn)
         let record = BaseBackupMetadata(
-            id: id, position: RaftLogPosition(lsn: start, term: term), state: state, end: end, endState: endState,
-            finishedAt: clock.date, endTime: endTime, dataBytes: size.dataBytes, storedBytes: size.storedBytes,
-            parts: size.parts, version: database.versionText ?? "", node: identity.nodeID)
+            id: id, position: RaftLogPosition(lsn: start, term: term), state: state, end: copy.end.lsn,
+            endState: copy.end.state, finishedAt: clock.date, endTime: copy.end.time, dataBytes: copy.size.dataBytes,
+            storedBytes: copy.size.storedBytes, parts: copy.size.parts, version: copy.version, node: identity.nodeID,
+            logical: copy.logical)
+        let retry = beginRetrying(for: limit)
         try await withTaskCancellationHandler {
             try await BlockingThread.run("backup") { try catalog.finish(record, retry: retry) }
         } onCancel: {
@@ -106,6 +92,84 @@ final class BaseBackupJob: NodeComponent {
         }
         await prune(catalog, current: id)
         return record
+    }
+
+    private func copyFiles(
+        of source: any PhysicalBackupSource, containing lsn: LSN, to stored: StoredBaseBackup,
+        retryingFor limit: Duration
+    ) async throws -> StoredCopy {
+        let isSpooled = (try? await hasSpaceForSpool()) ?? false
+        let donor: BlockingFileDescriptor
+        switch source.openBackupCopy(isSpooled: isSpooled) {
+        case .socket(let number): donor = BlockingFileDescriptor(number)
+        case .refused(let reason): throw BackupError(reason)
+        }
+        let retry = beginRetrying(for: isSpooled ? limit : Self.unspooledRetryLimit)
+        let size = try await withTaskCancellationHandler {
+            try await BlockingThread.run("backup") {
+                defer { donor.close() }
+                try donor.write(try PhysicalCopyRequest(through: lsn).message())
+                return try stored.receive(from: donor, retry: retry, progress: self.report)
+            }
+        } onCancel: {
+            retry.cancel()
+            donor.shutDown()
+        }
+        let end = try await readLog { [committed = cluster.committed] in try LogPoint(committed, in: $0) }
+        return StoredCopy(size: size, end: end, version: source.versionText ?? "")
+    }
+
+    /// Reads the snapshot into a spool file at the server's pace, so that a slow destination does not keep it open.
+    private func copyRows(
+        of source: any LogicalBackupSource, containing lsn: LSN, to stored: StoredBaseBackup,
+        retryingFor limit: Duration
+    ) async throws -> StoredCopy {
+        let (unloggedWrites, directory) = (source.unloggedWrites, configuration.node.dataDirectory)
+        let snapshot = try await source.openSnapshot(containing: lsn)
+        defer { snapshot.close() }
+        var end = try await readLog { try LogPoint(snapshot.lsn, in: $0) }
+        end.time = end.time ?? clock.date
+        let spool = try await BlockingThread.run("backup") {
+            try TransferSpoolFile(in: directory, unsentBytesMax: DiskSpace(of: directory).availableBytes / 2)
+        }
+        let retry = beginRetrying(for: limit)
+        @Sendable func abort() {
+            retry.cancel()
+            spool.close()
+            snapshot.close()
+        }
+        var size = try await withTaskCancellationHandler {
+            async let dumped: Void = BlockingThread.run("backup-dump") {
+                defer { spool.complete() }
+                try snapshot.dump(spool.append)
+            }
+            let size = try await BlockingThread.run("backup") {
+                defer { abort() }
+                return try stored.write(retry: retry, progress: self.report) { append in
+                    _ = try spool.stream(from: 0, chunkBytes: Self.spoolChunkBytes, append)
+                }
+            }
+            try await dumped
+            return size
+        } onCancel: {
+            abort()
+        }
+        size.dataBytes = snapshot.dataBytes
+        return StoredCopy(
+            size: size, end: end, version: snapshot.settings["version"] ?? "",
+            logical: .init(
+                settings: snapshot.settings, unloggedWrites: unloggedWrites,
+                lastTransaction: end.lastTransaction?.description))
+    }
+
+    private func beginRetrying(for limit: Duration) -> BackupStoreRetry {
+        let retry = BackupStoreRetry(for: limit)
+        self.retry = retry
+        return retry
+    }
+
+    private nonisolated func report(_ size: StoredBaseBackup.Size) {
+        storedBytes.store(size.storedBytes, ordering: .relaxed)
     }
 
     /// Deletes old backups. A failure to do so is reported, but never stops new backups.
@@ -126,5 +190,30 @@ final class BaseBackupJob: NodeComponent {
         return try await BlockingThread.run("backup") {
             try DiskSpace(of: paths.run).fitsSecondDatabase(ofBytes: DirectorySize.bytes(of: paths.data))
         }
+    }
+}
+
+/// A base backup whose data is stored, and whose record is not.
+private struct StoredCopy {
+    var size: StoredBaseBackup.Size
+    /// The last entry that the copy may hold.
+    var end: LogPoint
+    var version: String
+    var logical: BaseBackupMetadata.Logical?
+}
+
+/// What a backup's record says about one entry of the log.
+private struct LogPoint: Sendable {
+    let lsn: LSN
+    let state: GTIDState
+    var time: Date?
+    let lastTransaction: GTID?
+
+    init(_ lsn: LSN, in log: Log) throws {
+        self.lsn = lsn
+        state = try log.state(through: lsn)
+        time = lsn < log.first ? nil : try log.headers(from: lsn, limit: 1).first?.time
+        let located = try state.position.gtids.compactMap { gtid in try log.locate(gtid).map { (lsn: $0, gtid: gtid) } }
+        lastTransaction = located.max { $0.lsn < $1.lsn }?.gtid
     }
 }

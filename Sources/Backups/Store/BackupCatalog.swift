@@ -13,6 +13,7 @@ import Platform
 ///     log/ERA-FIRST-LAST  batches of the log
 ///     stored              ``ArchivedLogEnd``
 ///     events              ``DisabledSQLEventHistory``
+///     timelines           ``BackupTimeline`` of each era, on a bridge
 ///     proof               ``TrialRestoreRecord``
 package struct BackupCatalog: Sendable {
     struct OwningCluster: Codable, Sendable, Equatable {
@@ -30,8 +31,9 @@ package struct BackupCatalog: Sendable {
     static let endName = "stored"
     static let eventsName = "events"
     static let trialName = "proof"
+    static let timelinesName: String = "timelines"
     /// The objects that are overwritten instead of pruned.
-    static let metadataNames = [endName, eventsName, trialName]
+    static let metadataNames = [endName, eventsName, trialName, timelinesName]
 
     static func recordName(_ id: String) -> String { "copies/\(id)/record" }
 
@@ -115,6 +117,16 @@ package struct BackupCatalog: Sendable {
     func put(_ trial: TrialRestoreRecord) throws { try save(trial, as: Self.trialName) }
     func lastTrial() throws -> TrialRestoreRecord? { try load(Self.trialName) }
 
+    /// Unreadable timelines count as none: a restore by GTID still works, and the archiver writes them again.
+    func timelines() throws -> [BackupTimeline] { try ifReadable { try load(Self.timelinesName) } ?? [] }
+
+    /// Stores the timeline of one era, and keeps those from `oldestEra` on. After a forced failover, the old primary
+    /// site may still be writing its own.
+    func put(_ timeline: BackupTimeline, oldestEra: UInt64) throws {
+        let others = try timelines().filter { $0.era != timeline.era && $0.era >= oldestEra }
+        try save(others + [timeline], as: Self.timelinesName)
+    }
+
     func disabledEvents() throws -> DisabledSQLEventHistory { try load(Self.eventsName) ?? DisabledSQLEventHistory() }
 
     func record(_ change: DisabledSQLEventHistory.Change) throws {
@@ -162,73 +174,5 @@ extension Configuration {
         let client = try S3Client(destination, environment: ProcessInfo.processInfo.environment)
         guard let versionsUntil else { return try BackupCatalog(S3BackupStore(client: client), keys: keys.all) }
         return try BackupCatalog(S3PointInTimeView(client: client, cutoff: versionsUntil), keys: keys.all)
-    }
-}
-
-/// The data of one base backup: the donor's stream of ``PhysicalCopyMessage``s, split into numbered objects.
-struct StoredBaseBackup {
-    struct Size: Sendable, Equatable {
-        var dataBytes: UInt64 = 0
-        var storedBytes: UInt64 = 0
-        var parts = 0
-    }
-
-    let store: any BackupStore
-    let folder: String
-    private static let partBytes = 16 << 20
-
-    func name(_ part: Int) -> String { folder + String(format: "%06ld", part) }
-
-    /// Stores the donor's stream. Blocks for minutes or hours.
-    func receive(from source: any BlockingByteReader, retry: BackupStoreRetry, progress: (Size) -> Void) throws -> Size
-    {
-        var size = Size()
-        var part: [UInt8] = []
-        func flush() throws {
-            size.parts += 1
-            size.storedBytes += UInt64(part.count)
-            try retry.run { try store.put(name(size.parts), part) }
-            part.removeAll(keepingCapacity: true)
-            progress(size)
-        }
-        while true {
-            let header = try source.read(exactly: PhysicalCopyCodec.headerBytes)
-            guard !header.isEmpty else { throw BackupError("the copy was interrupted, and will be restarted") }
-            let payload = try source.read(exactly: try PhysicalCopyCodec.payloadLength(header))
-            part += header
-            part += payload
-            if PhysicalCopyCodec.isData(header) {
-                if part.count >= Self.partBytes { try flush() }
-                continue
-            }
-            switch try PhysicalCopyCodec.decode(header, payload) {
-            case .begin(let beginning): size.dataBytes = beginning.dataBytes
-            case .end:
-                try flush()
-                return size
-            case .failed(let reason): throw BackupError("the database could not be copied: \(reason)")
-            case .request, .data: throw BackupError("the donor sent an unexpected message")
-            }
-        }
-    }
-
-    /// Reads the stored stream back, for ``PhysicalCopyReceiver``.
-    func source(parts: Int) -> any BlockingByteReader { PartReader(names: (1...max(1, parts)).map(name), store: store) }
-
-    private final class PartReader: BlockingByteReader {
-        private var names: ArraySlice<String>
-        private let store: any BackupStore
-        private var bytes: ArraySlice<UInt8> = []
-
-        init(names: [String], store: any BackupStore) {
-            self.names = names[...]
-            self.store = store
-        }
-
-        func read(exactly count: Int) throws -> [UInt8] {
-            while bytes.count < count, let name = names.popFirst() { bytes += try store.get(name) }
-            defer { bytes = bytes.dropFirst(count) }
-            return Array(bytes.prefix(count))
-        }
     }
 }

@@ -9,16 +9,41 @@ package struct BackupChain: Sendable, Equatable {
     /// The log after the first copy. Each piece ends later than the one before it.
     var pieces: [ArchivedLogRange]
     var end: LSN
+    /// The era in which the chain ends.
+    var era: UInt64
+}
 
-    /// Groups base backups, given oldest first, into chains. A backup that lacks the log written while it was taken
-    /// belongs to none.
-    static func find(_ copies: [BaseBackupMetadata], _ log: [ArchivedLogRange]) -> [BackupChain] {
+/// The base backups and the archived log of one era, including those that it inherits from earlier eras.
+struct BackupLineage {
+    let era: UInt64
+    /// The oldest first.
+    private(set) var copies: [BaseBackupMetadata]
+    private(set) var log: [ArchivedLogRange]
+    private var gaps: [LSN]
+
+    init(era: UInt64, _ copies: [BaseBackupMetadata], _ log: [ArchivedLogRange], _ timelines: [BackupTimeline] = []) {
+        let timeline = timelines.first { $0.era == era }
+        self.era = era
+        (self.copies, self.log) = (copies.filter { $0.era == era }, log.filter { $0.era == era })
+        gaps = timeline?.gaps ?? []
+        guard let fork = timeline?.parent, fork.era < era else { return }
+        let parent = BackupLineage(era: fork.era, copies, log, timelines)
+        self.copies = parent.copies.filter { $0.end <= fork.lsn } + self.copies
+        self.log += parent.log.compactMap { $0.truncated(after: fork.lsn) }
+        gaps += parent.gaps.filter { $0 <= fork.lsn }
+    }
+
+    /// Groups the base backups into chains. A backup that lacks the log written while it was taken belongs to none.
+    var chains: [BackupChain] {
         var chains: [BackupChain] = []
         for copy in copies {
-            let own = log.filter { $0.era == copy.era && $0.last > copy.position.lsn }
+            var own = log.filter { $0.last > copy.position.lsn }
+            if let gap = gaps.filter({ $0 > copy.position.lsn }).min() {
+                own = own.compactMap { $0.truncated(after: gap.previous) }
+            }
             let end = ArchivedLogRange.end(of: own, from: copy.position.lsn)
             guard end >= copy.end else { continue }
-            if let last = chains.last, last.end == end, last.copies[0].era == copy.era {
+            if chains.last?.end == end {
                 chains[chains.count - 1].copies.append(copy)
             } else {
                 var pieces: [ArchivedLogRange] = []
@@ -26,7 +51,7 @@ package struct BackupChain: Sendable, Equatable {
                 for piece in own.sorted() where piece.first <= end && piece.last > pieces.last?.last ?? .zero {
                     pieces.append(piece)
                 }
-                chains.append(BackupChain(copies: [copy], pieces: pieces, end: end))
+                chains.append(BackupChain(copies: [copy], pieces: pieces, end: end, era: era))
             }
         }
         return chains
@@ -38,12 +63,22 @@ struct ArchivedLogRange: Sendable, Equatable, Comparable {
     var era: UInt64
     var first: LSN
     var last: LSN
+    /// The last entry of the object, if only a part of it is used.
+    var storedLast: LSN?
 }
 
 extension ArchivedLogRange {
     static let folder = "log/"
 
-    var name: String { Self.folder + String(format: "%llu-%020llu-%020llu", era, first.rawValue, last.rawValue) }
+    var name: String {
+        Self.folder + String(format: "%llu-%020llu-%020llu", era, first.rawValue, (storedLast ?? last).rawValue)
+    }
+
+    /// This piece without the entries after `lsn`; nil if none remain.
+    func truncated(after lsn: LSN) -> ArchivedLogRange? {
+        if last <= lsn { return self }
+        return first > lsn ? nil : ArchivedLogRange(era: era, first: first, last: lsn, storedLast: storedLast ?? last)
+    }
 
     init?(name: String) {
         let parts = name.dropFirst(Self.folder.count).split(separator: "-")
@@ -54,7 +89,7 @@ extension ArchivedLogRange {
     }
 
     static func < (a: ArchivedLogRange, b: ArchivedLogRange) -> Bool {
-        (a.era, a.first, a.last) < (b.era, b.first, b.last)
+        (a.first, a.last, a.era) < (b.first, b.last, b.era)
     }
 
     /// How far the pieces reach from `start` on without a gap. Pieces may overlap, when two members wrote them.

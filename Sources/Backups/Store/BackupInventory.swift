@@ -13,13 +13,26 @@ package struct BackupInventory: Sendable {
     var unfinished: [String] = []
     var log: [ArchivedLogRange] = []
     var storedEnd: ArchivedLogEnd?
+    var timelines: [BackupTimeline] = []
+
+    /// The chains of all eras, the oldest first. A copy from before a bridge's forced failover is in several.
+    var chains: [BackupChain] {
+        Set(copies.map(\.era) + timelines.map(\.era)).sorted().flatMap { lineage(of: $0).chains }
+    }
 
     /// The copies that have all their parts and their log.
-    var chains: [BackupChain] { BackupChain.find(copies.filter { !incomplete.contains($0.id) }, log) }
+    var usable: [BaseBackupMetadata] {
+        let ids = Set(chains.flatMap(\.copies).map(\.id))
+        return copies.filter { ids.contains($0.id) }
+    }
+
+    func lineage(of era: UInt64) -> BackupLineage {
+        BackupLineage(era: era, copies.filter { !incomplete.contains($0.id) }, log, timelines)
+    }
 
     /// Why a copy cannot be restored, by its id.
     package var unusable: [String: String] {
-        let usable = Set(chains.flatMap(\.copies).map(\.id))
+        let usable = Set(usable.map(\.id))
         return copies.filter { !usable.contains($0.id) }.reduce(into: unreadable) { reasons, copy in
             reasons[copy.id] = "a part of \(incomplete.contains(copy.id) ? "its data" : "the log") is missing"
         }
@@ -61,6 +74,7 @@ extension BackupCatalog {
         // Backups are ordered by log position, because their ids come from the members' clocks, which may be wrong.
         inventory.copies.sort { ($0.era, $0.position.lsn, $0.id) < ($1.era, $1.position.lsn, $1.id) }
         inventory.log = try store.list(ArchivedLogRange.folder).compactMap { ArchivedLogRange(name: $0) }.sorted()
+        if inventory.copies.contains(where: { $0.logical != nil }) { inventory.timelines = try timelines() }
         return inventory
     }
 
@@ -76,7 +90,7 @@ extension BackupCatalog {
         let inventory = try inventory()
         for id in inventory.unfinished where try id < current && !store.has(Self.recordName(id)) { try delete(id) }
 
-        let kept = inventory.chains.flatMap(\.copies).suffix(keep)
+        let kept = inventory.usable.suffix(keep)
         guard kept.count == keep, let oldest = kept.first else { return }
         for copy in inventory.copies.prefix(while: { $0.id != oldest.id }) { try delete(copy.id) }
         let replaced = inventory.unreadable.keys.filter { id in kept.allSatisfy { id < $0.id } }
@@ -97,7 +111,7 @@ extension BackupCatalog {
         guard (inventory.copies.map(\.id) + inventory.unreadable.keys + inventory.unfinished).contains(id) else {
             throw BackupError("there is no backup `\(id)`; see `wolfscale backup list`")
         }
-        let hasOther = inventory.chains.flatMap(\.copies).contains { $0.id != id }
+        let hasOther = inventory.usable.contains { $0.id != id }
         guard evenTheLast || hasOther || inventory.unfinished.contains(id) else {
             throw BackupError(
                 "\(id) is the only backup, or no other can be restored. Run `wolfscale backup now` first, or add --yes")

@@ -23,19 +23,31 @@ package struct BaseBackupMetadata: Codable, Sendable, Equatable {
     package var version: String
     /// The id of the member that took the backup.
     package var node: String
+    /// Nil for a copy of the server's files.
+    var logical: Logical?
+
+    /// The details of a backup that was read by SQL. It holds exactly the log through ``BaseBackupMetadata/end``.
+    struct Logical: Codable, Sendable, Equatable {
+        var settings: [String: String]
+        /// The source's ``LogicalBackupSource/unloggedWrites``.
+        var unloggedWrites: String
+        /// The backup's last transaction; nil if unknown. ``BaseBackupMetadata/endState`` has one for each site.
+        var lastTransaction: String?
+    }
+
+    func ends(with gtid: GTID) -> Bool {
+        logical.map { $0.lastTransaction == gtid.description } ?? (endState.position[gtid.domain] == gtid)
+    }
 
     /// A forced recovery starts a new era, in which the log diverges and a new base backup is taken. A backup can be
-    /// continued only with the log of its own era.
+    /// continued only with the log of its own era, or of a ``BackupTimeline`` that forks from it later.
     var era: UInt64 { position.term.era }
 
     /// The earliest time that can be restored from this backup. Its content at times before it finished is unknown.
-    var sinceTime: Date {
+    package var sinceTime: Date {
         // Rounded up, because administrators give restore targets in whole seconds.
         Date(timeIntervalSince1970: (endTime ?? finishedAt.addingTimeInterval(1)).timeIntervalSince1970.rounded(.up))
     }
-
-    /// The earliest restorable time, in the format of `--to`.
-    package var since: String { sinceTime.formatted(.iso8601) }
 
     static func id(at time: Date) -> String { format.string(from: time) }
     package static func time(of id: String) -> Date? { format.date(from: id) }

@@ -59,17 +59,19 @@ struct BackupCommand: AsyncParsableCommand {
         func run() throws {
             let catalog = try options.load().openBackups(versionsUntil: versions.cutoff())
             let inventory = try catalog.inventory()
-            let (copies, intervals) = (inventory.copies, try RestorableInterval.all(inventory, in: catalog))
+            let (copies, windows) = (
+                inventory.copies, RecoveryWindow.all(try RestorableInterval.all(inventory, in: catalog))
+            )
             defer {
                 for (id, reason) in inventory.unusable.sorted(by: <) {
                     let text = "The backup \(id) cannot be restored: \(reason)"
                     json ? printError(text) : print(text)
                 }
             }
-            let usable = intervals.flatMap { interval in interval.chain.copies.map { ($0.id, interval) } }
             if json {
                 for copy in copies {
-                    try ListedBackup(copy, usable.first { $0.0 == copy.id }?.1).printAsJSON(keys: .convertToSnakeCase)
+                    try ListedBackup(copy, windows.last { $0.copies.contains(copy.id) }).printAsJSON(
+                        keys: .convertToSnakeCase)
                 }
                 return
             }
@@ -83,10 +85,14 @@ struct BackupCommand: AsyncParsableCommand {
                 ])
             }
             print(table.render())
-            for (index, interval) in intervals.reversed().enumerated() {
-                let moments =
-                    "\(RestoreTimeFormat.show(interval.since)) until \(RestoreTimeFormat.show(interval.until))"
+            for (index, window) in windows.reversed().enumerated() {
+                let moments = "\(RestoreTimeFormat.show(window.since)) until \(RestoreTimeFormat.show(window.until))"
                 print(index == 0 ? "\nYou can restore any moment since \(moments)" : "and any since \(moments)")
+                for (after, before) in window.excluded {
+                    print(
+                        "  only by --to-gtid between \(RestoreTimeFormat.show(after)) and \(RestoreTimeFormat.show(before))"
+                    )
+                }
             }
         }
     }
@@ -96,11 +102,17 @@ struct BackupCommand: AsyncParsableCommand {
         var id, since, version, node: String
         /// The latest point in time that can be restored from this backup; nil if there is none.
         var until: String?
+        /// The times between `since` and `until` that can be restored only by GTID.
+        var excluded: [[String: String]]
         var dataBytes, storedBytes: UInt64
 
-        init(_ copy: BaseBackupMetadata, _ interval: RestorableInterval?) {
-            until = interval?.until.formatted(.iso8601)
-            (id, since, version, node) = (copy.id, copy.since, copy.version, copy.node)
+        init(_ copy: BaseBackupMetadata, _ window: RecoveryWindow?) {
+            let start = max(copy.sinceTime, window?.since ?? .distantPast)
+            (since, until) = (start.formatted(.iso8601), window?.until.formatted(.iso8601))
+            excluded = (window?.excluded ?? []).filter { $0.before > start }.map {
+                ["after": $0.after.formatted(.iso8601), "before": $0.before.formatted(.iso8601)]
+            }
+            (id, version, node) = (copy.id, copy.version, copy.node)
             (dataBytes, storedBytes) = (copy.dataBytes, copy.storedBytes)
         }
     }

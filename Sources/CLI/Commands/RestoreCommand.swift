@@ -16,7 +16,8 @@ struct RestoreCommand: AsyncParsableCommand {
             never overwritten.
 
             Without them, this makes a new cluster's first node. Start the agent afterwards: its database then applies the log of the backup, up to \
-            the moment that you named. With --inspect the agent runs at once, beside a running cluster, so that you can fetch what \
+            the moment that you named. With the configuration of a Galera bridge, it fills that site's empty cluster instead. \
+            With --inspect the agent runs at once, beside a running cluster, so that you can fetch what \
             was lost; Ctrl-C ends it.
             """)
 
@@ -37,7 +38,7 @@ struct RestoreCommand: AsyncParsableCommand {
     @OptionGroup var tables: TableRestoreOptions
     @Option(
         help: ArgumentHelp(
-            "Where the new node goes, or the scratch server for --table; node.data_dir or backup.check_dir if not given.",
+            "Where the new node goes, or the scratch server for --table and for Galera; node.data_dir or backup.check_dir if not given.",
             valueName: "directory"))
     var dataDir: PathArgument?
     @Option(help: ArgumentHelp("The key of the backups; backup.encryption_key_file if not given.", valueName: "file"))
@@ -56,6 +57,9 @@ struct RestoreCommand: AsyncParsableCommand {
             let backup = RestoreSourceAndTarget(catalog: try catalog(for: configuration), target: target)
             return try await tables.run(request, backup, configuration, directory: dataDir?.path)
         }
+        if !inspect, case let configuration = try options.load(), configuration.replication.mode == .async {
+            return try await restoreGalera(to: target, configuration)
+        }
         // The scratch server needs the original server options, such as the page size.
         let known = inspect ? try options.loadIfPresent() : nil
         var configuration =
@@ -69,10 +73,14 @@ struct RestoreCommand: AsyncParsableCommand {
         let point: BackupRestorePlan
         do {
             point = try BackupRestorePlan.find(target, in: catalog)
-            let moment = point.time.map { ", written at \(RestoreTimeFormat.show($0))" } ?? ""
-            if !isSilent {
-                printUnbuffered("restoring the copy \(point.copy.id) and the log to entry \(point.end)\(moment)")
+            guard inspect || !point.copy.isLogical else {
+                throw CLIError(
+                    "these are the backups of a Galera cluster. Restore them with the configuration of a bridge, or use --schema or --inspect"
+                )
             }
+            configuration.database.serverOptions = point.copy.serverOptions(
+                adding: configuration.database.serverOptions)
+            if !isSilent { announce(point) }
             let logger = Logger(label: "wolfscale")
             try ClusterRestore(catalog: catalog, configuration: configuration, logger: logger) {
                 if !isSilent { printUnbuffered($0) }
@@ -91,12 +99,39 @@ struct RestoreCommand: AsyncParsableCommand {
         let paths = MariaDBPaths(dataDirectory: configuration.node.dataDirectory)
         printUnbuffered("applying the log")
         let ready = Task {
-            let session = try await RestoredServerConnector.whenComplete(paths)
-            session.close()
+            do { try await RestoredServerConnector.whenComplete(paths).close() } catch let error as CLIError {
+                return printError("\(error)\nThe server has the data up to there: mariadb -S \(paths.socket)")
+            }
             printUnbuffered("everything is there. Ask the server: mariadb -S \(paths.socket)\nCtrl-C ends it")
         }
         defer { ready.cancel() }
         try await runAgent(configuration: configuration, mode: .resume, stopsOnHangup: true)
+    }
+
+    private func restoreGalera(to target: RestoreTargetPoint, _ configuration: Configuration) async throws {
+        StderrLogHandler.bootstrap(level: .warning, format: .text)
+        do {
+            let (restore, catalog) = (try GaleraRestore(configuration), try catalog(for: configuration))
+            let point = try BackupRestorePlan.find(target, in: catalog)
+            if !tables.json { announce(point) }
+            let scratch = try ScratchRestoreServer(in: dataDir?.path ?? configuration.backupCheckDirectory)
+            defer { scratch.remove() }
+            let notes = try await restore.run(to: point, from: catalog, on: scratch) {
+                if !tables.json { printUnbuffered($0) }
+            }
+            for note in notes { printError("not restored: \(note)") }
+            if tables.json { return try ["copy": point.copy.id, "lsn": "\(point.end)"].printAsJSON() }
+            print(
+                "the Galera cluster has the data. Set a new backup.destination, and start the agent: wolfscale-setup --yes"
+            )
+        } catch let error as CLIError { throw error } catch {
+            throw CLIError("nothing was restored: \(error)")
+        }
+    }
+
+    private func announce(_ point: BackupRestorePlan) {
+        let moment = point.time.map { ", written at \(RestoreTimeFormat.show($0))" } ?? ""
+        printUnbuffered("restoring the copy \(point.copy.id) and the log to entry \(point.end)\(moment)")
     }
 
     private func catalog(for configuration: Configuration) throws -> BackupCatalog {

@@ -4,6 +4,7 @@ import Backups
 import ClusterCore
 import Config
 import Foundation
+import Galera
 import MariaDBClient
 import MariaDBWire
 import Platform
@@ -107,9 +108,12 @@ struct TemporarySQLAccount {
         if configuration.proxy.enabled, let address = PeerAddress(configuration.proxy.bindAddress)?.wildcardAsLoopback {
             login.address = .tcp(host: address.host, port: address.port)
             if configuration.proxy.tlsRequired { login.tls = SQLConfiguration.TLS(verifiesServer: false) }
-        } else {
-            let session = try SQLSession(login)
-            defer { session.close() }
+        } else if configuration.replication.mode == .async, let node = try configuration.syncedGaleraNode() {
+            (login.address, login.tls) = (node.address, node.tls)
+        }
+        let session = try await connect(login)
+        defer { session.close() }
+        if !configuration.proxy.enabled {
             guard try session.query("SELECT \(SQLSession.isReadOnly)").scalar == "0" else {
                 throw CLIError(
                     "this host does not lead, and has no proxy. Run the command on the leader's host, or set proxy.enabled = true"
@@ -117,6 +121,23 @@ struct TemporarySQLAccount {
             }
         }
         return TemporarySQLAccount(login: login)
+    }
+
+    /// Logs in as soon as the new account has been replicated to this site.
+    private static func connect(_ login: SQLConfiguration) async throws -> SQLSession {
+        let accessDenied: UInt32 = 1045
+        let deadline = ContinuousClock.now + .seconds(30)
+        while true {
+            do throws(SQLError) { return try SQLSession(login) } catch {
+                guard error.errno == accessDenied else { throw error }
+                guard ContinuousClock.now < deadline else {
+                    throw CLIError(
+                        "the account for the restore has not arrived here (\(error)). Run the command on the leader's host"
+                    )
+                }
+                try await Task.sleep(for: .seconds(1))
+            }
+        }
     }
 
     /// Drops the temporary account. Safe to call from any thread.

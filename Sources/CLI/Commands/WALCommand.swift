@@ -113,7 +113,9 @@ struct WALStatementSearch {
                 guard let gtid = entry.gtid else { continue }
                 for line in ReadableTransactionSummary.lines(of: entry.body) where isMatch(line) {
                     count += 1
-                    show(line, gtid, at: batch.first + index, in: batch, after: previous, json: json)
+                    show(
+                        line, gtid, at: batch.first + index, timeMs: batch.header.appendedMs ?? entry.eventTimeMs,
+                        after: previous, json: json)
                 }
                 previous = gtid
             }
@@ -121,9 +123,8 @@ struct WALStatementSearch {
         if count == 0, !json { print("nothing in this node's log has these words") }
     }
 
-    private func show(_ line: String, _ gtid: GTID, at lsn: LSN, in batch: LogBatch, after previous: GTID?, json: Bool)
-    {
-        let date = batch.header.appendedMs.map { Date(timeIntervalSince1970: Double($0) / 1_000) }
+    private func show(_ line: String, _ gtid: GTID, at lsn: LSN, timeMs: UInt64?, after previous: GTID?, json: Bool) {
+        let date = timeMs.map { Date(timeIntervalSince1970: Double($0) / 1_000) }
         let time = date?.formatted(.iso8601) ?? "?"
         if json {
             let fields = [

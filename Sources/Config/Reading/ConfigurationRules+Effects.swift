@@ -56,7 +56,11 @@ extension ConfigurationRules {
     private typealias Rule = (applies: Bool, prefixes: [String], reason: String)
 
     private static func ignoredPrefixes(_ configuration: Configuration) -> [Rule] {
-        let managed = ["database.server_options", "database.extra_hosts", "database.log_max_size_mb"]
+        var managed = ["database.extra_hosts", "database.log_max_size_mb"]
+        // A bridge starts the scratch servers of its restores with these options.
+        if configuration.replication.mode != .async || configuration.backup.destination == nil {
+            managed.append("database.server_options")
+        }
         let attached = ["database.fence_command", "database.start_command"]
         let server =
             managed + attached + [
@@ -83,7 +87,6 @@ extension ConfigurationRules {
             ),
             (isWitness, server + bridge + ["backup."], "a witness has no database"),
             (!isWitness, ["cluster.site_takeover"], "only a witness uses it"),
-            (isBridge, ["backup."], "a Galera bridge makes no backups"),
             (isBridge, server, "a Galera bridge does not use it"),
             (!isBridge, bridge, "only a Galera bridge uses it"),
             (isBridge, ["database.host", "database.port"], "a Galera bridge finds its nodes by [[galera.endpoint]]"),

@@ -55,6 +55,12 @@ package struct TableCatalogEntry {
     /// A text that changes when the table is altered or replaced.
     package var identity: String { "\(quoted) \(engine) \(createdAt)" }
 
+    /// Whether the table has not been altered, renamed or replaced since it was listed.
+    package func isCurrent(_ session: SQLSession) throws(SQLError) -> Bool {
+        let query = "SELECT CREATE_TIME FROM information_schema.TABLES WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ?"
+        return try session.execute(query, [.string(schema), .string(name)]).scalar ?? "" == createdAt
+    }
+
     /// Lists one schema, sorted by name. Reads only the types and the sizes, which here include the indexes.
     package static func all(in schema: String, _ session: SQLSession) throws(SQLError) -> [TableCatalogEntry] {
         try session.execute(

@@ -20,6 +20,7 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
     let verification: CrossSiteDataCheck
     /// Loads the other site's data.
     let reload: SiteDataReload
+    private lazy var backups: SiteBackupSource = SiteBackupSource(bridge)
     /// Sends this site's data to a site that reloads.
     private lazy var copies = SiteCopyServer(bridge) { [weak self] in try await self?.skipLostBinlogs() }
 
@@ -63,6 +64,7 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
     }
 
     package var appliedLSN: LSN { site.isSource ? cluster.committed : bridge.channel.applied }
+    package var backupSource: (any BackupCapableDatabase)? { backups }
     package var orphans: OrphanExport? { exporter.latest }
     package var comparison: (any DataVerificationBackend)? { verification }
 
@@ -115,6 +117,7 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
     package func fill(_ report: inout PeerStatusReport) {
         report.sql = writableNode?.description
         report.site = siteStatus
+        report.captureWatermark = bridge.capture.watermark
         report.replicated =
             GTIDPosition(site.endpoints.flatMap { $0.observation?.slavePosition.gtids ?? [] }).description
         report.nodeTLS = configuration.proxy.databaseTLS != .off

@@ -161,7 +161,10 @@ extension BridgeActionExecutor: GaleraSiteDelegate {
     }
 
     func didProbe(_ endpoint: MonitoredGaleraNode, _ seen: GaleraObservation) {
-        if endpoint.id == site.choice.id { updateApplied(seen.position) }
+        if endpoint.id == site.choice.id {
+            updateApplied(seen.position)
+            if let start = endpoint.probedAt, seen.isPrimaryComponent { capture.didProbe(at: start) }
+        }
         channel.check(at: endpoint, seen)
     }
 

@@ -151,7 +151,9 @@ final class SiteMonitor: GaleraSiteComponent {
             return "cannot renew the lease of \(endpoint.name): \(failure)"
         }
         let writable = site.endpoints.map(\.name).filter(site.memory.startedWritable.contains)
-        if !writable.isEmpty { warnings.append(GaleraSettingChecks.startsWritable(writable.joined(separator: ", "))) }
+        if !writable.isEmpty, !cluster.isOnlyDatabase {
+            warnings.append(GaleraSettingChecks.startsWritable(writable.joined(separator: ", ")))
+        }
         return warnings
     }
 }

@@ -4,6 +4,7 @@ import Logging
 import MariaDBClient
 import Platform
 import Probes
+import ReplicatedLog
 import Replication
 import WANLink
 
@@ -13,6 +14,8 @@ final class SiteCopyServer: UsesBridgeActionExecutor {
     let bridge: BridgeActionExecutor
     /// The current copies, by the `node.id` of the receiver.
     private var copies: [String: (id: String, spool: TransferSpoolFile)] = [:]
+
+    private let volatileTables: VolatileTables = VolatileTables()
 
     private nonisolated static let chunkBytes = 256 << 10
     /// How much sent data may be lost in flight when the link fails. The spool keeps that much.
@@ -67,10 +70,10 @@ final class SiteCopyServer: UsesBridgeActionExecutor {
         let free = try DiskSpace(of: directory).availableBytes
         let spool = try TransferSpoolFile(in: directory, unsentBytesMax: free / 2, retainedBytes: Self.inFlightBytesMax)
         copies[id] = (request.id, spool)
-        OneShotThread("site-copy") { [logger, login = endpoint.login] in
+        OneShotThread("site-copy") { [logger, volatileTables, login = endpoint.login] in
             defer { spool.complete() }
             do {
-                try SiteCopyReader(login).run { try spool.append($0.encoded()) }
+                try SiteCopyReader(login, volatile: volatileTables).run { try spool.append($0.encoded()) }
                 logger.notice("all of this site's data is read", metadata: node)
             } catch {
                 logger.warning("cannot copy this site's data: \(error)", metadata: node)
@@ -81,8 +84,11 @@ final class SiteCopyServer: UsesBridgeActionExecutor {
         return spool
     }
 
+}
+
+extension UsesBridgeActionExecutor {
     /// The node with the fewest clients. In a tie, prefers one that the bridge does not use.
-    private func leastBusyNode() async throws -> MonitoredGaleraNode {
+    func leastBusyNode() async throws -> MonitoredGaleraNode {
         var best: (endpoint: MonitoredGaleraNode, clients: Int)?
         for endpoint in site.endpoints where endpoint.verdict.isSynced {
             let clients =
@@ -96,7 +102,9 @@ final class SiteCopyServer: UsesBridgeActionExecutor {
             let weight = clients * 2 + (isBusy ? 1 : 0)
             if best.map({ weight < $0.clients }) ?? true { best = (endpoint, weight) }
         }
-        guard let best else { throw ServerControlError.wrongState("no Galera node of that site can be copied now") }
+        guard let best else {
+            throw ServerControlError.wrongState("no Galera node of \(identity.nodeID) is synced, so none can be copied")
+        }
         return best.endpoint
     }
 }

@@ -54,20 +54,12 @@ final class SiteCopyWriter: Sendable {
             let (frame, bytes) = try SiteCopyFrame.read(from: EOFOnDisconnectSource(source: source))
         {
             try write(frame)
-            state.withLock { state in
-                state.receivedBytes += UInt64(bytes)
-                switch frame {
-                case .beginning(let header): state.header = header
-                case .rows(let statement), .localRows(let statement): state.writtenBytes += UInt64(statement.count)
-                case .end: state.isComplete = true
-                case .objects, .failed: break
-                }
-            }
+            state.withLock { $0.receivedBytes += UInt64(bytes) }
         }
     }
 
     /// Applies one frame. Blocks while the cluster is slower than the link.
-    private func write(_ frame: SiteCopyFrame) throws {
+    func write(_ frame: SiteCopyFrame) throws {
         switch frame {
         case .beginning:
             // The old databases are dropped only once the other site has started to send.
@@ -89,6 +81,14 @@ final class SiteCopyWriter: Sendable {
             try administrator.query(MarkerTransactionTable.definition)
             state.withLock { $0.leftOut += more }
         case .failed(let reason): throw DataTransferError(reason)
+        }
+        state.withLock { state in
+            switch frame {
+            case .beginning(let header): state.header = header
+            case .rows(let statement), .localRows(let statement): state.writtenBytes += UInt64(statement.count)
+            case .end: state.isComplete = true
+            case .objects, .failed: break
+            }
         }
     }
 

@@ -99,10 +99,8 @@ struct SiteDataReloadTarget {
 
     /// Writes the reload marker with a GTID above `sequence`, the log's last one in this cluster's domain.
     func begin(above sequence: UInt64) async throws {
-        try await endpoint.control.query(
-            "CREATE TABLE IF NOT EXISTS \(IncompleteReloadMarker.table) (id TINYINT PRIMARY KEY, mark CHAR(36)) ENGINE=InnoDB"
-        )
-        try await write("REPLACE INTO \(IncompleteReloadMarker.table) VALUES (1, UUID())", above: sequence)
+        try await endpoint.control.query(IncompleteReloadMarker.definition)
+        try await write(IncompleteReloadMarker.insertion, above: sequence)
     }
 
     /// The identity to record in the membership. It accepts the cluster's own writes through `last`, or all present
@@ -123,7 +121,7 @@ struct SiteDataReloadTarget {
 
     /// The GTID that the removal of the reload marker will get: the next one, because the site is fenced.
     func lastWrite() async throws -> GTID {
-        let number = try await write("REPLACE INTO \(IncompleteReloadMarker.table) VALUES (1, UUID())", above: 0)
+        let number = try await write(IncompleteReloadMarker.insertion, above: 0)
         let seen = try await endpoint.observe(inSync: true)
         let server = seen.binlogState.position[domain]?.server ?? seen.serverID
         return GTID(domain: domain, server: server, sequence: number + 1)

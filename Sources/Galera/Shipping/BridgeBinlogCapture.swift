@@ -31,6 +31,10 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
     private(set) var lastEventTime: Date?
     /// How many unshipped transactions were read in each other domain, as from non-InnoDB tables or RSU.
     private var errant: [UInt32: UInt64] = [:]
+    private var recency: CommitRecencyTracker
+    private var lastCapturedAt: ClusterCore.Instant = .zero
+    /// The last probe that found all of the cluster's writes in the log.
+    private(set) var watermark: CaptureWatermark?
 
     private static let drainTimeout = Duration.seconds(15)
 
@@ -41,6 +45,8 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
         pacer = BridgeBatchPacer(delayMax: flushInterval)
         logBytesMax = UInt64(site.configuration.wal.maxSizeMB) << 20
         intake = BinlogProposer(site.consensus, holdsCommits: false, batchEntriesMax: batchEntriesMax)
+        recency = CommitRecencyTracker(probeInterval: site.probeInterval, flushInterval: flushInterval)
+        intake.isRecent = { [weak self] in self?.recency.isRecent($0, now: site.clock.now) ?? false }
         intake.onTransactions = { [weak self] in try self?.take($0) }
         intake.onEnd = { site.reconciler.handle(.captureLost(reason: $0)) }
     }
@@ -153,7 +159,24 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
         }
     }
 
+    /// Compares the capture with the cluster, after a probe of the node that it reads.
+    func didProbe(at start: ClusterCore.Instant) {
+        guard let domain = site.ownDomain else { return }
+        let written = site.endpoints.filter(\.verdict.isUsable).compactMap(\.observation).compactMap { seen in
+            // After a state transfer, a node's binlog may begin at a GTID that nobody wrote.
+            seen.binlogPosition[domain].flatMap { seen.binlogStart?.covers($0) == true ? nil : $0 }
+        }
+        // Transactions from before a binlog rotation count too, if the capture has yet to read them.
+        let last = GTIDPosition(written + [site.chosen?.observation?.binlogPosition[domain]].compactMap(\.self))
+        recency.probed(sequence: last[domain]?.sequence ?? 0, at: start)
+        guard isAttached, isSettled, lastCapturedAt < start, captured.covers(last) else { return }
+        watermark = CaptureWatermark(
+            position: RaftLogPosition(lsn: cluster.last, term: cluster.lastTerm),
+            time: clock.date - (clock.now - start) / .seconds(1))
+    }
+
     private func take(_ transactions: [CapturedTransaction]) throws {
+        lastCapturedAt = clock.now
         for transaction in transactions {
             if transaction.gtid.domain == shippedDomain {
                 _ = try intake.take(transaction)

@@ -115,19 +115,7 @@ final class MonitoredGaleraNode {
     @discardableResult
     func write(_ statement: String, as sequence: UInt64) async throws(SQLError) -> UInt64 {
         try await control.run(deadline: .seconds(60)) { session throws(SQLError) in
-            var (number, step): (UInt64, UInt64) = (sequence, 1)
-            while true {
-                do throws(SQLError) {
-                    try session.query("SET SESSION wsrep_gtid_seq_no = \(number)")
-                    break
-                } catch {
-                    // Error 1231 means that the sequence number is not above the cluster's current one.
-                    guard error.errno == 1231, step < 1 << 40 else { throw error }
-                    (number, step) = (number + step, step * 2)
-                }
-            }
-            try session.query(statement)
-            return number
+            try session.write(statement, as: sequence)
         }
     }
 
@@ -140,17 +128,41 @@ final class MonitoredGaleraNode {
     }
 }
 
+extension SQLSession {
+    /// The blocking part of ``MonitoredGaleraNode/write(_:as:)``.
+    func write(_ statement: String, as sequence: UInt64) throws(SQLError) -> UInt64 {
+        var (number, step): (UInt64, UInt64) = (sequence, 1)
+        while true {
+            do throws(SQLError) {
+                try query("SET SESSION wsrep_gtid_seq_no = \(number)")
+                break
+            } catch {
+                // Error 1231 means that the sequence number is not above the cluster's current one.
+                guard error.errno == 1231, step < 1 << 40 else { throw error }
+                (number, step) = (number + step, step * 2)
+            }
+        }
+        try query(statement)
+        return number
+    }
+}
+
 /// A marker row that keeps every agent from replicating into a partly loaded site.
 enum IncompleteReloadMarker {
     static let unfinished =
         "this site holds only a part of the other site's data. Run `wolfscale bridge reload` here if loading does not resume automatically"
 
     static let table = "mysql.wolfscale_reload"
+    static let definition: String =
+        "CREATE TABLE IF NOT EXISTS \(table) (id TINYINT PRIMARY KEY, mark CHAR(36)) ENGINE=InnoDB"
+    static let insertion: String = "REPLACE INTO \(table) VALUES (1, UUID())"
 
     @NodeLoop static func isUnfinished(at endpoint: MonitoredGaleraNode) async throws(SQLError) -> Bool {
-        try await endpoint.control.run { session throws(SQLError) in
-            // The marker table does not exist if the site was never reloaded.
-            try session.rowsIfTableExists("SELECT COUNT(*) FROM \(table)").map { $0 != [["0"]] } ?? false
-        }
+        try await endpoint.control.run { session throws(SQLError) in try isUnfinished(session) }
+    }
+
+    static func isUnfinished(_ session: SQLSession) throws(SQLError) -> Bool {
+        // The marker table does not exist if the site was never reloaded.
+        try session.rowsIfTableExists("SELECT COUNT(*) FROM \(table)").map { $0 != [["0"]] } ?? false
     }
 }

@@ -210,8 +210,10 @@ package final class MariaDBBackend: DatabaseBackend, UsesLocalDatabase {
     }
 }
 
-extension MariaDBBackend: BackupCapableDatabase, ServerRepairOperations {
-    package var jobDatabase: (any BackupCapableDatabase)? { self }
+extension MariaDBBackend: BackupCapableDatabase, PhysicalBackupSource, ImportCapableDatabase, ServerRepairOperations {
+    package var backupSource: (any BackupCapableDatabase)? { self }
+    package var importTarget: (any ImportCapableDatabase)? { self }
+    package var backupMethod: BackupMethod { .physical(self) }
     package var login: SQLConfiguration { server.administration }
     package var runner: SQLRunner? { control?.runner }
     package var versionText: String? { driver.monitor?.observation?.versionText }

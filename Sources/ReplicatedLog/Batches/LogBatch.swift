@@ -77,6 +77,9 @@ extension LogBatch {
 
     /// The GTID of the transaction or fragment at `lsn`; nil for other entry kinds and LSNs outside the batch.
     public func gtid(at lsn: LSN) -> GTID? { header.gtid(at: lsn) }
+
+    /// When the batch was appended, or else the timestamp of its first binlog event, in milliseconds since 1970.
+    public var approximateTimeMs: UInt64? { header.appendedMs ?? (try? entries().first)?.eventTimeMs }
 }
 
 extension LogBatchHeader {
@@ -125,7 +128,7 @@ extension RaftLogEntry {
 
 extension LogBatch {
     /// Decodes the membership in this batch; nil for other kinds of batch.
-    func membership() throws(WALError) -> Membership? {
+    public func membership() throws(WALError) -> Membership? {
         guard kind == .membership, let entry = try entries().first else { return nil }
         do { return try JSONDecoder().decode(Membership.self, from: Data(entry.body.readableBytesView)) } catch {
             throw .invalidBatch(.payload("a membership that cannot be read: \(error)"))

@@ -17,7 +17,7 @@ public struct LogBatchHeader: Hashable, Sendable {
     public private(set) var storedBytes = 0
     private(set) var payloadChecksum: UInt32 = 0
     /// When the leader appended the batch, in milliseconds since 1970. Never decreases while the log is open. Nil in
-    /// batch format 1, which lacks the field.
+    /// batch format 1, which lacks the field. A bridge uses that format for transactions that it captured late.
     public let appendedMs: UInt64?
     /// How the payload is encrypted. Set only in the segment files of an encrypted log (``LogCipher``).
     var encryption: WALEncryptionFormat?

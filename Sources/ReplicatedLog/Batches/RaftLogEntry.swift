@@ -31,6 +31,13 @@ public struct RaftLogEntry: Hashable, Sendable {
         self.body = body
     }
 
+    /// The timestamp of a transaction's first binlog event, in milliseconds since 1970. It has whole seconds, and a
+    /// client can set it.
+    public var eventTimeMs: UInt64? {
+        guard kind == .transaction || part == .first else { return nil }
+        return body.little(UInt32.self, at: body.readerIndex).map { UInt64($0) * 1_000 }
+    }
+
     public static var noOp: RaftLogEntry { RaftLogEntry(kind: .noOp, body: ByteBuffer()) }
     public static func membership(_ json: ByteBuffer) -> RaftLogEntry { RaftLogEntry(kind: .membership, body: json) }
     public static func transaction(_ gtid: GTID, source: SourceBinlogPosition? = nil, events: ByteBuffer)

@@ -211,9 +211,13 @@ extension ClusterView {
         appendTime.isInFlight = true
         let (log, committed) = (log, raft.committed)
         Task {
-            let headers = try? await threads.runIfActive { try log.headers(from: max(lsn.next, log.first), limit: 16) }
-            let first = headers?.first { $0.kind != .noOp && $0.kind != .membership && $0.first <= committed }
-            appendTime = LogAppendTimeCache(found: (lsn, first?.appendedMs, clock.now))
+            let timeMs = try? await threads.runIfActive { () -> UInt64? in
+                let headers = try log.headers(from: max(lsn.next, log.first), limit: 16)
+                let first = headers.first { $0.kind != .noOp && $0.kind != .membership && $0.first <= committed }
+                guard let first else { return nil }
+                return try first.appendedMs ?? log.read(from: first.first, bytesMax: 1).first?.approximateTimeMs
+            }
+            appendTime = LogAppendTimeCache(found: (lsn, timeMs, clock.now))
         }
     }
 }

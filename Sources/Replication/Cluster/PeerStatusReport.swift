@@ -64,6 +64,8 @@ package struct PeerStatusReport: Codable, Sendable {
     package var lastTerm: Term?
     /// The first LSN after the latest forced recovery, in the sender's log.
     package var eraStart: LSN?
+    /// Sent by a bridge's primary site: when its log last had all of the site's writes.
+    package var captureWatermark: CaptureWatermark?
     package var canMakeBackups: Bool?
     /// The ids of the sender's backup keys. Nil without a backup destination, and in releases without a key ring.
     package var backupKeys: [String]?
@@ -100,6 +102,17 @@ package struct PeerStatusReport: Codable, Sendable {
     /// The last drain that the member's proxy completed; nil if it has no proxy that can drain.
     package var drained: UInt32?
 
+}
+
+/// Evidence that at `time`, a bridge's primary site held exactly the log through `position`.
+package struct CaptureWatermark: Codable, Equatable, Sendable {
+    package var position: RaftLogPosition
+    package var time: Date
+
+    package init(position: RaftLogPosition, time: Date) {
+        self.position = position
+        self.time = time
+    }
 }
 
 package struct ReceivedPeerReport: Sendable {

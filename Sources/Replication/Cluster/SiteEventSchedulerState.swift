@@ -3,7 +3,7 @@ package struct SiteEventSchedulerState: Codable, Sendable, Equatable {
     /// Whether `event_scheduler` is on.
     package var run: Bool
     /// The disabled events, as `schema.name`. While this is unknown, the agent enables no event.
-    var disabled: [String]?
+    package var disabled: [String]?
 
     /// The scheduled events of one Galera node. An event is enabled on one node, and `SLAVESIDE_DISABLED` on all
     /// others.

@@ -21,6 +21,8 @@ package final class BinlogProposer {
     /// Called for each DDL statement that enters the log.
     package var onDefinition: (@NodeLoop (BinlogDDLStatement) -> Void)?
 
+    /// Whether a transaction has committed only just now. Nil where commits wait for the log, so that this always holds.
+    package var isRecent: (@NodeLoop (GTID) -> Bool)?
     /// The entries of the next batch.
     private var gathered: [RaftLogEntry] = []
     /// The batches that are not committed yet.
@@ -122,7 +124,8 @@ package final class BinlogProposer {
         guard gate.mayPropose(leading: consensus.raft.leadingTerm) else {
             throw ServerControlError.wrongState("this node does not lead the term in which it began to capture")
         }
-        var lsn = try consensus.propose(gathered)
+        let isTimed = gathered[0].gtid.flatMap { isRecent?($0) } ?? true
+        var lsn = try consensus.propose(gathered, isTimed: isTimed)
         gate.proposed(at: lsn)
         let before = transactions
         for entry in gathered {

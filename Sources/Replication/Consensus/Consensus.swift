@@ -188,8 +188,8 @@ package final class Consensus: NodeComponent {
     /// Appends entries to the log as the leader. They must fit one batch: whole transactions, or a single entry of another kind.
     ///
     /// - Returns: the LSN of the first entry.
-    func propose(_ entries: [RaftLogEntry]) throws -> LSN {
-        let first = try replica.propose(entries)
+    func propose(_ entries: [RaftLogEntry], isTimed: Bool = true) throws -> LSN {
+        let first = try replica.propose(entries, isTimed: isTimed)
         // Replication takes longer than the local write, so it starts first.
         pumpAll()
         writeEntries()

@@ -27,7 +27,7 @@ public struct BridgeAudit {
         return missing.count
     }
 
-    private func exportedIDs() throws -> Set<UInt64> {
+    func exportedIDs() throws -> Set<UInt64> {
         var ids: Set<UInt64> = []
         let files = FileManager.default.enumerator(atPath: lab.folder)?.compactMap { $0 as? String } ?? []
         for file in files where file.hasSuffix("/orphans.sql") {

@@ -1,0 +1,118 @@
+import ClusterCore
+import Config
+import DataTransfer
+import Foundation
+import MariaDBClient
+import Platform
+import Probes
+import Reconciler
+import WANLink
+
+/// An empty Galera cluster without an agent, into which `wolfscale restore` copies a restored server. Blocks.
+package struct GaleraRestoreTarget {
+    private let nodes: [SQLConfiguration]
+
+    /// How far the cluster's GTIDs jump. A site that still has the old history then never seems to have the new one.
+    private static let sequenceGap: UInt64 = 1_000_000_000
+
+    /// Throws unless all nodes are synced, and have no data except that of an interrupted restore.
+    package init(_ configuration: Configuration) throws {
+        let cluster = try GaleraNodeSessions(configuration)
+        defer { cluster.close() }
+        let failures = cluster.failures.map { "\($0.address): \($0.error)" } + cluster.unreachableMembers
+        guard failures.isEmpty, let first = cluster.nodes.first else {
+            throw CLIError(
+                "a restore needs all Galera nodes: \(failures.joined(separator: "; ")). Start them, and run `wolfscale bridge prepare`"
+            )
+        }
+        let states = try cluster.nodes.map { try GaleraProbe.observe($0.session, channel: GaleraSite.channelName) }
+        for (node, seen) in zip(cluster.nodes, states)
+        where !GaleraNodeAssessment(seen, expected: nil).verdict.isSynced || seen.stateID != states[0].stateID {
+            throw CLIError("\(node.name) is not a synced node of this site's cluster; see `wolfscale validate`")
+        }
+        if try !IncompleteReloadMarker.isUnfinished(first.session), let schema = try Self.schemaInUse(first.session) {
+            throw CLIError(
+                "the Galera cluster at \(first.name) has data in `\(schema)`, and restore never overwrites any. Use an empty cluster, "
+                    + "or restore beside the present data with --table or --schema")
+        }
+        nodes = cluster.nodes.map(\.login)
+    }
+
+    private static func schemaInUse(_ session: SQLSession) throws(SQLError) -> String? {
+        try session.query(
+            """
+            SELECT TABLE_SCHEMA FROM information_schema.TABLES UNION SELECT ROUTINE_SCHEMA FROM information_schema.ROUTINES \
+            UNION SELECT EVENT_SCHEMA FROM information_schema.EVENTS
+            """
+        ).rows.compactMap { $0[0] }.first { !SystemSchemasAndAccounts.isDatabase($0) }
+    }
+
+    /// - Parameters:
+    ///   - disabledEvents: The scheduled events that stay off; nil leaves all off.
+    ///   - progress: Called with the size of the rows that were written so far.
+    /// - Returns: Messages about objects that could not be restored.
+    package func load(from server: SQLConfiguration, disabledEvents: [String]?, progress: (UInt64) -> Void) throws
+        -> [String]
+    {
+        let reader = try SiteCopyReader(server)
+        let session = try SQLSession(nodes[0])
+        defer { session.close() }
+        try session.query(DataCopySessionSettings.statement)
+        try session.query(IncompleteReloadMarker.definition)
+        let seen = try GaleraProbe.observeInSync(session, channel: GaleraSite.channelName)
+        let last = (reader.position.gtids + seen.binlogPosition.gtids).map(\.sequence).max() ?? 0
+        _ = try session.write(IncompleteReloadMarker.insertion, as: last + Self.sequenceGap)
+
+        let writer = try SiteCopyWriter(to: nodes[0], of: nodes)
+        defer { writer.close() }
+        try reader.run { frame in
+            try writer.write(frame)
+            progress(writer.progress.writtenBytes)
+        }
+        let failures = try EventSchedulerControl.enableEvents(session) { event, _ in
+            disabledEvents?.contains(event) == false
+        }
+        try session.query("DELETE FROM \(IncompleteReloadMarker.table)")
+        // The nodes may not sync at each commit. (I20)
+        for node in nodes { try Self.sync(node) }
+        return writer.progress.leftOut + failures
+    }
+
+    private static func sync(_ node: SQLConfiguration) throws(SQLError) {
+        let session = try SQLSession(node)
+        defer { session.close() }
+        _ = try GaleraProbe.observeInSync(session, channel: GaleraSite.channelName)
+        try session.query("FLUSH LOCAL ENGINE LOGS")
+    }
+
+    /// Keeps a new bridge from starting on a cluster into which a restore was interrupted.
+    package static func requireNoPartialData(_ configuration: Configuration) throws {
+        guard let login = try configuration.syncedGaleraNode() else { return }
+        let session = try SQLSession(login)
+        defer { session.close() }
+        guard try IncompleteReloadMarker.isUnfinished(session) else { return }
+        throw AgentError(
+            "this Galera cluster has only a part of its data, because a restore or reload was interrupted. Run `wolfscale restore` again"
+        )
+    }
+}
+
+extension Configuration {
+    /// The agent's login at a synced Galera node; nil if there is none. Blocks.
+    package func syncedGaleraNode() throws -> SQLConfiguration? {
+        let cluster = try GaleraNodeSessions(self)
+        defer { cluster.close() }
+        return try cluster.nodes.last { node in
+            let seen = try GaleraProbe.observe(node.session, channel: GaleraSite.channelName)
+            return GaleraNodeAssessment(seen, expected: nil).verdict.isSynced
+        }?.login
+    }
+}
+
+extension GaleraNodeSessions {
+    fileprivate init(_ configuration: Configuration) throws {
+        self.init(
+            from: configuration.galera.endpoints.map { PeerAddress(host: $0.host, port: $0.port) },
+            login: try SQLLogin(agentOf: configuration))
+    }
+}
