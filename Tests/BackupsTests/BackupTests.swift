@@ -229,7 +229,7 @@ import Testing
                         node: "db1"))
             }
             // It was begun three hours earlier, and may hold anything that was written until then.
-            #expect(try catalog.inventory().copies.last?.since == "2026-01-02T03:00:01Z")
+            #expect(try catalog.inventory().copies.last?.sinceTime.formatted(.iso8601) == "2026-01-02T03:00:01Z")
             for id in ["", ".", "..", "../copies", "20260101-000000/", "20260103-000000"] {
                 #expect(throws: BackupError.self) { try catalog.delete(id, evenTheLast: true) }
             }

@@ -36,9 +36,8 @@ import Testing
                 try? FileManager.default.removeItem(atPath: folder)
             }
             try cluster.start()
-            let session = try cluster.nodes[0].administrator()
+            let session = try cluster.nodes[0].administrator(readTimeout: .seconds(60))
             try session.query("USE shop")
-            try session.query("SET SESSION lock_wait_timeout = 20")
             for table in ["a", "b", "c"] {
                 try session.query("CREATE TABLE \(table) (id INT PRIMARY KEY) SELECT 1 AS id")
             }

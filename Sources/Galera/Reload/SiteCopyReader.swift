@@ -80,6 +80,11 @@ final class SiteCopyReader: @unchecked Sendable {
         }
         let tables = zip(definitions.tables.filter { !$0.isView }, definitions.creations)
             .filter { table, _ in table.hasRows && !Self.enginesWithoutRows.contains(table.engine) }
+        let watchdog = AbortedReadWatchdog(snapshot, login: session.configuration)
+        defer {
+            snapshot.close()
+            watchdog.stop()
+        }
         try snapshot.query("SAVEPOINT unlocked")
         for (table, creation) in tables.sorted(by: { rank($0.0) < rank($1.0) }) {
             do {
@@ -123,7 +128,9 @@ final class SiteCopyReader: @unchecked Sendable {
         let login = session.configuration
         var before = try definitions(session)
         for _ in 0..<Self.attemptsMax {
-            let snapshot = try SQLSession.snapshot(login, settings: TableRowDumper.settings)
+            // With binary logging, a Galera node keeps metadata locks after ROLLBACK TO SAVEPOINT.
+            let settings = TableRowDumper.settings + ["SET SESSION sql_log_bin = 0"]
+            let snapshot = try SQLSession.snapshot(login, settings: settings)
             guard let position = try ConsistentReadSession.position(of: snapshot, mayRaisePacketLimit: true) else {
                 throw DataTransferError(
                     "\(login.address) does not report its binlog position; set log_bin and log_slave_updates there"

@@ -22,6 +22,8 @@ final class SiteCopyWriter: Sendable {
     private let ownUser: String
     private let rows: ParallelRowWriter
     private let state = Mutex(Progress())
+    /// The objects that are tried again at the end. A view of another view needs the privileges of its definer.
+    private let postponed: Mutex<[NonTableSchemaObject]> = Mutex([])
     /// The source's accounts; nil if it sends them as statements only.
     private var grantTables: GrantTables? { progress.header?.grantTables }
 
@@ -77,9 +79,10 @@ final class SiteCopyWriter: Sendable {
         case .end(let more):
             try rows.finish()
             try writeGrantTables()
+            let refused = try execute(postponed.withLock { $0 })
             // Create the marker table, which a verification against a third site may already be writing to.
             try administrator.query(MarkerTransactionTable.definition)
-            state.withLock { $0.leftOut += more }
+            state.withLock { $0.leftOut += refused.map(\.description) + more }
         case .failed(let reason): throw DataTransferError(reason)
         }
         state.withLock { state in
@@ -104,21 +107,28 @@ final class SiteCopyWriter: Sendable {
     private func create(_ objects: [NonTableSchemaObject]) throws {
         let failures = try execute(objects)
         // A rejected table or database fails the copy, because its rows would be lost.
-        if let first = failures.first(where: { $0.hasPrefix("table ") || $0.hasPrefix("database ") }) {
+        if let first = failures.first(where: { $0.name.hasPrefix("table ") || $0.name.hasPrefix("database ") }) {
             throw DataTransferError("this cluster does not accept \(first)")
         }
-        state.withLock { $0.leftOut += failures }
+        let refused = Set(failures.map(\.name))
+        postponed.withLock { $0 += objects.filter { refused.contains($0.name) } }
+    }
+
+    private struct Refusal: CustomStringConvertible {
+        var name: String
+        var reason: String
+        var description: String { "\(name): \(reason)" }
     }
 
     /// - Returns: the objects that the server refused, each with the reason.
-    private func execute(_ objects: [NonTableSchemaObject]) throws(SQLError) -> [String] {
-        var failures: [String] = []
+    private func execute(_ objects: [NonTableSchemaObject]) throws(SQLError) -> [Refusal] {
+        var failures: [Refusal] = []
         let prepared = objects.map { object in
             var object = object
             object.settings.insert(Self.objectSettings, at: 0)
             return object
         }
-        try administrator.create(prepared) { failures.append("\($0): \($1.message)") }
+        try administrator.create(prepared) { failures.append(Refusal(name: $0, reason: $1.message)) }
         return failures
     }
 
@@ -135,7 +145,7 @@ final class SiteCopyWriter: Sendable {
             try nodes.forEach { try GrantTables.administerAllRoles($0) }
         }
         let failures = try execute(objects)
-        if grantTables == nil { state.withLock { $0.leftOut += failures } }
+        if grantTables == nil { state.withLock { $0.leftOut += failures.map(\.description) } }
     }
 
     /// Whether strict password validation is active, under which the server refuses `CREATE USER` with a password hash.
