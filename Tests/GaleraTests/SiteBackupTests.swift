@@ -36,7 +36,7 @@ import Testing
                 try? FileManager.default.removeItem(atPath: folder)
             }
             try cluster.start()
-            let session = try cluster.nodes[0].administrator(readTimeout: .seconds(60))
+            let session = try cluster.nodes[0].administrator()
             try session.query("USE shop")
             for table in ["a", "b", "c"] {
                 try session.query("CREATE TABLE \(table) (id INT PRIMARY KEY) SELECT 1 AS id")

@@ -12,13 +12,15 @@ struct AbortedReadWatchdog {
     private static let interval: DispatchTimeInterval = .milliseconds(250)
 
     init(_ reader: SQLSession, login: SQLConfiguration) {
-        let query = "SELECT COMMAND FROM information_schema.PROCESSLIST WHERE ID = \(reader.threadID)"
+        let id = reader.threadID
+        let query = "SELECT COMMAND FROM information_schema.PROCESSLIST WHERE ID = \(id)"
         OneShotThread("copy-watchdog") { [stopped] in
-            // The reader is also disconnected if it can no longer be watched.
+            // The reader must not continue unwatched.
             defer { reader.interrupt() }
             let session = try SQLSession(login)
             while stopped.wait(timeout: .now() + Self.interval) == .timedOut {
-                if try session.query(query).scalar == "Killed" { return }
+                // Closing this end of the socket would not wake the server while the receive buffer is full.
+                if try session.query(query).scalar == "Killed" { try session.query("KILL CONNECTION \(id)") }
             }
         }
     }
