@@ -183,7 +183,7 @@ faults() {
     # On the disk, so that kills also hit servers that are waiting for a sync.
     root_job "faults under load" env -u WOLFSCALE_LAB_DIR scripts/chaos.sh --no-build --seed "$seed" --faults 17
     chaos "faults and administrators' mistakes" scripts/chaos.sh --acts --faults 16
-    chaos "faults of a bridge" scripts/chaos.sh bridge --rest 40000 --faults 5 \
+    chaos "faults of a bridge" scripts/chaos.sh bridge --rest 40000 --faults 5 --restores 2 \
         --only sourceKilled,targetFrozen,agentAKilled,linkHangs,donor
     chaos "faults during DDL" scripts/chaos.sh --definitions --switchovers --rest 100000 --faults 6
     root_job "faults of WAN links" scripts/chaos.sh --no-build --seed "$seed" --wan --faults 5
