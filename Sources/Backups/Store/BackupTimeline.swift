@@ -34,6 +34,9 @@ struct BackupTimeline: Codable, Equatable, Sendable {
     /// Whether the last period can still grow.
     private var isCurrent: Bool = false
 
+    /// Bounds the stored object while the capture keeps falling behind.
+    private static let periodsMax: Int = 10_000
+
     init(era: UInt64, after end: LSN, baseline: GTIDState) {
         self.era = era
         self.end = end
@@ -74,9 +77,15 @@ struct BackupTimeline: Codable, Equatable, Sendable {
             periods.append(
                 Period(since: last.since, until: max(last.until, time), entries: last.entries.lowerBound...end))
         } else {
+            if periods.count >= Self.periodsMax { dropShortestPeriod() }
             periods.append(Period(since: time, until: time, entries: end...end))
         }
         isCurrent = true
+    }
+
+    private mutating func dropShortestPeriod() {
+        let lengths = periods.map { $0.until.timeIntervalSince($0.since) }
+        if let index = lengths.indices.min(by: { lengths[$0] < lengths[$1] }) { periods.remove(at: index) }
     }
 
     /// Continues after `lsn`, because the entries up to there are no longer available.

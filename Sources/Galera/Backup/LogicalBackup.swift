@@ -26,6 +26,12 @@ package enum LogicalBackup {
             WHERE PLUGIN_TYPE IN ('AUTHENTICATION', 'STORAGE ENGINE', 'DATA TYPE', 'FTPARSER')
             """
         ).scalar
+        // Statements in the log may use named time zones. A restore loads those if its default zone is one.
+        if settings["time_zone"]?.contains("/") != true,
+            try session.query("SELECT 1 FROM mysql.time_zone_name LIMIT 1").scalar != nil
+        {
+            settings["time_zone"] = "UTC"
+        }
         settings[agentAccount] = try session.query("SELECT CURRENT_USER()").scalar
         let bytes = try session.query("SELECT SUM(DATA_LENGTH + INDEX_LENGTH) FROM information_schema.TABLES").scalar
         return (bytes.flatMap { UInt64($0) } ?? 0, settings)
