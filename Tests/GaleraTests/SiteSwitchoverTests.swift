@@ -97,6 +97,9 @@ import Testing
             let applicant = newAgentOfSiteA()
             await bridge.isolate(a)
             _ = try await bridge.complete { await b.replacement.prepareToAdmit(applicant) }
+            await bridge.clock.run(for: .milliseconds(50))
+            let early = await b.replacement.prepareToAdmit(applicant)
+            #expect("\(early as Any)".contains("tryLater"), "a host with a new address is not refused")
             await bridge.clock.run(for: .seconds(10))
             _ = try await bridge.complete { await b.node.answer(.join(applicant)) }
             await bridge.clock.run(for: .seconds(60))

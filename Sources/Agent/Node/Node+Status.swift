@@ -246,6 +246,7 @@ extension Node {
         let voters = Set(cluster.membership.voters.map(\.number))
         let failsOver = voters.intersection(cluster.answeringMembers).count >= cluster.membership.quorum
         if leads, !failsOver, backend.state != .absent, let next = cluster.membership[identity.number] {
+            if cluster.isInBridge { condition.advice? += ", or let a new host join as \(member.id)" }
             condition.advice? += "; if the whole site is lost, run `wolfscale switchover --force` on \(next.id)"
         }
         return condition

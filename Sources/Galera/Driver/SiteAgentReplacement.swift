@@ -66,7 +66,14 @@ final class SiteAgentReplacement: NodeComponent {
     ///
     /// - Returns: The answer to the applicant; nil to continue with the ordinary admission.
     func prepareToAdmit(_ applicant: PeerRequest.JoinRequest) async -> PeerAnswer? {
-        guard !cluster.isLeader, cluster.membership.predecessor(of: applicant) != nil else { return nil }
+        guard let old = cluster.membership.predecessor(of: applicant), old.log != applicant.log else { return nil }
+        guard cluster.isLeader else { return await becomeInterimLeader(for: applicant) }
+        // A new leader counts every member as running for one election timeout, and would refuse the name as taken.
+        guard !cluster.isSilent(old.number), cluster.recentReport(of: old.number) == nil else { return nil }
+        return .tryLater(reason: "waiting until the old agent \(old.id) is certain to be gone")
+    }
+
+    private func becomeInterimLeader(for applicant: PeerRequest.JoinRequest) async -> PeerAnswer? {
         await cluster.awaitFirstReports()
         let membership = cluster.membership
         guard !cluster.isLeader, cluster.divergedAt == nil, ["", identity.clusterName].contains(applicant.clusterName),
@@ -90,7 +97,7 @@ final class SiteAgentReplacement: NodeComponent {
         let text = "\(lost.id) has a new host; this agent leads until that one has the log"
         logger.notice("\(text)")
         history.record("member", text)
-        return nil
+        return .tryLater(reason: "\(own.id) leads until this agent has the log")
     }
 
     private func handOver(to primary: Member) {
