@@ -27,6 +27,8 @@ public struct NodeRoutingInfo: Sendable, Hashable, Codable {
     public var drain: UInt32?
     /// The state of the node's Galera site; nil unless it serves one.
     public var site: SiteRoutingInfo?
+    /// Whether this agent can confirm remote durability. Nil from an older release.
+    public var confirmsDurability: Bool?
 
     enum CodingKeys: String, CodingKey {
         case number, node, term, database, address, reason, members, drain, site
@@ -34,6 +36,7 @@ public struct NodeRoutingInfo: Sendable, Hashable, Codable {
         case lagSeconds = "lag_seconds"
         case leaseMS = "lease_ms"
         case takesReads = "takes_reads"
+        case confirmsDurability = "confirms_durability"
     }
 
     public init(

@@ -27,14 +27,13 @@ public final class MySQLProxy: Service {
     public init(
         _ configuration: ProxyConfiguration, accounts: any ProxyAccountSource,
         dialler: any BackendDialler = DirectBackendDialler(), finder: (any KillTargetFinder)? = nil,
-        group: any EventLoopGroup,
-        logger: Logger,
+        durability: RemoteDurabilityPolicy? = nil, group: any EventLoopGroup, logger: Logger,
         onListening: @escaping @Sendable (_ port: Int) async -> Void = { _ in }
     ) {
         let cache = ProxyAccountCache(accounts)
         let shared = ProxySharedState(
             number: configuration.number, connectionsMax: configuration.connectionsMax, journal: configuration.journal,
-            finder: finder)
+            finder: finder, durability: durability)
         self.configuration = configuration
         self.accounts = cache
         self.shared = shared

@@ -46,6 +46,17 @@ extension Log {
 }
 
 extension SQLSession {
+    /// Runs replicated statements under the agent's account, which `read_only` does not stop. At a fenced Galera site,
+    /// they would be orphans.
+    package func runUnlessReadOnly(_ statements: [String]) throws(SQLError) {
+        for statement in statements {
+            guard try query("SELECT \(Self.isReadOnly)").scalar == "0" else {
+                throw SQLError(kind: .client, message: "the database is read-only")
+            }
+            try query(statement)
+        }
+    }
+
     /// Runs a statement, and returns false instead of throwing if it fails with `errno`.
     @discardableResult
     package func attempt(_ statement: String, tolerating errno: UInt32) throws(SQLError) -> Bool {

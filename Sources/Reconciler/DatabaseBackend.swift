@@ -73,6 +73,8 @@ package protocol DatabaseBackend: AppliedLSNProvider {
 
     /// The agent's own login; nil while no server is usable.
     var administration: SQLConfiguration? { get }
+    /// The login for statements of the HTTP API's clients; nil if that is `database.user` at `database.host`.
+    func apiLogin(mayCreateAccount: Bool) async throws -> SQLConfiguration?
     /// Where this host's proxy sends writes; nil while the database takes none.
     var writableAddress: BackendAddress? { get }
     /// Where this host's proxy may send reads; nil unless the database is a running replica.
@@ -107,8 +109,6 @@ package struct DatabaseBackendTraits: Sendable {
     package var rebuildsAutomatically = true
     /// The interval of scheduled verifications; 0 if there are none.
     package var verifyHours = 0
-    /// Why the HTTP API and standalone proxies cannot use this database; nil if they can.
-    package var gatewayRefusal: (write: String, read: String)?
 
     package init() {}
 }
@@ -182,6 +182,7 @@ extension DatabaseBackend {
     package var tunnelTarget: TunnelTarget { .refused("\(identity.nodeID) has no database of its own") }
 
     package var administration: SQLConfiguration? { nil }
+    package func apiLogin(mayCreateAccount: Bool) async throws -> SQLConfiguration? { nil }
     package var writableAddress: BackendAddress? { nil }
     package var readableAddress: (address: BackendAddress, secondsBehind: Int)? { nil }
     package var routingState: DatabaseServingState { state }

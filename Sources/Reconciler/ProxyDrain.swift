@@ -17,6 +17,9 @@ package final class ProxyDrain: NodeComponent {
     /// The last drain that this node's proxy completed: 0 before the first, nil without a proxy.
     package private(set) var completed: UInt32?
     private var standaloneProxies: [UInt32: (completed: UInt32, polledAt: ClusterCore.Instant)] = [:]
+    /// False once the proxies have drained. HTTP writes are short, so they continue until then.
+    private var admitsAPIWrites: Bool = true
+    private var apiWritesInFlight: Int = 0
     private lazy var watching = jobs.makeJob("proxy drain")
 
     private static let pollInterval = Duration.milliseconds(5)
@@ -34,7 +37,10 @@ package final class ProxyDrain: NodeComponent {
         announce(id)
         let limit = Duration.milliseconds(configuration.proxy.drainTimeoutMs)
         let isOver = try? await clock.wait(upTo: limit, pollingEvery: Self.pollInterval) {
-            announced != id || !cluster.isLeader || isComplete(id)
+            guard announced == id, cluster.isLeader else { return true }
+            guard isComplete(id) else { return false }
+            admitsAPIWrites = false
+            return apiWritesInFlight == 0
         }
         guard isOver != true else { return }
         logger.notice(
@@ -42,7 +48,18 @@ package final class ProxyDrain: NodeComponent {
         )
     }
 
-    package func end() { announce(nil) }
+    package func end() {
+        admitsAPIWrites = true
+        announce(nil)
+    }
+
+    /// Makes a drain wait for ``endAPIWrite()``. Returns false if it is too late to start a write.
+    package func beginAPIWrite() -> Bool {
+        if admitsAPIWrites { apiWritesInFlight += 1 }
+        return admitsAPIWrites
+    }
+
+    package func endAPIWrite() { apiWritesInFlight -= 1 }
 
     package func standaloneProxyPolled(_ proxy: UInt32, completed: UInt32) {
         if standaloneProxies[proxy] == nil {

@@ -99,7 +99,16 @@ struct ProxyRoutingTable {
             leaderlessSince = leaderlessSince ?? now
         }
         view.replicas = chooseReplicas(now: now)
+        view.durabilityAgents = durabilityAgents(now: now)
+        view.offersRemoteDurability = answers.values.contains { $0.route.confirmsDurability == true }
         return view
+    }
+
+    /// The answering agents that can confirm remote durability, nearest first.
+    private func durabilityAgents(now: Instant) -> [String] {
+        answers.filter { $1.route.confirmsDurability == true && now.duration(since: $1.askedAt) < Self.answerLifetime }
+            .keys.map { (milliseconds: Int((roundTrips[$0]?.min() ?? .zero) / .milliseconds(1)), api: $0) }
+            .sorted(by: <).map(\.api)
     }
 
     /// The remaining time of the leader's lease, during which no other primary can exist.

@@ -81,6 +81,8 @@ public struct StatementClassification: Equatable, Sendable {
     public var consistency: String?
     /// The GTID position assigned to `@wolfscale_after`.
     public var after: String?
+    /// The value assigned to `@wolfscale_durability`.
+    public var durability: String?
     /// For KILL: the byte range of the connection id.
     public var idRange: Range<Int>?
     /// For a KILL without SOFT: the byte range at which to insert SOFT, replacing HARD if present.
@@ -94,6 +96,8 @@ public struct StatementClassification: Equatable, Sendable {
         self.effects = effects
         self.isSingle = isSingle
     }
+
+    public var setsProxyVariables: Bool { consistency != nil || after != nil || durability != nil }
 
     /// Whether the statement certainly consumes a pending SET TRANSACTION, whichever tables it uses.
     public var consumesSetTransaction: Bool {

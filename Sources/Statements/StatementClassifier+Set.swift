@@ -40,7 +40,8 @@ extension StatementClassifier {
             } else if let path = awaited {
                 if case .string = token.kind {
                     summary[keyPath: path] = unquoted(token)
-                } else if token.kind == .word {
+                } else if token.kind == .word || path == \.durability {
+                    // A durability that is not a literal must be refused: ignoring it would leave commits unprotected.
                     summary[keyPath: path] = String(decoding: bytes[token.range], as: UTF8.self)
                 } else {
                     onlyOurs = false
@@ -53,7 +54,7 @@ extension StatementClassifier {
             last = (token.kind, keyword)
             isFirst = false
         }
-        if onlyOurs, summary.consistency != nil || summary.after != nil { summary.verb = .proxySetting }
+        if onlyOurs, summary.setsProxyVariables { summary.verb = .proxySetting }
         let atLeader: StatementSessionEffects = [
             .writes, .userVariables, .nextTransaction, .opaque, .unreplayable, .unreported, .tracking,
         ]
@@ -121,6 +122,7 @@ extension StatementClassifier {
         switch String(decoding: name, as: UTF8.self).lowercased() {
         case "@wolfscale_consistency": \.consistency
         case "@wolfscale_after": \.after
+        case "@wolfscale_durability": \.durability
         default: nil
         }
     }

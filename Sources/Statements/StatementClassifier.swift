@@ -28,6 +28,7 @@ public struct StatementClassifier {
             summary.effects.formUnion(another.effects)
             summary.consistency = another.consistency ?? summary.consistency
             summary.after = another.after ?? summary.after
+            summary.durability = another.durability ?? summary.durability
             summary.softRange = summary.softRange ?? another.softRange
             summary.usesSetStatement = summary.usesSetStatement || another.usesSetStatement
             summary.syncsReads = summary.syncsReads == true || another.syncsReads == true ? true : nil

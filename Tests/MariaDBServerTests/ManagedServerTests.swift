@@ -3,6 +3,7 @@ import Foundation
 import Logging
 import NIOPosix
 import Probes
+import Reconciler
 import Testing
 
 @testable import Config
@@ -62,12 +63,14 @@ import Testing
 
     @Test func readOnlyHoldsTheApplicationsAccount() {
         #expect(
-            MariaDBAdminSession.grants(to: "'app'@'%'", on: nil) == [
+            ApplicationGrants.statements(to: "'app'@'%'", on: nil) == [
                 "GRANT CREATE TEMPORARY TABLES ON `mysql`.* TO 'app'@'%'",
                 "GRANT SELECT, EXECUTE ON `sys`.* TO 'app'@'%'", "GRANT ALL PRIVILEGES ON `%`.* TO 'app'@'%'",
             ])
         #expect(
-            MariaDBAdminSession.grants(to: "'app'@'%'", on: "shop") == ["GRANT ALL PRIVILEGES ON `shop`.* TO 'app'@'%'"]
+            ApplicationGrants.statements(to: "'app'@'%'", on: "shop") == [
+                "GRANT ALL PRIVILEGES ON `shop`.* TO 'app'@'%'"
+            ]
         )
     }
 

@@ -3,9 +3,9 @@ import ClusterCore
 import MariaDBClient
 import Probes
 
-/// The node and cluster state that the HTTP API reads. Every method but ``waitForWrite(gtid:)`` must return at once,
-/// from what the agent already knows.
-public protocol APIClusterStateProvider: Sendable {
+/// The node and cluster state that the HTTP API reads. The status methods must return at once, from what the agent
+/// already knows.
+public protocol APIClusterStateProvider: RemoteDurabilityWaiter {
     func status() async -> NodeStatus
     func cluster() async -> ClusterStatus
     func health() async -> NodeRoleHealth
@@ -25,7 +25,12 @@ public protocol APIClusterStateProvider: Sendable {
     /// The traffic counters that each member reports, keyed by `node.id`. Unreachable members are omitted.
     func traffic() async -> [String: MemberTrafficCounters]
 
-    func writeRoute() async -> APIWriteDestination
+    /// Decides where a write runs. If that is here, a switchover waits until the caller has called ``endWrite()``.
+    ///
+    /// - Parameter isHousekeeping: No client asked for the write, so it must not create the API's account.
+    func beginWrite(isHousekeeping: Bool) async -> APIWriteDestination
+    func endWrite() async
+    func durabilityOptions() async -> APIDurabilityOptions
     /// The LSN of a transaction that this node has just committed as leader. Nil if the transaction changed nothing or
     /// its LSN is unavailable; the write succeeded in either case.
     func waitForWrite(gtid: GTID?) async -> LSN?
@@ -41,6 +46,27 @@ public protocol APIClusterStateProvider: Sendable {
     func prepareIdempotency(account: String) async throws
 }
 
+extension APIClusterStateProvider {
+    /// Runs `body`, and then calls ``endWrite()`` whether it succeeded or not.
+    func endingWrite<Value>(_ body: () async throws -> Value) async throws -> Value {
+        let result: Result<Value, any Error>
+        do { result = .success(try await body()) } catch { result = .failure(error) }
+        await endWrite()
+        return try result.get()
+    }
+}
+
+public struct APIDurabilityOptions: Sendable {
+    /// The durability of a write that asks for none.
+    var standard: Durability
+    var offersRemote: Bool
+
+    public init(standard: Durability, offersRemote: Bool) {
+        self.standard = standard
+        self.offersRemote = offersRemote
+    }
+}
+
 public enum APIWriteDestination: Sendable {
     /// This node is the leader and its database is writable. The pool's account must not bypass `read_only` (SUPER,
     /// READ ONLY ADMIN): a write that races with a demotion must fail.
@@ -54,6 +80,8 @@ public struct APIReadTargets: Sendable {
     /// This node's database; nil if it is not running or lags by more than `proxy.max_staleness_seconds`.
     public var here: SQLPool?
     public var leads: Bool
+    /// Set if ``here`` is a Galera node.
+    public var galera: GaleraReadScope?
     /// The leader's API, when that is another node.
     public var leader: LeaderAPITarget?
     /// Why there is no leader to read from.
@@ -64,6 +92,22 @@ public struct APIReadTargets: Sendable {
         self.leads = leads
         self.leader = leader
         self.reason = reason
+    }
+}
+
+/// The GTIDs that a query at a Galera node waits for and reports.
+public struct GaleraReadScope: Sendable {
+    private let filter: ShippedGTIDFilter
+    private let receivedDomains: Set<UInt32>?
+
+    /// - Parameter receivedDomains: The domains that a standby site's replica channel carries; nil at the primary site.
+    public init(_ filter: ShippedGTIDFilter, receivedDomains: Set<UInt32>?) {
+        self.filter = filter
+        self.receivedDomains = receivedDomains
+    }
+
+    func restrict(_ position: GTIDPosition) -> GTIDPosition {
+        GTIDPosition(filter.apply(to: position).gtids.filter { receivedDomains?.contains($0.domain) ?? true })
     }
 }
 

@@ -58,6 +58,12 @@ extension OpenAPIOperation.Parameter {
         description:
             "Makes the request safe to repeat: it is executed once at most, and a repeated one gets the first response.",
         schema: #"{"type":"string","minLength":1,"maxLength":255}"#)
+    static let durability: Self = Self(
+        name: "durability", location: .query,
+        description:
+            "With `remote`, a write on a Galera bridge waits until another site has it on disk. If that times out, the "
+            + "answer is 504 of the type `committed-locally`. Without a standby Galera site it is refused with 400.",
+        schema: #"{"type":"string","enum":["local","remote"],"default":"local"}"#)
     static let memberID = Self(name: "id", location: .path, description: "The member's `node.id`.")
     static let export = Self(name: "name", location: .path, description: "An export's name in `GET /orphans`.")
     static let bigIntegers = Self(
@@ -100,6 +106,15 @@ extension OpenAPIOperation {
                     schema: #"{"type":"integer","minimum":0}"#),
             ], response: "Route", errorCodes: [404]),
         OpenAPIOperation(
+            method: "GET", path: "/cluster/durability", access: .status,
+            summary: "Wait until two sites of a Galera bridge have a write",
+            parameters: [
+                Parameter(name: "gtid", location: .query, description: "The write's GTID. Required."),
+                Parameter(
+                    name: "timeout_ms", location: .query, description: "How long to wait.",
+                    schema: #"{"type":"integer","minimum":0,"maximum":600000,"default":10000}"#),
+            ], response: "DurabilityReport"),
+        OpenAPIOperation(
             method: "GET", path: "/events", access: .status, summary: "This node's events, newest first",
             parameters: [
                 Parameter(
@@ -134,7 +149,8 @@ extension OpenAPIOperation {
             description: description
                 + "A follower forwards the request to the leader. 504 means that the outcome is not known: repeat it with the same "
                 + "Idempotency-Key.",
-            parameters: [.idempotencyKey, .bigIntegers], body: body, response: response, errorCodes: writeFailures)
+            parameters: [.idempotencyKey, .durability, .bigIntegers], body: body, response: response,
+            errorCodes: writeFailures)
     }
 
     private static let data: [OpenAPIOperation] = [

@@ -9,6 +9,7 @@ enum OpenAPISchemas {
             "detail":{"type":"string","description":"What happened and what to do."},
             "errno":{"type":"integer","description":"MariaDB's error number."},"sqlstate":{"type":"string"},
             "id":{"$ref":"#/components/schemas/ID"},
+            "gtid":{"type":"string","description":"With committed-locally: a position that includes the write."},
             "operation":{"type":"integer","description":"The zero-based index of the failed operation."},
             "retry_after_seconds":{"type":"integer"}}},
         "ID": {"type":["integer","string","null"],"description":"A row's key."},
@@ -52,14 +53,20 @@ enum OpenAPISchemas {
             "examples":[{"operations":[{"sql":"UPDATE accounts SET balance = balance - ? WHERE id = ? AND balance >= ?",
             "params":[5,1,5],"expect_rows":1},{"insert":{"table":"transfers","values":{"source":1,"amount":5}}}]}]},
         "WriteAnswer": {"type":"object","required":["lsn","gtid","id","affected_rows"],"properties":{
-            "lsn":{"type":["integer","null"],"description":"The write's position in the replicated log."},
+            "lsn":{"type":["integer","null"],"description":"The write's position in the replicated log; null on a bridge."},
             "gtid":{"$ref":"#/components/schemas/GTID"},"id":{"$ref":"#/components/schemas/ID"},
-            "affected_rows":{"type":"integer"},"replayed":{"$ref":"#/components/schemas/Replayed"}}},
+            "affected_rows":{"type":"integer"},"replayed":{"$ref":"#/components/schemas/Replayed"},
+            "durability":{"$ref":"#/components/schemas/Durability"}}},
         "TransactionAnswer": {"type":"object","required":["lsn","gtid","results"],"properties":{
             "lsn":{"type":["integer","null"]},"gtid":{"$ref":"#/components/schemas/GTID"},
             "results":{"type":"array","items":{"type":"object","required":["affected_rows","id"],"properties":{
             "affected_rows":{"type":"integer"},"id":{"$ref":"#/components/schemas/ID"}}}},
-            "replayed":{"$ref":"#/components/schemas/Replayed"}}},
+            "replayed":{"$ref":"#/components/schemas/Replayed"},
+            "durability":{"$ref":"#/components/schemas/Durability"}}},
+        "Durability": {"type":"string","enum":["local","quorum","remote"],"description":"Where the write is stored: in \
+        the primary site's Galera cluster, on a majority of a cluster's members, or at two sites of a bridge."},
+        "DurabilityReport": {"type":"object","required":["confirmed"],"properties":{"confirmed":{"type":"boolean"},
+            "reason":{"type":"string"}}},
         "Replayed": {"type":"boolean","const":true,"description":"An earlier request with this Idempotency-Key did the write. Then lsn is null, and gtid is \
         a position that includes it."},
         "Identifiers": {"type":"object","required":["ids"],"properties":{"ids":{"type":"array","items":{"type":["integer","string"]}}}}

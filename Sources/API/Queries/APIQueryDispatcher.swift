@@ -31,7 +31,10 @@ public struct APIQueryDispatcher: Sendable {
         case .here(let waitingFor):
             guard let pool = targets.here else { throw unavailable(targets, wasForwarded) }
             let query = try APIQueryHandle(
-                request, format, integers: request.bigIntegers ?? integers, waitingFor: waitingFor, settings: settings,
+                request, format, integers: request.bigIntegers ?? integers,
+                start: APIQueryStart(
+                    after: request.after, waits: waitingFor != nil, isFresh: consistency.seesAllWrites, targets),
+                settings: settings,
                 on: pool)
             onRunning(query)
             let first = await query.first()

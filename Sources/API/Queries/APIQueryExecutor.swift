@@ -17,8 +17,7 @@ final class APIQueryHandle: Sendable {
 
     init(
         _ request: APIQueryRequest, _ format: QueryResponseFormat, integers: JSONBigIntEncoding,
-        waitingFor: GTIDPosition?,
-        settings: APIReadWriteSettings, on pool: SQLPool
+        start: APIQueryStart, settings: APIReadWriteSettings, on pool: SQLPool
     ) throws(HTTPProblem) {
         self.format = format
         self.pool = pool
@@ -27,7 +26,7 @@ final class APIQueryHandle: Sendable {
         firstChunkTimeout = timeout + APIQueryHandle.margin
         let run = APIQueryExecutor(
             request: request, encoder: .init(bigIntegers: integers, jsonColumns: request.jsonColumns), format: format,
-            waitingFor: waitingFor, causalTimeout: min(settings.causalTimeout, timeout), timeout: timeout,
+            start: start, causalTimeout: min(settings.causalTimeout, timeout), timeout: timeout,
             deadline: Date(timeIntervalSinceNow: Double(timeout / .milliseconds(1)) / 1_000), pipe: pipe)
         do throws(SQLError) { try pool.enqueue { run.execute($0) } } catch { throw HTTPProblem(error) }
     }
@@ -75,8 +74,7 @@ struct APIQueryExecutor: Sendable {
     let request: APIQueryRequest
     let encoder: JSONRowEncoder
     let format: QueryResponseFormat
-    /// The GTID position that the database must reach before the query runs.
-    let waitingFor: GTIDPosition?
+    let start: APIQueryStart
     let causalTimeout: Duration
     let timeout: Duration
     let deadline: Date
@@ -172,20 +170,21 @@ struct APIQueryExecutor: Sendable {
                 // Set the limits first: the pooled session still has the previous query's.
                 let left = max(0.001, run.deadline.timeIntervalSinceNow)
                 let most = run.request.rowsMax.map { String($0 + 1) } ?? "DEFAULT"
-                try session.query("SET SESSION max_statement_time = \(left), sql_select_limit = \(most)")
+                try session.query(
+                    "SET SESSION max_statement_time = \(left), sql_select_limit = \(most)" + run.start.settings)
                 if let schema = run.request.schema?.quoted
                     ?? session.configuration.database.map({ SQLSession.quoted($0) })
                 {
                     try session.query("USE \(schema)")
                 }
-                if let position = run.waitingFor {
+                if let position = run.start.replicaPosition {
                     let seconds = Double(run.causalTimeout / .milliseconds(1)) / 1_000
                     guard try session.query("SELECT MASTER_GTID_WAIT('\(position)', \(seconds))").scalar == "0" else {
                         return nil
                     }
                 }
                 try session.query("START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY")
-                result = try session.query("SELECT @@gtid_binlog_pos, @@sql_mode")
+                result = try session.query("SELECT @@gtid_binlog_pos, @@gtid_slave_pos, @@sql_mode")
             } catch {
                 throw HTTPProblem(reading: error)
             }
@@ -194,14 +193,15 @@ struct APIQueryExecutor: Sendable {
             if !dialect.isEmpty, let reason = ReadOnlyStatement.refusal(run.request.statement.sql, dialect: dialect) {
                 throw .badRequest("Under the server's sql_mode: \(reason)")
             }
-            let position = values.first.flatMap { $0 } ?? ""
-            if run.waitingFor == nil, GTIDPosition(position)?.covers(run.request.after) == false {
+            let positions = values.prefix(2).map { $0.flatMap { GTIDPosition($0) } ?? GTIDPosition() }
+            let position = run.start.position(binlog: positions.first, replicated: positions.last)
+            if run.start.isMissing(from: position) {
                 throw HTTPProblem(
                     .conflict, status: 409,
                     "The cluster does not have the transaction that 'after' names; its last one is \(position). If it was restored "
                         + "from a backup, leave 'after' out.")
             }
-            return position
+            return position.description
         }
     }
 }

@@ -23,6 +23,7 @@ struct HTTPProblem: Error, Sendable, Hashable, Codable {
         case retry
         case unavailable
         case unknownOutcome = "unknown-outcome"
+        case committedLocally = "committed-locally"
         case queryTimeout = "query-timeout"
         case database
         case storageFull = "storage-full"
@@ -48,6 +49,7 @@ struct HTTPProblem: Error, Sendable, Hashable, Codable {
             case .retry: "Not executed; try again"
             case .unavailable: "Temporarily unavailable"
             case .unknownOutcome: "Unknown outcome"
+            case .committedLocally: "Committed, but not confirmed by another site"
             case .queryTimeout: "The query took too long"
             case .database: "MariaDB failed"
             case .storageFull: "MariaDB has no space left"
@@ -64,8 +66,10 @@ struct HTTPProblem: Error, Sendable, Hashable, Codable {
     var detail: String
     var errno: UInt32?
     var sqlState: String?
-    /// The primary key assigned to an insert whose outcome is unknown.
+    /// The primary key assigned to an insert that is or may be committed.
     var id: PrimaryKeyValue?
+    /// A position that includes a write which is committed only locally.
+    var gtid: String?
     /// The zero-based index of the transaction's operation that failed.
     var operation: Int?
     var retryAfterSeconds: Int?
@@ -81,7 +85,7 @@ struct HTTPProblem: Error, Sendable, Hashable, Codable {
 
     enum CodingKeys: String, CodingKey {
         case kind = "type"
-        case title, status, detail, errno, id, operation
+        case title, status, detail, errno, id, gtid, operation
         case sqlState = "sqlstate"
         case retryAfterSeconds = "retry_after_seconds"
     }
@@ -199,7 +203,8 @@ extension HTTPProblem {
             )
         case _ where error.isTransactionConflict, 1317, 1969:
             return HTTPProblem(.retry, status: 503, detail, retryAfterSeconds: 1)
-        case 1040, 1041, 1203, 1226, 1461:
+        // 1047 comes from a Galera node outside the primary component.
+        case 1040, 1041, 1047, 1203, 1226, 1461:
             return HTTPProblem(.unavailable, status: 503, detail, retryAfterSeconds: 1)
         case 1021, 1114:
             return HTTPProblem(.storageFull, status: 507, detail)

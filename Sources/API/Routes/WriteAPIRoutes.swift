@@ -1,3 +1,4 @@
+import ClusterCore
 import Hummingbird
 
 /// `POST /write/{insert,update,delete,ddl,transaction}`. Other nodes forward them to the leader.
@@ -21,17 +22,30 @@ struct WriteAPIRoutes {
     {
         if let key = request.headers[.idempotencyKey] { _ = try IdempotentRequest.key(key) }
         let integers = try JSONBigIntEncoding(request) ?? .number
-        switch await cluster.writeRoute() {
+        let durability = try await durability(of: request)
+        switch await cluster.beginWrite(isHousekeeping: false) {
         case .local(let pool):
-            let json = try JSONValue(body: Array(buffer: body))
-            let write = try APIWriteRequest(form, body: json)
-            let key = try IdempotentRequest(request.headers, path: request.uri.path, body: json)
-            return WriteAPIRoutes.response(try await executor.execute(write, key: key, on: pool), integers)
+            return try await cluster.endingWrite {
+                let json = try JSONValue(body: Array(buffer: body))
+                let write = try APIWriteRequest(form, body: json)
+                let key = try IdempotentRequest(request.headers, path: request.uri.path, body: json)
+                return Self.response(try await executor.execute(write, key: key, durability, on: pool), integers)
+            }
         case .forward(let target):
             return try await intake.forwarder.forward(request, body: body, to: target, timeout: executor.timeout)
         case .unavailable(let reason, let retryAfterSeconds):
             throw HTTPProblem.unavailable("\(reason) Nothing was executed.", retryAfterSeconds: retryAfterSeconds)
         }
+    }
+
+    /// Checked before forwarding, because a leader of an earlier release would ignore the parameter.
+    private func durability(of request: Request) async throws(HTTPProblem) -> Durability {
+        guard let text = request.uri.queryParameters["durability"] else { return .local }
+        guard let wanted = Durability(requested: String(text)) else {
+            throw .badRequest("durability must be local or remote, not '\(text.prefix(40))'.")
+        }
+        if wanted == .remote { try await cluster.requireRemoteDurability() }
+        return wanted
     }
 
     private static func response(_ reply: AnyAPIWriteResponse, _ integers: JSONBigIntEncoding) -> Response {

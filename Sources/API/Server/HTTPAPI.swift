@@ -60,6 +60,7 @@ public struct HTTPAPI: Service, CustomStringConvertible {
         }
         let reading = group(.read)
         StatusRoutes(cluster: cluster).add(to: reading)
+        DurabilityRoutes(cluster: cluster).add(to: reading)
         WebConsoleRoutes(feed: consoleFeed).add(to: reading)
         MetricsRoutes(cluster: cluster, metrics: metrics, tokens: configuration.tokens).add(to: reading)
         let writing = group(.write)

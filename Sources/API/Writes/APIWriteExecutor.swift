@@ -12,9 +12,16 @@ struct APIWriteExecutor: Sendable {
 
     /// - Parameter key: The request's idempotency key, which is stored in the same transaction as the write.
     func execute(
-        _ request: APIWriteRequest, key: IdempotentRequest? = nil, on pool: SQLPool
+        _ request: APIWriteRequest, key: IdempotentRequest?, _ durability: Durability, on pool: SQLPool
     ) async throws(HTTPProblem) -> AnyAPIWriteResponse {
         let deadline = ContinuousClock.now + timeout
+        let response = try await commit(request, key, on: pool, by: deadline)
+        return try await confirm(response, durability, on: pool, by: deadline)
+    }
+
+    private func commit(
+        _ request: APIWriteRequest, _ key: IdempotentRequest?, on pool: SQLPool, by deadline: ContinuousClock.Instant
+    ) async throws(HTTPProblem) -> AnyAPIWriteResponse {
         switch request {
         case .ddl(let ddl):
             defer { metadata.invalidateAll() }

@@ -13,9 +13,10 @@ struct APIWriteResponse: Sendable, Hashable, Codable {
     /// True if an earlier request with the same idempotency key did the write, otherwise omitted. `gtid` is then a
     /// position that includes the write.
     var replayed: Bool?
+    var durability: Durability = .quorum
 
     enum CodingKeys: String, CodingKey {
-        case lsn, gtid, id, replayed
+        case lsn, gtid, id, replayed, durability
         case affectedRows = "affected_rows"
     }
 }
@@ -55,4 +56,5 @@ struct APITransactionResponse: Sendable, Hashable, Codable {
     var results: [APITransactionStepResult]
     /// True if an earlier request with this idempotency key ran it. `gtid` is then a position that includes it.
     var replayed: Bool?
+    var durability: Durability = .quorum
 }

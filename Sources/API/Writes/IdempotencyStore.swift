@@ -178,9 +178,11 @@ struct IdempotencyCleaner: Sendable {
     /// Deletes expired keys in batches, until none are left or a statement fails.
     func clean() async {
         do {
-            while case .local(let pool) = await cluster.writeRoute() {
-                let count = try await pool.run { session throws(SQLError) in
-                    try IdempotencyStore.clean(olderThan: hours, rowsMax: IdempotencyCleaner.rowsMax, session)
+            while case .local(let pool) = await cluster.beginWrite(isHousekeeping: true) {
+                let count = try await cluster.endingWrite {
+                    try await pool.run { session throws(SQLError) in
+                        try IdempotencyStore.clean(olderThan: hours, rowsMax: IdempotencyCleaner.rowsMax, session)
+                    }
                 }
                 guard count >= IdempotencyCleaner.rowsMax else { return }
                 try await Task.sleep(for: IdempotencyCleaner.pause)

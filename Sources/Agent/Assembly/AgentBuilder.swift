@@ -149,31 +149,13 @@ extension AgentBuilder {
         settings.data.queryTimeout = .milliseconds(configuration.api.queryTimeoutMs)
         settings.data.idempotencyHours = configuration.api.idempotencyHours
         settings.journal = await node.history.accessLog
-        let (writes, queries) = try makePools()
+        let adapter = try await NodeAPIAdapter(
+            node: node, pools: APISessionPools(node.backend), durability: RemoteDurabilityTracker(node.backend),
+            secret: secret, proxy: proxy)
         return HTTPAPI(
-            settings,
-            cluster: NodeAPIAdapter(node: node, pool: writes, queries: queries, secret: secret, proxy: proxy),
-            administration: AdminAPIHandler(node: node, secret: secret),
+            settings, cluster: adapter, administration: AdminAPIHandler(node: node, secret: secret),
             group: MultiThreadedEventLoopGroup.singleton, logger: logger
         ) { _ in readiness.reached(.api) }
-    }
-
-    /// Creates separate pools for writes and reads, so that slow queries do not delay writes.
-    private func makePools() throws -> (writes: SQLPool, queries: SQLPool) {
-        let database = configuration.database
-        var login = SQLConfiguration(
-            address: configuration.sqlAddress, user: database.user, password: try configuration.databasePassword(),
-            database: database.database)
-        if configuration.replication.mode == .async, case .tcp = login.address {
-            login.tls = configuration.proxy.sqlTLS
-        }
-        let writes = SQLPool(
-            configuration.writing(login).trackingLastGTID(),
-            size: database.poolSize, deadline: .milliseconds(configuration.api.writeTimeoutMs), name: "writes")
-        let queries = SQLPool(
-            configuration.querying(login), size: database.poolSize,
-            deadline: .milliseconds(configuration.api.queryTimeoutMs), name: "queries")
-        return (writes, queries)
     }
 
     /// Creates the node's MySQL proxy, and subscribes it to changes in the cluster.
@@ -187,11 +169,13 @@ extension AgentBuilder {
         var settings = try ProxyConfigurationFactory.make(
             configuration, tls: node.credentials.tls, number: node.environment.identity.number.rawValue)
         settings.journal = await node.history.accessLog
+        let durability = await RemoteDurabilityPolicy(
+            RemoteDurabilityTracker(node.backend), timeoutMs: configuration.proxy.durabilityTimeoutMs)
         let proxy = MySQLProxy(
             settings, accounts: accounts,
             dialler: configuration.proxy.tunnel ? DatabaseTunnelDialler(network: node.network) : DirectBackendDialler(),
-            finder: RemoteKillTargetFinder(environment: node.environment), group: MultiThreadedEventLoopGroup.singleton,
-            logger: logger
+            finder: RemoteKillTargetFinder(environment: node.environment), durability: durability,
+            group: MultiThreadedEventLoopGroup.singleton, logger: logger
         ) { _ in readiness.reached(.proxy) }
         await NodeLoop.run {
             node.proxy = proxy

@@ -106,12 +106,15 @@ package func runStandaloneProxy(configuration: Configuration) async throws {
     // The proxy's number appears only in connection IDs. A high one avoids those of members, which start at 1.
     var settings = try ProxyConfigurationFactory.make(configuration, tls: tls, number: UInt16.random(in: 512...1_023))
     settings.resolvesLoopback = false
+    let durability = try AgentDurabilityClient(configuration, trust: tls.apiTrust, clock: clock)
     let accounts = try StandaloneProxyAccounts(configuration)
     let readiness = ServiceReadiness(awaiting: configuration.standaloneAPI == nil ? [.proxy] : [.proxy, .api]) {
         SystemdNotifier.send("READY=1\nSTATUS=running")
     }
     let proxy = MySQLProxy(
-        settings, accounts: accounts, group: MultiThreadedEventLoopGroup.singleton, logger: logger
+        settings, accounts: accounts,
+        durability: RemoteDurabilityPolicy(durability, timeoutMs: configuration.proxy.durabilityTimeoutMs),
+        group: MultiThreadedEventLoopGroup.singleton, logger: logger
     ) { _ in readiness.reached(.proxy) }
     // No leader is trusted until one has reported a lease.
     proxy.trustLeader(for: .zero)
@@ -119,6 +122,7 @@ package func runStandaloneProxy(configuration: Configuration) async throws {
         configuration, trust: tls.apiTrust, clock: clock, logger: logger, completedDrain: proxy.completedDrain
     ) { view in
         accounts.use(view)
+        durability.use(view)
         proxy.update(view)
         logger.notice(
             "routing changed",

@@ -22,10 +22,14 @@ extension Node {
     }
 
     var writeTarget: WriteTarget {
-        if let refusal = backend.traits.gatewayRefusal { return .unavailable(refusal.write) }
         if cluster.isLeader {
-            if backend.isPrimary { return .here }
-            return .unavailable("this node leads, and its database is \(backend.state)")
+            guard backend.isPrimary else {
+                return .unavailable("this node leads, and its database is \(backend.state)")
+            }
+            if let expiry = backend.leaseExpiry, expiry <= clock.now {
+                return .unavailable("The primary site's lease has expired.")
+            }
+            return .here
         }
         return remoteLeader { "the leader \($0) has no HTTP API" }
     }
@@ -54,7 +58,7 @@ extension Node {
         let runner = SQLRunner(login, deadline: .seconds(10), name: "idempotency")
         defer { runner.close(interrupting: false) }
         try await runner.run { session throws(SQLError) in
-            for statement in statements { try session.query(statement) }
+            try session.runUnlessReadOnly(statements)
         }
     }
 

@@ -15,20 +15,18 @@ import Synchronization
 /// Gives the HTTP API the node's status, routes and Snowflake ids.
 final class NodeAPIAdapter: APIClusterStateProvider {
     let node: Node
-    /// Sessions of the application's account at the local database.
-    private let pool: SQLPool
-    /// A separate pool for reads, so that slow queries do not delay writes.
-    private let queries: SQLPool
+    private let pools: APISessionPools
+    private let durability: RemoteDurabilityTracker
     private let secret: String
     /// Nil when `proxy.enabled` is false.
     private let proxy: MySQLProxy?
     private let snowflake: Mutex<SnowflakeIDGenerator>
 
-    init(node: Node, pool: SQLPool, queries: SQLPool, secret: String, proxy: MySQLProxy?) {
+    init(node: Node, pools: APISessionPools, durability: RemoteDurabilityTracker, secret: String, proxy: MySQLProxy?) {
         self.node = node
         self.proxy = proxy
-        self.pool = pool
-        self.queries = queries
+        self.pools = pools
+        self.durability = durability
         self.secret = secret
         snowflake = Mutex(SnowflakeIDGenerator(node: node.environment.identity.number))
     }
@@ -45,7 +43,6 @@ final class NodeAPIAdapter: APIClusterStateProvider {
     }
 
     func galeraEndpoints() async -> [GaleraNodeHealthSummary] { await node.backend.details.endpoints }
-
     func route() async -> NodeRoutingInfo? { await node.route }
 
     func proxyPolled(_ proxy: UInt32, drained: UInt32) async {
@@ -58,30 +55,57 @@ final class NodeAPIAdapter: APIClusterStateProvider {
 
     func traffic() async -> [String: MemberTrafficCounters] { await node.traffic }
 
-    func writeRoute() async -> APIWriteDestination {
-        switch await node.writeTarget {
-        case .here: .local(pool)
-        case .leader(let leader): .forward(LeaderAPITarget(leader, secret: secret))
-        case .unavailable(let reason): .unavailable(reason: reason, retryAfterSeconds: 1)
+    @NodeLoop func beginWrite(isHousekeeping: Bool) async -> APIWriteDestination {
+        switch node.writeTarget {
+        case .leader(let leader): return .forward(LeaderAPITarget(leader, secret: secret))
+        case .unavailable(let reason): return .unavailable(reason: reason, retryAfterSeconds: 1)
+        case .here:
+            guard node.leadership.drain.beginAPIWrite() else {
+                return .unavailable(reason: "A switchover is in progress.", retryAfterSeconds: 1)
+            }
+            do { return .local(try await pools.current(mayCreateAccount: !isHousekeeping).writes) } catch {
+                await endWrite()
+                return .unavailable(reason: "\(error).", retryAfterSeconds: 1)
+            }
         }
     }
 
+    @NodeLoop func endWrite() async { node.leadership.drain.endAPIWrite() }
+
     @NodeLoop func readTargets() async -> APIReadTargets {
-        if let refusal = node.backend.traits.gatewayRefusal { return APIReadTargets(reason: refusal.read) }
-        let replica = !node.cluster.isLeader && node.isReadableReplica ? queries : nil
+        var targets = APIReadTargets()
         switch node.writeTarget {
-        case .here: return APIReadTargets(here: queries, leads: true)
-        case .unavailable(let reason): return APIReadTargets(here: replica, reason: reason)
-        case .leader(let leader):
-            return APIReadTargets(here: replica, leader: LeaderAPITarget(leader, secret: secret))
+        case .here: targets.leads = true
+        case .unavailable(let reason): targets.reason = reason
+        case .leader(let leader): targets.leader = LeaderAPITarget(leader, secret: secret)
         }
+        guard targets.leads || !node.cluster.isLeader && node.isReadableReplica else { return targets }
+        if let filter = ShippedGTIDFilter(node.cluster.membership) {
+            targets.galera = GaleraReadScope(filter, receivedDomains: targets.leads ? nil : node.backend.remoteDomains)
+        }
+        // The first query may have to create the API's account, which is a write.
+        let mayWrite = targets.leads && node.leadership.drain.beginAPIWrite()
+        defer { if mayWrite { node.leadership.drain.endAPIWrite() } }
+        do { targets.here = try await pools.current(mayCreateAccount: mayWrite).queries } catch {
+            targets.reason = "\(error)."
+        }
+        return targets
+    }
+
+    @NodeLoop func durabilityOptions() async -> APIDurabilityOptions {
+        APIDurabilityOptions(
+            standard: node.cluster.isInBridge ? .local : .quorum, offersRemote: node.cluster.hasStandbyGaleraSite)
+    }
+
+    func waitForRemoteSite(toStore position: GTIDPosition, timeout: Duration) async -> RemoteConfirmation {
+        await durability.waitForRemoteSite(toStore: position, timeout: timeout)
     }
 
     func holdsLease() async -> Bool { await node.cluster.holdsLease }
 
     func waitForWrite(gtid: GTID?) async -> LSN? {
         guard let gtid else { return nil }
-        return await NodeLoop.run { [node] in node.consensus.source?.intake.recent.lsn(of: gtid) }
+        return await NodeLoop.run { [node] in node.consensus.capture?.intake.recent.lsn(of: gtid) }
     }
 
     func prepareIdempotency(account: String) async throws { try await node.prepareIdempotency(account: account) }

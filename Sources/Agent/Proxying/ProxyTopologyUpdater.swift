@@ -72,6 +72,7 @@ final class ProxyTopologyUpdater: NodeComponent {
             leaderlessSince = leaderlessSince ?? clock.now
         }
         view.bridgedDomains = backend.remoteDomains
+        view.offersRemoteDurability = cluster.hasStandbyGaleraSite
         view.replicas = replica.map { [ProxyClusterView.Replica(address: $0)] } ?? []
         return view
     }

@@ -168,6 +168,7 @@ package struct Configuration: Sendable, Equatable {
         package var failoverWaitMs = 10_000
         package var drainTimeoutMs = 2_000
         package var causalTimeoutMs = 500
+        package var durabilityTimeoutMs: Int = 10_000
         package var staleReads = StaleReadPolicy.allow
         /// The maximum lag of a follower that serves reads; 0 for no limit.
         package var maxStalenessSeconds = 0

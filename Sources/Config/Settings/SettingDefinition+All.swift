@@ -48,7 +48,8 @@ extension SettingDefinition {
         .integer("database.port", \.database.port, 1...65_535, "The TCP port of the server."),
         .text(
             "database.user", \.database.user,
-            "The application's account. The HTTP API uses it, and so does the agent in a server that you run yourself."),
+            "The application's account. The HTTP API uses it, and so does the agent in a server that you run yourself. On a Galera bridge, only the agent does."
+        ),
         .text(
             "database.password", \.database.password, kind: .secret, example: "\"your-password\"",
             "The password of this account. It must be the same on all members."),
@@ -280,6 +281,9 @@ extension SettingDefinition {
         .integer(
             "proxy.causal_timeout_ms", \.proxy.causalTimeoutMs, 0...600_000,
             "How long a read waits for the local database to catch up. After that, the leader answers."),
+        .integer(
+            "proxy.durability_timeout_ms", \.proxy.durabilityTimeoutMs, 1...600_000,
+            "On a Galera bridge: how long a commit with remote durability waits for the other site."),
         .choice(
             "proxy.stale_reads", \.proxy.staleReads,
             "Whether the local database answers reads while there is no leader."),

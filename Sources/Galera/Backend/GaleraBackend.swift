@@ -24,6 +24,7 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
     /// Sends this site's data to a site that reloads.
     private lazy var copies = SiteCopyServer(bridge) { [weak self] in try await self?.skipLostBinlogs() }
 
+    private lazy var apiAccount: GaleraAPIAccount = GaleraAPIAccount(environment)
     var exporter: SiteOrphanExporter { bridge.exporter }
 
     package init(_ leadership: LeadershipCoordinator, relayServer: BinlogServer) throws {
@@ -38,10 +39,6 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
         var traits = DatabaseBackendTraits()
         traits.outlivesAgent = true
         traits.rebuildsAutomatically = false
-        traits.gatewayRefusal = (
-            write: "this node bridges a Galera cluster; write to the cluster itself",
-            read: "This node bridges a Galera cluster; read from the cluster itself."
-        )
         return traits
     }
 
@@ -168,10 +165,16 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
             guard node.isLoopback, let ownHost, !ownHost.isLoopback else { return node.description }
             return PeerAddress(host: ownHost.host, port: node.port).description
         }
+        route.confirmsDurability = cluster.hasStandbyGaleraSite
         route.site = SiteRoutingInfo(
             domain: site.ownDomain, leads: cluster.leadsForOwnSite && !site.lease.awaitsRestart,
             isResuming: !site.isSource && site.policy != .closed,
             leaseMS: leaseExpiry.map { UInt32(clamping: Int($0.duration(since: clock.now) / .milliseconds(1))) })
+    }
+
+    package func apiLogin(mayCreateAccount: Bool) async throws -> SQLConfiguration? {
+        guard let node = readableNode ?? site.chosen else { throw AgentError("this site has no usable Galera node") }
+        return try await apiAccount.login(at: node, mayCreate: mayCreateAccount)
     }
 
     package var resultSettings: ResultAffectingVariables? { (readableNode ?? site.chosen)?.observation?.resultSettings }

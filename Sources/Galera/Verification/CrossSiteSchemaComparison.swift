@@ -115,7 +115,7 @@ struct SiteSchemaReader: Sendable {
         switch request {
         case .definitionSums(let scope): return try await checks(scope.bucketChecksums)
         case .definitions(let scope, let buckets): return try await checks(scope.list(buckets))
-        case .agentUser: return [ChecksumResult(name: agentUser)]
+        case .agentUser: return [agentUser, GaleraAPIAccount.user].map { ChecksumResult(name: $0) }
         case .keptAccounts:
             let names = try await runner.run { session throws(SQLError) in try AccountsKeptOnReload.read(session) }
             return names.map { ChecksumResult(name: $0) }

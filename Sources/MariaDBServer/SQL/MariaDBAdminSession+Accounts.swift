@@ -22,7 +22,7 @@ extension MariaDBAdminSession {
             }
             let name = "'\(try session.escape(user))'@'%'"
             try session.query("CREATE USER IF NOT EXISTS \(name) IDENTIFIED BY '\(try session.escape(password))'")
-            for statement in Self.grants(to: name, on: database) { try session.query(statement) }
+            for statement in ApplicationGrants.statements(to: name, on: database) { try session.query(statement) }
         }
     }
 
@@ -40,19 +40,6 @@ extension MariaDBAdminSession {
             )
         }
         return warnings
-    }
-
-    /// Grants full access to the application's schemas only: no account management, no host files, no bypass of
-    /// `read_only`.
-    ///
-    /// Without `database`, this covers all but the system schemas. The server uses the most specific grant for a
-    /// schema, so a harmless grant on `mysql` overrides the wildcard there.
-    static func grants(to name: String, on database: String?) -> [String] {
-        if let database { return ["GRANT ALL PRIVILEGES ON \(SQLSession.quoted(database)).* TO \(name)"] }
-        return [
-            "GRANT CREATE TEMPORARY TABLES ON `mysql`.* TO \(name)", "GRANT SELECT, EXECUTE ON `sys`.* TO \(name)",
-            "GRANT ALL PRIVILEGES ON `%`.* TO \(name)",
-        ]
     }
 }
 

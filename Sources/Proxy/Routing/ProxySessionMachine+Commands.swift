@@ -38,6 +38,8 @@ struct InFlightClientCommand {
     var isAnswered = false
     /// The status packet that is being read reports a new GTID.
     var hasGTID = false
+    /// What the end of the response waits for; nil unless the command may have committed with remote durability.
+    var remoteWait: RemoteWaitTarget?
     /// A PREPARE that succeeded with warnings.
     var hasPreparedWithWarnings = false
 
@@ -162,7 +164,7 @@ extension ProxySessionMachine {
                     "SET SESSION AUTHORIZATION is not supported through the proxy; log in as that account"))
         }
         // A `@wolfscale_…` variable can be set together with other variables, or in a prepared statement.
-        if request.summary.consistency != nil || request.summary.after != nil, let error = apply(request.summary) {
+        if request.summary.setsProxyVariables, let error = apply(request.summary) {
             return .finish(error)
         }
         if request.summary.verb == .proxySetting { return .finish(.ok) }
@@ -190,6 +192,15 @@ extension ProxySessionMachine {
                     of: text, for: "wolfscale_consistency", "use eventual, session, causal, fresh or leader")
             }
             reads.consistency = wanted
+        }
+        if let text = summary.durability {
+            guard let wanted = Durability(requested: text) else {
+                return Self.refusal(of: text, for: "wolfscale_durability", "use the literal 'local' or 'remote'")
+            }
+            guard wanted == .local || servers.offersRemoteDurability else {
+                return Self.refusal(of: text, for: "wolfscale_durability", Durability.remoteRequirement)
+            }
+            settings.durability = wanted
         }
         if let text = summary.after {
             guard let position = GTIDPosition(text), !position.isEmpty else {

@@ -28,8 +28,10 @@ extension ProxySessionMachine {
         self[role]?.dialect = status.flags.dialect
         hasReportedDialect = false
         flags = status.flags.subtracting([.sessionStateChanged, .moreResults, .cursorExists])
+        let wasInTransaction = self[role]?.isInTransaction == true
         self[role]?.isInTransaction = status.flags.contains(.inTransaction)
         if role == .leader { applyLeaderStatus(status) }
+        if mayNeedRemoteWait { trackRemoteWait(status, wasInTransaction: wasInTransaction) }
     }
 
     private mutating func applyLeaderStatus(_ status: OKOrEOFPacket) {

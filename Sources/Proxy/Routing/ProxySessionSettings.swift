@@ -1,3 +1,4 @@
+import ClusterCore
 import Statements
 
 /// The settings of a client's session, which the proxy can replay on any database connection.
@@ -23,6 +24,8 @@ struct ProxySessionSettings {
     var ignoresSpace = false
     /// The multi-statement option from COM_SET_OPTION; nil while the handshake's flag applies.
     var multiStatements: Bool?
+    /// `@wolfscale_durability`. It survives a reset, so that a client's connection pool cannot weaken it unnoticed.
+    var durability: Durability = .local
 
     /// Variables that are never replayed, because they belong to one statement, one server, or the proxy.
     static let ignored: Set<String> = [
@@ -81,7 +84,7 @@ struct ProxySessionSettings {
         "character_set_client", "character_set_connection", "character_set_results", "collation_connection",
     ]
 
-    /// COM_RESET_CONNECTION keeps the schema only.
+    /// COM_RESET_CONNECTION keeps only the schema and the durability.
     mutating func reset() {
         variables = [:]
         names = nil

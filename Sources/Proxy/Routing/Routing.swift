@@ -14,6 +14,7 @@ struct BackendAvailability: Equatable {
     /// The leader still accepts writes, and waits for open transactions before a switchover.
     var isDraining = false
     var isGalera = false
+    var offersRemoteDurability: Bool = false
 }
 
 /// Routes a command to the leader or a replica, according to the state on the session's connections.

@@ -46,6 +46,10 @@ public struct ProxyClusterView: Sendable, Equatable {
     /// On a bridge: the GTID domains that this site receives. Each Galera node also has a local domain, which is not
     /// replicated.
     public var bridgedDomains: Set<UInt32>?
+    /// Whether there is a standby Galera site for which commits can wait.
+    public var offersRemoteDurability: Bool = false
+    /// In a standalone proxy: the APIs of the agents that can confirm remote durability, best first.
+    public var durabilityAgents: [String] = []
     /// The id of the session drain that precedes a switchover; nil if none is in progress.
     public private(set) var drain: UInt32?
 

@@ -62,7 +62,7 @@ extension ProxySession: BackendConnectionDelegate {
                     bytes.setInteger(status.flags.rawValue, at: flagsAt, endianness: .little)
                 }
                 let checksBinlog = worker.configuration.requiresBinlog && machine.mayHaveUnloggedWrite
-                guard status.changes != nil || checksBinlog else {
+                guard status.changes != nil || checksBinlog || machine.mayNeedRemoteWait else {
                     machine.applyStatus(status)
                     publishCommit(at: backend)
                     if isLast { return complete(&bytes, count) }
@@ -75,6 +75,9 @@ extension ProxySession: BackendConnectionDelegate {
                 }
                 machine.applyStatus(status)
                 publishCommit(at: backend)
+                if isLast, let target = machine.current?.remoteWait {
+                    return confirm(packet, whenRemote: target, at: backend)
+                }
                 if isLast, checksBinlog, streaming == nil, let check = machine.binlogCheck(after: status) {
                     return confirm(packet, after: check, at: backend)
                 }
@@ -146,10 +149,15 @@ extension ProxySession: BackendConnectionDelegate {
                     metadata: ["at": "\(backend.address)"])
                 return close()
             }
-            activeBackend = backend
-            forward(packet)
-            complete()
+            complete(with: packet, from: backend)
         }
+    }
+
+    /// Finishes a command whose last packet was held back.
+    func complete(with packet: ByteBuffer, from backend: BackendConnection) {
+        activeBackend = backend
+        forward(packet)
+        complete()
     }
 
     /// Inserts the column definitions that the database omitted because of metadata caching.

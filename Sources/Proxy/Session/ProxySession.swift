@@ -87,7 +87,8 @@ final class ProxySession: ChannelInboundHandler, DeferredFlushConnection, @unche
             leaderEpoch: view.leader?.epoch,
             hasReplica: login.secret != .relayed && view.replicas.contains { mayTry($0.address) },
             isLeaderCertain: worker.shared.trustsLeader,
-            hasLease: worker.shared.hasSiteLease, isDraining: view.drain != nil, isGalera: view.bridgedDomains != nil)
+            hasLease: worker.shared.hasSiteLease, isDraining: view.drain != nil, isGalera: view.bridgedDomains != nil,
+            offersRemoteDurability: view.offersRemoteDurability)
     }
 
     func perform(_ action: ProxySessionMachine.Action) {

@@ -19,16 +19,18 @@ package final class ProxySharedState: Sendable {
     /// Records a failed login in the event history.
     private let journal: @Sendable (String) -> Void
     let finder: (any KillTargetFinder)?
+    let durability: RemoteDurabilityPolicy?
     let writes = SharedCausalReadWatermark()
 
     /// - Parameter number: The member's number, which becomes part of each connection id.
     package init(
         number: UInt16, connectionsMax: Int, journal: @escaping @Sendable (String) -> Void = { _ in },
-        finder: (any KillTargetFinder)? = nil
+        finder: (any KillTargetFinder)? = nil, durability: RemoteDurabilityPolicy? = nil
     ) {
         self.journal = journal
         self.connectionsMax = connectionsMax
         self.finder = finder
+        self.durability = durability
         base = ProxyConnectionID.base(number)
     }
 

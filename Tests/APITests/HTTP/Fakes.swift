@@ -23,6 +23,10 @@ final class FakeCluster: APIClusterStateProvider {
         var endpoints: [GaleraNodeHealthSummary] = []
         var places = APIReadTargets(reason: "An election is going on.")
         var holdsLease = true
+        var durability: APIDurabilityOptions = .init(standard: .quorum, offersRemote: false)
+        var confirmation: RemoteConfirmation = .confirmed
+        var remoteWaits: [String] = []
+        var endedWrites: Int = 0
         /// For the table of idempotency keys.
         var administration: SQLRunner?
     }
@@ -64,7 +68,15 @@ final class FakeCluster: APIClusterStateProvider {
     func proxyPolled(_ proxy: UInt32, drained: UInt32) async {}
     func metrics() async -> [MetricFamily] { [] }
     func traffic() async -> [String: MemberTrafficCounters] { [:] }
-    func writeRoute() async -> APIWriteDestination { state.withLock { $0.route } }
+    func endWrite() async { state.withLock { $0.endedWrites += 1 } }
+    func durabilityOptions() async -> APIDurabilityOptions { state.withLock { $0.durability } }
+    func waitForRemoteSite(toStore position: GTIDPosition, timeout: Duration) async -> RemoteConfirmation {
+        state.withLock { state in
+            state.remoteWaits.append(position.description)
+            return state.confirmation
+        }
+    }
+    func beginWrite(isHousekeeping: Bool) async -> APIWriteDestination { state.withLock { $0.route } }
     func waitForWrite(gtid: GTID?) async -> LSN? {
         state.withLock { state in
             state.waitedFor.append(gtid)

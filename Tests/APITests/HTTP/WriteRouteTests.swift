@@ -25,7 +25,7 @@ import Testing
             #expect(cluster.state.withLock { $0.waitedFor } == [gtid])
             #expect(
                 Set(inserted.text.split(separator: "\"").map(String.init)).isSuperset(of: [
-                    "lsn", "gtid", "id", "affected_rows",
+                    "lsn", "gtid", "id", "affected_rows", "durability",
                 ]))
             let updated = try await client.post(
                 "/write/update", #"{"table": "users", "set": {"name": "Bob"}, "where_key": {"id": 1}}"#)
@@ -33,7 +33,7 @@ import Testing
             #expect(try await runner.query("SELECT name FROM users").scalar == "Bob")
             let again = try await client.post(
                 "/write/update", #"{"table": "users", "set": {"name": "Bob"}, "where_key": {"id": 1}}"#)
-            #expect(again.text == #"{"affected_rows":0,"gtid":null,"id":null,"lsn":null}"#)
+            #expect(again.text == #"{"affected_rows":0,"durability":"quorum","gtid":null,"id":null,"lsn":null}"#)
             let ddl = try await client.post(
                 "/write/ddl", #"{"ddl": "ALTER TABLE users ADD COLUMN email VARCHAR(255)"}"#)
             #expect(ddl.status == .ok)

@@ -1,0 +1,17 @@
+import MariaDBClient
+
+/// The privileges of an account that the agent creates for applications.
+package enum ApplicationGrants {
+    /// Grants full access to the application's schemas only: no account management, no host files, no bypass of
+    /// `read_only`.
+    ///
+    /// Without `database`, this covers all but the system schemas. The server uses the most specific grant for a
+    /// schema, so a harmless grant on `mysql` overrides the wildcard there.
+    package static func statements(to name: String, on database: String?) -> [String] {
+        if let database { return ["GRANT ALL PRIVILEGES ON \(SQLSession.quoted(database)).* TO \(name)"] }
+        return [
+            "GRANT CREATE TEMPORARY TABLES ON `mysql`.* TO \(name)", "GRANT SELECT, EXECUTE ON `sys`.* TO \(name)",
+            "GRANT ALL PRIVILEGES ON `%`.* TO \(name)",
+        ]
+    }
+}
