@@ -10,7 +10,7 @@ import Replication
 @NodeLoop
 final class UnshippedWriteMonitor: GaleraSiteComponent {
     private let capture: BridgeBinlogCapture
-    private var watermark: CaptureWatermark
+    private var watermark: CaptureLagEstimate
     private var savedTime: Date = .distantPast
     /// The age of the oldest write that is only in the nodes' binlogs; nil at a standby site.
     private(set) var captureLagSeconds: Double?
@@ -25,7 +25,7 @@ final class UnshippedWriteMonitor: GaleraSiteComponent {
         // Binlogs keep ageing while the agent is offline, so the watermark must survive a restart.
         watermark =
             capture.loadState(Self.watermarkKey, "cannot read the capture's lag; it is measured from now")
-            ?? CaptureWatermark(time: capture.clock.date)
+            ?? CaptureLagEstimate(time: capture.clock.date)
     }
 
     var site: GaleraSite { capture.site }
@@ -57,7 +57,7 @@ final class UnshippedWriteMonitor: GaleraSiteComponent {
 }
 
 /// The time before which all writes of a Galera cluster have been captured.
-struct CaptureWatermark: Codable, Sendable {
+struct CaptureLagEstimate: Codable, Sendable {
     var time: Date
 
     /// - Parameter lastCaptured: The binlog timestamp of the last captured transaction.
