@@ -53,9 +53,9 @@ public struct RowChange: Sendable {
     let afterImage: RowImage?
     private let flags: UInt16
 
-    private static let statementEnd: UInt16 = 0x01
-    private static let noForeignKeyChecks: UInt16 = 0x02
-    private static let noCheckConstraints: UInt16 = 0x80
+    static let statementEnd: UInt16 = 0x01
+    static let noForeignKeyChecks: UInt16 = 0x02
+    static let noCheckConstraints: UInt16 = 0x80
 
     /// The row before the change, a value for each column; nil for an insert.
     public var before: [BinlogColumnValue]? { beforeImage.map(values) }
