@@ -21,8 +21,9 @@ const actions = {
   // In a bridge between Galera clusters, a site takes the writes instead of a host.
   moveSite: member => ({
     title: `Let the site of ${member} take the writes?`,
-    text: 'The present site becomes read-only, and the other one applies what is left. Then it takes the writes, and '
-      + 'your applications must connect there. Nothing is lost. If this cannot finish, the present site goes on.',
+    text: 'The present site becomes read-only, and the other one applies what is left. Then it takes the writes. '
+      + 'Applications that bypass the proxy must connect there. Nothing is lost. If this cannot finish, the present '
+      + 'site continues.',
     button: 'Move the writes',
     command: `sudo wolfscale switchover --to ${member}`,
     path: 'cluster/switchover',

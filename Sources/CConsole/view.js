@@ -142,6 +142,7 @@ function showMembers({cluster, status, rates}) {
   others.sort((a, b) => a.site.localeCompare(b.site));
   const context = {
     status, rates, leader, committed: status.log.committed_lsn, areAllWell: cluster.members.every(isFine),
+    isBridge: cluster.bridge,
   };
   show(find('members'),
     element('h2', {}, 'Members'),
@@ -161,12 +162,12 @@ function line(leader, member, rates) {
     element('span', {class: 'hint'}, isUp && flow.rtt_ms != null ? `${number(flow.rtt_ms)} ms round trip` : ''));
 }
 
-function card(member, {status, rates, leader, committed, areAllWell}) {
+function card(member, {status, rates, leader, committed, areAllWell, isBridge}) {
   const site = siteOf(member, status);
   const canLead = member.state === 'active' && !member.condition && leader && member !== leader
     && (status.bridge ? site?.state === 'replica' : member.role === 'voter');
   // While one database is not well, the others are needed.
-  const canRebuild = !status.bridge && member.role !== 'witness' && leader && member !== leader
+  const canRebuild = !isBridge && member.role !== 'witness' && leader && member !== leader
     && !['offline', 'rebuilding'].includes(member.state) && (areAllWell || !isWell(member));
   const isBad = ['offline', 'diverged', 'stalled'].includes(member.state);
   const level = isFine(member) ? '' : isBad ? 'bad' : 'warn';
@@ -182,7 +183,7 @@ function card(member, {status, rates, leader, committed, areAllWell}) {
     member.rebuild && copy(member.rebuild),
     site && galera(site),
     (canLead || canRebuild) && element('p', {class: 'do'},
-      canLead && (status.bridge
+      canLead && (isBridge
         ? action('moveSite', 'Move the writes here', member.id) : action('switchover', 'Make leader', member.id)),
       canRebuild && action('rebuild', 'Replace database', member.id)));
 }
@@ -237,16 +238,21 @@ function showSafety({status, cluster}) {
       element('code', {}, orphan.sql_file)),
     element('dd'),
   ]);
-  if (status.bridge) {
-    return show(find('safety'), orphans.length > 0 && [element('h2', {}, 'Checks'), element('dl', {}, orphans)]);
-  }
+  const isOnlySite = cluster.bridge && cluster.members.filter(member => member.role !== 'witness').length < 2;
   show(find('safety'), element('h2', {}, 'Backups and checks'),
     element('dl', {},
       orphans,
       element('dt', {}, 'Last backup'), element('dd', {}, backupText(status.backup)),
       element('dd', {class: 'do'}, status.backup && action('backup', 'Back up now')),
-      element('dt', {}, 'Rows compared'), element('dd', {}, verificationText(status.verification)),
-      element('dd', {class: 'do'}, cluster.leader_id != null && action('verify', 'Compare now'))));
+      element('dt', {}, 'Rows compared'),
+      element('dd', {}, isOnlySite ? 'There is no second site to compare with.' : verificationText(status.verification)),
+      element('dd', {class: 'do'}, cluster.leader_id != null && !isOnlySite && action('verify', 'Compare now')),
+      cluster.bridge && !isOnlySite && [
+        element('dt', {}, 'Replace data'),
+        element('dd', {}, withCode('Galera rebuilds single nodes. To replace all databases of the standby site, run '
+          + '`wolfscale bridge reload` there.')),
+        element('dd'),
+      ]));
 }
 
 function backupText(backup) {
@@ -266,8 +272,9 @@ function verificationText(check) {
   if (check.table) return `Comparing ${check.table}`;
   if (check.failure) return `Failed: ${check.failure}`;
   if (!check.finished_at) return 'Not yet';
-  const result = check.differences.length
-    ? check.differences.map(one => `${one.node} differs in ${one.table}`).join(', ')
+  const differences = [...check.differences, ...check.definitions ?? []];
+  const result = differences.length
+    ? differences.map(one => `${one.node} differs in ${one.table ?? one.name}`).join(', ')
     : `all members are equal in ${count(check.tables, 'table')}`;
   return `${moment(new Date(check.finished_at))}: ${result}`;
 }
