@@ -311,7 +311,7 @@ let package = Package(
         .testTarget(
             name: "GaleraTests",
             dependencies: [
-                "APIModel", "ClusterCore", "ControlPlaneSupport", "DataTransfer", "Galera", "LabSupport",
+                "APIModel", "ClusterCore", "ControlPlaneSupport", "DataTransfer", "Galera", "Jobs", "LabSupport",
                 "MariaDBClient", "Platform", "Probes", "Reconciler", "ReplicatedLog", "Replication", "Verification",
                 "WANLink",
             ], swiftSettings: strict),

@@ -4,7 +4,7 @@ import Foundation
 public struct DataVerificationRequest: Sendable, Hashable, Codable {
     /// The table to verify, as `schema.table`. If omitted, all tables are verified.
     public var table: String?
-    /// Whether members that differ are rebuilt from a copy.
+    /// Whether members that differ are repaired: by a copy in a cluster, and table by table on a bridge.
     public var repair: Bool?
 
     public init(table: String? = nil, repair: Bool? = nil) {
@@ -64,9 +64,11 @@ public struct DataVerificationStatus: Sendable, Hashable, Codable {
     @ExplicitJSONNull public var definitions: [SchemaDifference]?
     /// Why the last verification was aborted.
     @ExplicitJSONNull public var failure: String?
+    /// The differences that a bridge has repaired, and removed from ``differences``.
+    public var repaired: [RowDifference]?
 
     enum CodingKeys: String, CodingKey {
-        case table, tables, skipped, differences, definitions, failure
+        case table, tables, skipped, differences, definitions, failure, repaired
         case finishedAt = "finished_at"
         case completeAt = "complete_at"
         case differedAt = "differed_at"

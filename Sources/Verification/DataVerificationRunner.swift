@@ -31,9 +31,12 @@ package final class DataVerificationRunner {
     /// Whether a run, even a cancelled one, may still hold snapshots or record findings.
     private var isBusy = false
     private let clock: any NodeClock
+    private let createdAt: Date
 
     /// The limit for each list of findings, because every report to the other members carries them.
     package static let listedMax = 50
+    /// The fraction of time for which a scheduled verification works. It sleeps for the rest.
+    package static let scheduledShare: Double = 0.03
     private static let keysMax = 100
     private static let pollInterval = Duration.milliseconds(10)
     /// How long scheduled verifications pause after a failure.
@@ -42,6 +45,21 @@ package final class DataVerificationRunner {
     package init(jobs: JobRunner, clock: any NodeClock) {
         job = jobs.makeJob("verification", backoff: Self.backoff)
         self.clock = clock
+        createdAt = clock.date
+    }
+
+    /// Whether a scheduled verification should start. Zero hours means never.
+    package func isDue(everyHours hours: Int) -> Bool {
+        guard hours > 0, job.isDue else { return false }
+        let last = status.completeAt.flatMap { Date(iso8601: $0) } ?? createdAt
+        return clock.date.timeIntervalSince(last) > Double(hours) * 3_600
+    }
+
+    /// Marks a verification that the previous leader left unfinished as failed. Only the leader calls this.
+    package func failInheritedRun(because reason: @autoclosure () -> String? = nil) {
+        guard !isRunning, status.table != nil else { return }
+        status.table = nil
+        status.failure = reason() ?? "the leader changed during the comparison; begin it again"
     }
 
     /// Starts a verification with empty findings. One in progress is cancelled, and is waited for.
@@ -107,6 +125,12 @@ package final class DataVerificationRunner {
         }
         guard status.differences.count < Self.listedMax else { return skip("more tables differ than are listed") }
         status.differences.append(.init(node: id, table: table.description, keys: Array(keys.prefix(Self.keysMax))))
+    }
+
+    package func recordRepair(of table: String, at id: String) {
+        guard let index = status.differences.firstIndex(where: { $0.node == id && $0.table == table }) else { return }
+        let difference = status.differences.remove(at: index)
+        status.repaired = Array(((status.repaired ?? []) + [difference]).prefix(Self.listedMax))
     }
 
     /// Returns the tables whose rows can be compared, and records the others as skipped.

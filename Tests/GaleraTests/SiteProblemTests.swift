@@ -1,4 +1,5 @@
 import ClusterCore
+import Foundation
 import Probes
 import Testing
 
@@ -45,6 +46,26 @@ import Testing
         }
         #expect(problem?.advice?.contains("pc.bootstrap=YES") == true)
         #expect(problem?.advice?.contains("wsrep_provider_pc_bootstrap = ON") == true)
+    }
+
+    @Test func theNodesMustConfirmTheBootstrapCandidate() throws {
+        let candidate = BootstrapCandidate(endpoint: "h2:3306", name: "a2", seqno: 71, seenAt: .distantPast)
+        for known in [candidate, nil] {
+            let problem = find(fed, isSource: false) { ($0.noNodeReason, $0.bootstrapCandidate) = ("all down", known) }
+            let advice = try #require(problem?.advice)
+            #expect(advice.contains("a2 (h2:3306) was last seen furthest ahead, with seqno 71") == (known != nil))
+            #expect(advice.contains("stopped on every node") && advice.contains("`galera_recovery` on each node"))
+        }
+    }
+
+    @Test func aLaggingNodeBecomesTheBootstrapCandidateOnlyIfItOutlivesTheOther() {
+        func seen(_ node: String, seqno: UInt64, second: Double) -> BootstrapCandidate {
+            BootstrapCandidate(endpoint: node, name: node, seqno: seqno, seenAt: Date(timeIntervalSince1970: second))
+        }
+        let first = seen("a1", seqno: 70, second: 0)
+        #expect(seen("a2", seqno: 71, second: 1).supersedes(first))
+        #expect(!seen("a2", seqno: 69, second: 1).supersedes(first))
+        #expect(seen("a2", seqno: 5, second: 60).supersedes(first))
     }
 
     @Test func nodesThatCannotBeUsedAreListed() {

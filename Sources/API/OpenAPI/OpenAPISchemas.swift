@@ -147,6 +147,7 @@ enum OpenAPISchemas {
             "complete_at":{"type":["string","null"]},"differed_at":{"type":["string","null"]},
             "tables":{"type":"integer"},"skipped":{"type":"array","items":{"type":"string"}},
             "differences":{"type":"array","items":{"type":"object"}},
+            "repaired":{"type":"array","items":{"type":"object"}},
             "definitions":{"type":["array","null"],"items":{"type":"object","properties":{"node":{"type":"string"},
             "name":{"type":"string"},"leader":{"type":["string","null"]},"member":{"type":["string","null"]},
             "text":{"type":"string"}}}},"failure":{"type":["string","null"]}}},

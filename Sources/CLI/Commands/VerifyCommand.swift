@@ -12,7 +12,11 @@ struct VerifyCommand: AsyncParsableCommand {
 
     @OptionGroup var options: ConfigFileOption
     @Option(help: ArgumentHelp("Only this table.", valueName: "schema.table")) var table: String?
-    @Flag(help: "Give members that differ the leader's accounts and routines, and rebuild them for all else.")
+    @Flag(
+        help: """
+            Give members that differ the leader's accounts and routines, and rebuild them for all else. \
+            On a Galera bridge, give the standby site the primary site's rows.
+            """)
     var repair = false
     @Flag(help: "Print the API's JSON response.") var json = false
 
@@ -64,6 +68,9 @@ struct VerifyCommand: AsyncParsableCommand {
         } else {
             for text in status.skipped { print("not compared: \(text)") }
             for one in status.definitions ?? [] { print(one.text) }
+            for one in status.repaired ?? [] {
+                print("repaired \(one.table) at \(one.node), at the keys: \(one.keys.joined(separator: " "))")
+            }
             for one in status.differences {
                 print("\(one.node) differs in \(one.table), at the keys: \(one.keys.joined(separator: " "))")
             }
@@ -82,8 +89,10 @@ struct VerifyCommand: AsyncParsableCommand {
 
     static func advice(isRepairing: Bool, ofBridge: Bool) -> String {
         if ofBridge {
-            return "to correct a difference, connect to each node of that site as an administrator, and begin with "
-                + "`SET SESSION wsrep_on = OFF, sql_log_bin = 0`. `wolfscale bridge reload` there replaces all its data"
+            let rows = isRepairing ? "" : "`wolfscale verify --repair` gives the standby site the primary site's rows; "
+            return rows + "to correct an account or a definition, connect to each node of the standby site as an "
+                + "administrator, and begin with `SET SESSION wsrep_on = OFF, sql_log_bin = 0`. "
+                + "`wolfscale bridge reload` there replaces all its data"
         }
         return isRepairing
             ? "the members that differ are being repaired; run `wolfscale verify` again in a while"

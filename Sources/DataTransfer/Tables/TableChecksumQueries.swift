@@ -91,14 +91,18 @@ package struct TableChecksumQueries: Codable, Sendable, Equatable {
     /// An SQL expression for a row's checksum. Hashing each column separately copes with NULL and with mixed character
     /// sets. CRC32 is linear: without the factor, the same change in two rows would cancel out in the XOR.
     private var rowChecksum: String {
+        // An import compares tables without a key, too.
+        let first = key.first?.quoted ?? columns.first.map { SQLSession.quoted($0) } ?? "''"
+        return "\(rowHash("CRC32")) * (COALESCE(CRC32(\(first)), 2654435761) | 1)"
+    }
+
+    private func rowHash(_ function: String) -> String {
         let parts = columns.map { column in
             let name = SQLSession.quoted(column)
             // As text, a FLOAT has only six digits.
-            return "COALESCE(CRC32(\(floats.contains(column) ? "CAST(\(name) AS DOUBLE)" : name)), '-')"
+            return "COALESCE(\(function)(\(floats.contains(column) ? "CAST(\(name) AS DOUBLE)" : name)), '-')"
         }
-        // An import compares tables without a key, too.
-        let first = key.first?.quoted ?? columns.first.map { SQLSession.quoted($0) } ?? "''"
-        return "CRC32(CONCAT_WS(',', \(parts.joined(separator: ", ")))) * (COALESCE(CRC32(\(first)), 2654435761) | 1)"
+        return "\(function)(CONCAT_WS(',', \(parts.joined(separator: ", "))))"
     }
 
     private func condition(_ range: Range) -> String {
@@ -121,6 +125,37 @@ package struct TableChecksumQueries: Codable, Sendable, Equatable {
         if rest.isEmpty { return "\(column) \(sign)\(isInclusive ? "=" : "") \(value)" }
         return
             "\(column) \(sign) \(value) OR (\(column) = \(value) AND (\(compare(rest, index + 1, sign, isInclusive: isInclusive))))"
+    }
+}
+
+// MARK: Identifying rows for a repair
+
+extension TableChecksumQueries {
+    package struct RowSummary: Sendable {
+        /// The primary key as SQL literals.
+        package var key: [String]
+        package var digest: String
+        package var bytes: Int
+    }
+
+    /// An SQL expression that identifies a row by its content, in hexadecimal digits.
+    package var rowDigest: String { rowHash("SHA1") }
+
+    /// Lists the range's rows in key order.
+    package func summaries(of range: Range, _ session: SQLSession) throws(SQLError) -> [RowSummary] {
+        let lengths = columns.map { "OCTET_LENGTH(\(SQLSession.quoted($0)))" }
+        let list = ([rowDigest] + key.map(\.literal) + lengths).joined(separator: ", ")
+        return try session.query("SELECT \(list) \(source(range)) \(keyOrder)").rows.map { row in
+            let sizes = row.suffix(columns.count).compactMap { Int($0 ?? "") }
+            return RowSummary(
+                key: row[1...key.count].compactMap { $0 }, digest: row[0] ?? "", bytes: sizes.reduce(0, +))
+        }
+    }
+
+    /// A query for the range's rows that have one of these digests, or for all its other rows.
+    package func select(_ list: String, in range: Range, digests: [String], areExcluded: Bool = false) -> String {
+        let literals = digests.map { $0.filter(\.isHexDigit) }.joined(separator: "','")
+        return "SELECT \(list) \(source(range)) AND \(rowDigest) \(areExcluded ? "NOT IN" : "IN") ('\(literals)')"
     }
 }
 

@@ -37,6 +37,7 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
 
     package var traits: DatabaseBackendTraits {
         var traits = DatabaseBackendTraits()
+        traits.verifyHours = verification.intervalHours
         traits.outlivesAgent = true
         traits.rebuildsAutomatically = false
         return traits
@@ -46,6 +47,7 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
 
     package func reconcile() {
         bridge.reconcile()
+        verification.reconcile()
         reload.runIfNeeded()
         bridge.switchover.returnLentVote()
     }
@@ -122,7 +124,10 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
     }
 
     package func answer(_ request: PeerRequest) async -> PeerAnswer? {
-        guard case .site(_, let request) = request else { return nil }
+        guard case .site(let id, let request) = request else { return nil }
+        if case .repair = request, id != cluster.leaderMember?.id {
+            return .refused(reason: "only the primary site can repair tables")
+        }
         return await verification.standby.answer(request)
     }
 
@@ -155,7 +160,7 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
 
     /// The standby site reads at the node with the replica channel, since only it knows the replicated position.
     private var readableNode: MonitoredGaleraNode? {
-        if case .following(.running(let id)) = site.state { site[id] } else { nil }
+        if case .following(.running(let id)) = site.state, !bridge.channel.isLeftStopped { site[id] } else { nil }
     }
 
     package func fill(_ route: inout NodeRoutingInfo) {

@@ -166,6 +166,7 @@ extension BridgeActionExecutor: GaleraSiteDelegate {
             if let start = endpoint.probedAt, seen.isPrimaryComponent { capture.didProbe(at: start) }
         }
         channel.check(at: endpoint, seen)
+        monitor.bootstrap.record(endpoint, seen)
     }
 
     /// Translates the chosen node's GTID position to an LSN in the background, and then checks for stray writes.

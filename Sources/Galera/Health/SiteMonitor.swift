@@ -18,6 +18,7 @@ final class SiteMonitor: GaleraSiteComponent {
     private var foreignDomains = ForeignGTIDDomainTracker()
     private var problemTimer = StallTimer()
     private var stallTimer = StallTimer()
+    let bootstrap: BootstrapCandidateTracker
 
     /// A problem is reported only once it has lasted this long.
     private static let transientMax = Duration.seconds(1)
@@ -28,6 +29,7 @@ final class SiteMonitor: GaleraSiteComponent {
     init(_ capture: BridgeBinlogCapture, _ channel: BridgeReplicaChannel) {
         self.capture = capture
         self.channel = channel
+        bootstrap = BootstrapCandidateTracker(capture.site)
     }
 
     var site: GaleraSite { capture.site }
@@ -45,6 +47,7 @@ final class SiteMonitor: GaleraSiteComponent {
 
     func update(lastFailure: String?, strayWrite: GTID?) {
         let now = clock.now
+        bootstrap.saveIfDue()
         var found = SiteProblem.find(view(now, lastFailure, strayWrite))
         if site.state.trouble != nil, let reason = found?.reason { found?.reason = site.named(reason) }
         // Any problem keeps the timer running, even if its text changes.
@@ -66,6 +69,7 @@ final class SiteMonitor: GaleraSiteComponent {
             noNodeReason: site.choice.id == nil
                 ? SiteProblem.list(site.endpoints.map { ($0.name, $0.tracker.assessment) }) : nil,
             hasNonPrimaryNode: site.endpoints.contains { $0.verdict == .nonPrimary },
+            bootstrapCandidate: bootstrap.candidate,
             isWritable: site.isWritable, stall: stall(now),
             other: other?.id ?? "the other site", hasWitness: membership.members.contains { $0.role == .witness },
             awaitedLease: site.lease.awaited, lastFailure: lastFailure, otherCluster: otherCluster,
@@ -107,6 +111,7 @@ final class SiteMonitor: GaleraSiteComponent {
             guard stallTimer.observe(progress, now: now) >= Self.captureStallMax else { return nil }
             return capture.isPaused ? .fullLog : .capture
         case .following(.running):
+            if channel.isLeftStopped { return .leftStopped(until: cluster.pause.until) }
             // A channel that cannot connect is stalled even before there is something to apply.
             let progress = channel.hasBacklog || channel.status?.io != .running ? "\(channel.applied)" : nil
             let still = stallTimer.observe(progress, now: now)

@@ -1,4 +1,5 @@
 import ClusterCore
+import Foundation
 import Probes
 
 /// Why a site of a bridge is unhealthy: applications cannot write there, or their writes do not cross the bridge.
@@ -21,6 +22,7 @@ struct SiteProblem: Sendable, Equatable {
         /// Why no Galera node can be used; nil when one can.
         var noNodeReason: String?
         var hasNonPrimaryNode = false
+        var bootstrapCandidate: BootstrapCandidate?
         /// Whether some node takes writes.
         var isWritable = true
         /// The stage of replication that makes no progress although it has work.
@@ -58,6 +60,8 @@ struct SiteProblem: Sendable, Equatable {
         case applierPaused
         /// The channel runs and has applied nothing for a minute.
         case applierStalled
+        /// The channel is stopped, and repairs are paused until this time.
+        case leftStopped(until: String)
     }
 
     /// - Returns: Nil while the site is healthy.
@@ -189,7 +193,7 @@ struct SiteProblem: Sendable, Equatable {
                 "fix the cause (see the error log), restart MariaDB on the nodes, and run `wolfscale bridge retry` at that site. "
                     + "Then run `wolfscale verify`, and if the sites differ, `wolfscale bridge reload` at the standby site"
             } else {
-                "start MariaDB on the nodes. If all were down, begin with `galera_new_cluster` on the one that is furthest ahead"
+                bootstrapAdvice(view.bootstrapCandidate)
             }
         guard view.isSource else {
             return SiteProblem(
@@ -205,6 +209,18 @@ struct SiteProblem: Sendable, Equatable {
             reason: reason,
             advice: repair
                 + ". To let the other site take the writes, run `wolfscale switchover --force` on \(view.other)")
+    }
+
+    /// An unreachable node may still run, and may have committed more since the last poll. So the advice always has the
+    /// nodes confirm the candidate. (I21)
+    private static func bootstrapAdvice(_ candidate: BootstrapCandidate?) -> String {
+        let lastSeen = candidate.map {
+            "\($0.name) (\($0.endpoint)) was last seen furthest ahead, with seqno \($0.seqno) at "
+                + "\($0.seenAt.formatted(.iso8601)), but another node may have committed more since. "
+        }
+        return "bootstrap the cluster if MariaDB is stopped on every node. \(lastSeen ?? "")"
+            + "Run `galera_recovery` on each node. On the one with the highest seqno, set `safe_to_bootstrap: 1` in "
+            + "grastate.dat and run `galera_new_cluster`. Then start the others"
     }
 
     private static func stalled(_ stall: ReplicationStall, _ view: HealthFacts) -> SiteProblem {
@@ -229,6 +245,10 @@ struct SiteProblem: Sendable, Equatable {
             SiteProblem(
                 reason: "the replica channel has applied nothing since it stopped: \(reason)", action: "restarting it",
                 advice: "read the node's error log")
+        case .leftStopped(let until):
+            SiteProblem(
+                reason: "nothing arrives at this site, because its replica channel is stopped",
+                action: "waiting, because repairs are paused until \(until)", advice: "run `wolfscale resume`")
         case .applierPaused:
             SiteProblem(
                 reason: "this site has applied nothing for several seconds, although the log has more",

@@ -87,7 +87,7 @@ final class SiteDataReload: UsesBridgeActionExecutor {
             site.reconciler.handle(.reload(reason: reason))
         }
         guard !job.isRunning, job.state != .failed, case .needsCopy = site.state, obstacle == nil,
-            let endpoint = site.chosen
+            !cluster.isPaused, let endpoint = site.chosen
         else { return }
         startCheck.startIfDue { [self] in
             startCheck.postpone(by: timeouts.startCheck)

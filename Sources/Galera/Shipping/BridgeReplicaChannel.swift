@@ -190,11 +190,20 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
 
     func primarySiteCommitted(through lsn: LSN) { lagTracker.record(lsn, applied: applied, now: clock.now) }
 
+    /// Whether an administrator has stopped or removed the channel during `wolfscale pause`. A promotion restarts it
+    /// regardless.
+    var isLeftStopped: Bool {
+        guard cluster.isPaused, case .following(.running) = site.state else { return false }
+        guard let status else { return true }
+        return status.sqlFailure == nil && (!status.isApplying || status.io == .stopped)
+    }
+
     func check(at endpoint: MonitoredGaleraNode, _ seen: GaleraObservation) {
         // A probe that began before this channel started may show the previous channel.
         guard endpoint.id == holder, let startedAt, let probedAt = endpoint.probedAt, probedAt >= startedAt else {
             return
         }
+        if isLeftStopped { return }
         guard let channel = seen.channel else {
             return site.reconciler.handle(.channelLost(endpoint.id, reason: "\(endpoint.name) has no channel any more"))
         }

@@ -19,6 +19,7 @@ struct PersistedSiteState: Codable, Sendable, Equatable {
     var quarantined: Set<String>?
     /// `host:port` of the node that was chosen last.
     var lastChosen: String?
+    var bootstrapCandidate: BootstrapCandidate?
 }
 
 /// Which nodes belong to the site. Galera's membership decides; the configured endpoints are where discovery starts.

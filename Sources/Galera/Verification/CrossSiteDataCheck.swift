@@ -1,5 +1,6 @@
 import APIModel
 import ClusterCore
+import Config
 import DataTransfer
 import Foundation
 import Jobs
@@ -24,7 +25,9 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
     private var hasSentMarksTable = false
 
     /// How long a pair of snapshots is used before it is renewed. A snapshot keeps InnoDB from purging old row versions.
-    private static let roundMax = Duration.seconds(20)
+    static let roundMax = Duration.seconds(20)
+    /// A scheduled verification uses its snapshots for this long, and then sleeps without any.
+    private static let scheduledRound: Duration = .seconds(2)
     private static let statementTarget = Duration.milliseconds(200)
     private static let attemptsMax = 5
     private static let failuresPerTableMax = 3
@@ -43,22 +46,40 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
         standby.close()
     }
 
+    /// The interval of scheduled verifications; 0 if there are none.
+    var intervalHours: Int { cluster.otherSites.isEmpty ? 0 : configuration.database.verifyHours }
+
+    /// Starts a scheduled verification when it is due, and all standby sites replicate. Called periodically.
+    func reconcile() {
+        guard case .sourcing(.running, _) = site.state else { return }
+        verifier.failInheritedRun()
+        guard !cluster.isPaused, verifier.isDue(everyHours: intervalHours),
+            cluster.otherSites.allSatisfy({ cluster.recentReport(of: $0.number)?.database == .replica })
+        else { return }
+        start(DataVerificationRequest(), isScheduled: true)
+    }
+
     func begin(_ request: DataVerificationRequest) throws(AdministrationError) -> DataVerificationStatus {
-        guard request.repair != true else {
+        guard !cluster.otherSites.isEmpty else {
             throw .refused(
-                reason:
-                    "a bridge repairs no rows automatically; see /usr/share/doc/wolfscale/docs/verify.md"
-            )
+                reason: "there is nothing to compare: `wolfscale verify` compares sites, and this is the only one")
         }
-        guard case .sourcing(.running, _) = site.state, !cluster.otherSites.isEmpty else {
+        guard case .sourcing(.running, _) = site.state else {
             throw .unavailable(reason: "the bridge does not run; see `wolfscale status`", retryAfterSeconds: 5)
         }
+        start(request, isScheduled: false)
+        return status
+    }
+
+    private func start(_ request: DataVerificationRequest, isScheduled: Bool) {
         verifier.start { [self] in
             hasSentMarksTable = false
             for other in cluster.otherSites {
                 verifier.status.tables = 0
-                let differing = try await compareDefinitions(only: request.table, with: other)
-                try await compareAll(only: request.table, except: differing, with: other)
+                let drifted = try await compareDefinitions(only: request.table, with: other)
+                let differing = try await compareAll(
+                    only: request.table, except: drifted, with: other, isScheduled: isScheduled)
+                if request.repair == true { for table in differing { try await repair(table, at: other) } }
             }
             try Task.checkCancellation()
             verifier.status.finish(at: clock.date, isComplete: request.table == nil)
@@ -71,17 +92,52 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
         } onFailure: { [logger] error in
             logger.warning("cannot compare the rows of the two sites: \(error). Run `wolfscale verify` again")
         }
-        return status
+    }
+
+    /// A failure is recorded, and does not keep other tables from being repaired.
+    private func repair(_ table: TableChecksumQueries, at other: Member) async throws {
+        verifier.status.table = table.description
+        do { try await CrossSiteTableRepair(table: table, standby: other, check: self).run() } catch {
+            try Task.checkCancellation()
+            let text =
+                "cannot repair \(table.description) at \(other.id): \((error as? SQLError)?.message ?? "\(error)")"
+            logger.error("\(text)")
+            verifier.status.failure =
+                status.failure ?? "\(text). Fix the cause and try again, or run `wolfscale bridge reload` at that site"
+            return
+        }
+        verifier.recordRepair(of: table.description, at: other.id)
+        let text = "repaired the rows of \(table.description) at \(other.id)"
+        logger.notice("\(text)")
+        history.record("verification", text)
     }
 
     // MARK: Aligning the snapshots
 
+    /// Calls `body` with this site's snapshot, while the other site has one of the same transaction.
+    ///
+    /// - Parameter table: If set, the other site stays at that transaction, and starts to repair this table.
+    func withSnapshots(
+        _ other: Member, repairing table: TableChecksumQueries? = nil,
+        _ body: @NodeLoop (ConsistentReadSession) async throws -> Void
+    ) async throws {
+        let snapshot = try await align(with: other, repairing: table)
+        do { try await body(snapshot) } catch {
+            await close(snapshot, other)
+            throw error
+        }
+        await close(snapshot, other)
+    }
+
     /// Opens snapshots of the same transaction at both sites, with retries, and returns this site's.
-    private func align(with other: Member) async throws -> ConsistentReadSession {
+    private func align(with other: Member, repairing table: TableChecksumQueries? = nil) async throws
+        -> ConsistentReadSession
+    {
         var reason = ""
         for attempt in 0..<Self.attemptsMax {
             if attempt > 0 { try await clock.sleep(for: Self.retryDelay) }
-            do { return try await openSnapshots(other) } catch {
+            do { return try await openSnapshots(other, repairing: table) } catch {
+                if table != nil, error is RequestRefused { throw error }
                 try Task.checkCancellation()
                 reason = "\(error)"
                 logger.debug("the sites cannot be compared yet", metadata: ["reason": "\(reason)"])
@@ -90,7 +146,9 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
         throw AgentError("the two sites did not reach the same transaction in time: \(reason)")
     }
 
-    private func openSnapshots(_ other: Member) async throws -> ConsistentReadSession {
+    private func openSnapshots(_ other: Member, repairing table: TableChecksumQueries?) async throws
+        -> ConsistentReadSession
+    {
         guard case .sourcing(.running(let id), _) = site.state, let domain = site.ownDomain else {
             throw AgentError("this site does not send its transactions now (it is \(site.state.name))")
         }
@@ -105,7 +163,9 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
             guard let last = snapshot.position[domain] else {
                 throw AgentError("\(endpoint.name) does not report its binlog position")
             }
-            _ = try await ask(.look(through: try await entry(of: last), gtid: "\(last)"), other)
+            let lsn = try await entry(of: last)
+            let repair = table.map { SiteComparisonRequest.repair(.begin($0, through: lsn, gtid: "\(last)")) }
+            _ = try await ask(repair ?? .look(through: lsn, gtid: "\(last)"), other)
             return snapshot
         } catch {
             await close(snapshot, other)
@@ -132,7 +192,7 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
     /// The other site will not answer this request, for example because it runs an earlier release.
     private struct RequestRefused: Error, CustomStringConvertible { var description: String }
 
-    private func ask(_ request: SiteComparisonRequest, _ other: Member, within limit: Duration = .seconds(15))
+    func ask(_ request: SiteComparisonRequest, _ other: Member, within limit: Duration = .seconds(15))
         async throws
         -> [ChecksumResult]
     {
@@ -150,22 +210,26 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
 
     // MARK: Comparing
 
-    private func compareAll(only: String?, except differing: TablesWithSchemaDrift, with other: Member)
-        async throws
+    /// - Returns: The tables whose rows differ.
+    private func compareAll(only: String?, except drifted: TablesWithSchemaDrift, with other: Member, isScheduled: Bool)
+        async throws -> [TableChecksumQueries]
     {
+        let round = isScheduled ? Self.scheduledRound : Self.roundMax
+        var differing: [TableChecksumQueries] = []
         var snapshot = try await align(with: other)
         let tables: [TableChecksumQueries]
-        do { tables = try await find(only, except: differing, snapshot) } catch {
+        do { tables = try await find(only, except: drifted, snapshot) } catch {
             await close(snapshot, other)
             throw error
         }
         var walk = TableRangeIterator(tables, rows: 1_000, limits: 500...200_000, target: Self.statementTarget)
-        var (failures, renewAt) = (0, clock.now + Self.roundMax)
+        var (failures, renewAt) = (0, clock.now + round)
         while let table = walk.table, !Task.isCancelled {
             if clock.now >= renewAt {
                 await close(snapshot, other)
+                if isScheduled { try await clock.sleep(for: round / DataVerificationRunner.scheduledShare - round) }
                 snapshot = try await align(with: other)
-                renewAt = clock.now + Self.roundMax
+                renewAt = clock.now + round
                 continue
             }
             verifier.status.table = table.description
@@ -174,6 +238,7 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
                 let begin = clock.now
                 let range = try await comparison.prefix(walk.rows, of: walk.remainder)
                 if try await comparison.differs(range) {
+                    if differing.last != table { differing.append(table) }
                     try await verifier.recordRows(
                         in: [range], of: table, at: other.id, mayVanish: false, using: comparison)
                 }
@@ -191,6 +256,7 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
         }
         await close(snapshot, other)
         try Task.checkCancellation()
+        return differing
     }
 
     private func close(_ snapshot: ConsistentReadSession, _ other: Member) async {
@@ -218,7 +284,7 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
 
 /// Compares ranges of a table between the aligned snapshots of the primary site and a standby site.
 @NodeLoop
-private struct CrossSiteRowComparison: RowRangeComparison {
+struct CrossSiteRowComparison: RowRangeComparison {
     let table: TableChecksumQueries
     let snapshot: ConsistentReadSession
     let askStandby: @NodeLoop (SiteComparisonRequest) async throws -> [ChecksumResult]

@@ -119,7 +119,7 @@ struct SiteSchemaReader: Sendable {
         case .keptAccounts:
             let names = try await runner.run { session throws(SQLError) in try AccountsKeptOnReload.read(session) }
             return names.map { ChecksumResult(name: $0) }
-        case .hold, .look, .sum, .rows, .close: throw AgentError("this request does not concern definitions")
+        case .hold, .look, .sum, .rows, .close, .repair: throw AgentError("this request does not concern definitions")
         }
     }
 

@@ -2,18 +2,25 @@ import ClusterCore
 import DataTransfer
 import MariaDBClient
 import Platform
+import Probes
 import Replication
 
-/// The standby site's side of a verification: answers with checksums of its snapshot and of its definitions.
+/// The standby site's side of a verification: answers with checksums of its snapshot and of its definitions, and
+/// keeps the applier paused during a repair.
 @NodeLoop
 final class StandbyChecksumResponder: UsesBridgeActionExecutor {
     let bridge: BridgeActionExecutor
     private var snapshot: ConsistentReadSession?
     private var release: ScheduledTimer?
     private var expiry: ScheduledTimer?
+    private var repair: StandbyTableRepair?
+    /// Counts the applier's pauses, so that a request that outlives its own pause leaves the next one alone.
+    private var pauseCount: Int = 0
 
     /// The longest pause of the applier, even if the primary site fails during a verification.
     private static let holdMax = Duration.seconds(10)
+    /// A repair is rolled back if its next step does not arrive in this time.
+    private static let repairIdleMax: Duration = .seconds(20)
     private static let openMax = Duration.seconds(120)
     private static let pollInterval = Duration.milliseconds(10)
     /// The number of the primary site's rows in a range that is compared row by row.
@@ -29,7 +36,9 @@ final class StandbyChecksumResponder: UsesBridgeActionExecutor {
             case .hold: try pauseApplier()
             case .look(let lsn, let text):
                 guard let gtid = GTID(text) else { return .refused(reason: "\(text) is no GTID") }
+                defer { resumeApplier() }
                 try await openSnapshot(through: lsn, gtid)
+            case .repair(let step): return try await answer(step)
             case .sum(let table, let range): return .checks(try await read(table.sum(of: range)))
             case .rows(let table, let range):
                 return .checks(try await read(table.sums(of: range, rowsMax: Self.rowsListedMax)))
@@ -53,10 +62,17 @@ final class StandbyChecksumResponder: UsesBridgeActionExecutor {
             throw ServerControlError.wrongState("the site is \(site.state.name)")
         }
         consensus.relay.limit = consensus.relay.committed
-        release = clock.schedule(at: clock.now + Self.holdMax) { [weak self] in self?.resumeApplier() }
+        pauseCount += 1
+        resumeApplier(after: Self.holdMax)
+    }
+
+    private func resumeApplier(after delay: Duration) {
+        release?.cancel()
+        release = clock.schedule(at: clock.now + delay) { [weak self] in self?.resumeApplier() }
     }
 
     private func resumeApplier() {
+        repair.take()?.close()
         release.take()?.cancel()
         consensus.relay.limit = nil
     }
@@ -65,7 +81,6 @@ final class StandbyChecksumResponder: UsesBridgeActionExecutor {
         guard let held = consensus.relay.limit, let holder = bridge.channel.holder else {
             throw ServerControlError.wrongState("the site's applier is not paused")
         }
-        defer { resumeApplier() }
         consensus.relay.limit = max(held, lsn)
         let endpoint = site[holder]
         var applied = ""
@@ -105,4 +120,71 @@ final class StandbyChecksumResponder: UsesBridgeActionExecutor {
         guard let snapshot else { throw ServerControlError.wrongState("the site's snapshot is closed") }
         return try await snapshot.checksums(statement)
     }
+}
+
+/// A repair is valid only while the applier stays paused. Resuming the applier rolls it back.
+extension StandbyChecksumResponder {
+    private func answer(_ step: TableRepairStep) async throws -> PeerAnswer {
+        if let repairObstacle { return .refused(reason: repairObstacle) }
+        switch step {
+        case .begin(let table, let lsn, let text):
+            guard let gtid = GTID(text) else { return .refused(reason: "\(text) is no GTID") }
+            return try await beginRepair(of: table, through: lsn, gtid)
+        case .prune(let range, let digests, let checksum):
+            let missing = try await continueRepair { try await $0.prune(range, to: digests, checksum: checksum) }
+            return .checks(missing.map { ChecksumResult(name: $0) })
+        case .insert(let fragment, let isLast):
+            try await continueRepair { try await $0.insert(fragment, isLast: isLast) }
+        case .commit: try await continueRepair { try await $0.commit() }
+        }
+        return .done
+    }
+
+    private var repairObstacle: String? {
+        guard case .following(.running) = site.state else { return "the site is \(site.state.name)" }
+        // A repair would overwrite the site's own writes before they are exported. (I19)
+        if let problem = bridge.monitor.problem, problem.isAlarm { return problem.reason }
+        // A node that rejoins by IST would keep its wrong rows.
+        if let node = site.endpoints.first(where: { !$0.verdict.isSynced }) {
+            return "all Galera nodes must be Synced, but \(node.name) is \(node.verdict.rawValue)"
+        }
+        if let repair, Set(repair.nodeNames) != Set(site.endpoints.map(\.name)) {
+            return "the site's nodes have changed"
+        }
+        return site.unreachableMembers.first
+    }
+
+    private func beginRepair(of table: TableChecksumQueries, through lsn: LSN, _ gtid: GTID) async throws -> PeerAnswer
+    {
+        let pause = pauseCount
+        try await openSnapshot(through: lsn, gtid)
+        // The snapshot only proves the position.
+        snapshot.take()?.close()
+        expiry?.cancel()
+        // The node that verifications read commits last, so that the next one finds an interrupted repair.
+        let holder = bridge.channel.holder
+        let nodes = site.endpoints.filter { $0.id != holder } + site.endpoints.filter { $0.id == holder }
+        let started: StandbyTableRepair
+        do { started = try await StandbyTableRepair(table, on: nodes) } catch {
+            return .refused(reason: (error as? SQLError)?.message ?? "\(error)")
+        }
+        guard pause == pauseCount, consensus.relay.limit != nil else {
+            started.close()
+            throw AgentError(Self.repairExpired)
+        }
+        repair = started
+        resumeApplier(after: Self.repairIdleMax)
+        return .done
+    }
+
+    private func continueRepair<Value>(_ step: @NodeLoop (StandbyTableRepair) async throws -> Value) async throws
+        -> Value
+    {
+        guard let current = repair else { throw AgentError(Self.repairExpired) }
+        release?.cancel()
+        defer { if repair === current { resumeApplier(after: Self.repairIdleMax) } }
+        return try await step(current)
+    }
+
+    private static let repairExpired: String = "the repair took too long, so the applier has resumed"
 }

@@ -20,7 +20,6 @@ final class ReplicaVerification: DataVerificationBackend, UsesMariaDBSupervisor 
     private let permits: RebuildPermits
     let verifier: DataVerificationRunner
     let accounts: UnloggedGrantMonitor
-    private let startedAt: Date
     /// The fraction of time for which the current verification may work.
     private var share = 1.0
     /// Tables that a non-deterministic ALTER TABLE may have filled differently per member, and when to compare them.
@@ -32,8 +31,6 @@ final class ReplicaVerification: DataVerificationBackend, UsesMariaDBSupervisor 
     static let statementTarget = Duration.milliseconds(40)
     /// The number of range checksums after which the members' results are collected.
     static let itemsMax = 200
-    /// The fraction of time for which a scheduled verification works. It sleeps for the rest.
-    private static let backgroundShare = 0.03
     private static let catchUpMax = Duration.seconds(12)
     private static let suspectRetryDelay = Duration.seconds(60)
     private static let resultReadDelay = Duration.seconds(5)
@@ -43,30 +40,23 @@ final class ReplicaVerification: DataVerificationBackend, UsesMariaDBSupervisor 
         self.permits = permits
         self.driver = driver
         verifier = DataVerificationRunner(jobs: driver.jobs, clock: driver.clock)
-        startedAt = driver.clock.date
         accounts = UnloggedGrantMonitor(driver)
     }
 
     /// Starts a scheduled verification, or that of a suspect table, when it is due. Called periodically.
     func run() {
         accounts.run()
-        if !verifier.isRunning, driver.isPrimary, status.table != nil {
-            verifier.status.table = nil
-            // Damage that a comparison finds on the leader causes a switchover.
-            verifier.status.failure =
-                damageReport(only: nil) ?? "the leader changed during the comparison; begin it again"
-        }
+        // Damage that a comparison finds on the leader causes a switchover.
+        if driver.isPrimary { verifier.failInheritedRun(because: damageReport(only: nil)) }
         if !driver.isPrimary { suspects = [:] }
         if !verifier.isRunning, !cluster.isPaused, let table = suspects.first(where: { $0.value <= clock.now })?.key,
             permits.databases.allSatisfy(\.isGood)
         {
             return begin(table: table, share: 1, repairs: .fromLeader)
         }
-        let hours = configuration.database.verifyHours
-        guard hours > 0, verifier.job.isDue, driver.isPrimary, !cluster.isPaused else { return }
-        let last = status.completeAt.flatMap { Date(iso8601: $0) } ?? startedAt
-        guard clock.date.timeIntervalSince(last) > Double(hours) * 3_600 else { return }
-        begin(table: nil, share: Self.backgroundShare, repairs: .nothing)
+        guard driver.isPrimary, !cluster.isPaused, verifier.isDue(everyHours: configuration.database.verifyHours)
+        else { return }
+        begin(table: nil, share: DataVerificationRunner.scheduledShare, repairs: .nothing)
     }
 
     /// Called for each DDL statement that this leader captures.

@@ -144,6 +144,18 @@ package enum SiteComparisonRequest: Codable, Sendable {
     case agentUser
     /// The accounts that a reload of the site has kept.
     case keptAccounts
+    case repair(TableRepairStep)
+}
+
+/// A step in one round of a table's repair at a standby site. The round starts after ``SiteComparisonRequest/hold``.
+package enum TableRepairStep: Codable, Sendable {
+    /// Applies the log through this entry, whose transaction is `gtid`, and starts a transaction on each node.
+    case begin(TableChecksumQueries, through: LSN, gtid: String)
+    /// Deletes the range's rows that have other digests. The answer lists the digests of the missing rows.
+    case prune(TableChecksumQueries.Range, digests: [String], checksum: [ChecksumResult])
+    /// A fragment of the row events that insert missing rows. They are applied with the last fragment.
+    case insert(Data, isLast: Bool)
+    case commit
 }
 
 /// A request to the leader from a member that has orphan transactions. JSON on the wire.

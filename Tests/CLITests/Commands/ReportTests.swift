@@ -119,9 +119,9 @@ import Testing
         try command.finish(DataVerificationStatus(tables: 1))
     }
 
-    /// It refuses `--repair`.
     @Test func aComparisonOfABridgeNamesWhatWorksThere() {
-        #expect(!VerifyCommand.advice(isRepairing: false, ofBridge: true).contains("--repair"))
+        #expect(VerifyCommand.advice(isRepairing: false, ofBridge: true).contains("--repair"))
+        #expect(VerifyCommand.advice(isRepairing: true, ofBridge: true).hasPrefix("to correct an account"))
         #expect(VerifyCommand.advice(isRepairing: false, ofBridge: false).contains("--repair"))
     }
 

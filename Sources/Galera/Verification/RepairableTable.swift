@@ -1,0 +1,92 @@
+import ClusterCore
+import DataTransfer
+import Foundation
+import MariaDBClient
+import MariaDBWire
+import NIOCore
+
+/// Reads a table's rows as row events, which change rows without firing triggers or cascades.
+struct RepairableTable: Sendable {
+    let queries: TableChecksumQueries
+    private let encoder: RowEventEncoder
+
+    private static let rowsPerDelete: Int = 1_000
+
+    /// Reads the table's definition. Throws if row events cannot reproduce its rows.
+    init(_ queries: TableChecksumQueries, _ session: SQLSession) throws(SQLError) {
+        let (schema, name) = (try session.escape(queries.schema), try session.escape(queries.name))
+        let condition = "WHERE TABLE_SCHEMA = '\(schema)' AND TABLE_NAME = '\(name)'"
+        let type = try session.query("SELECT TABLE_TYPE FROM information_schema.TABLES \(condition)").scalar
+        guard type == "BASE TABLE" else { throw Self.failure("it is \(type?.lowercased() ?? "missing")") }
+        let rows = try session.query(
+            """
+            SELECT COLUMN_NAME, COLUMN_TYPE, CHARACTER_OCTET_LENGTH, COLUMN_KEY FROM information_schema.COLUMNS \
+            \(condition) ORDER BY ORDINAL_POSITION
+            """
+        ).rows
+        let columns = try rows.map { row throws(SQLError) -> RowImageColumnEncoder in
+            let (name, type, octets) = (SQLSession.quoted(row[0] ?? ""), row[1] ?? "", Int(row[2] ?? "") ?? 0)
+            if let column = RowImageColumnEncoder(quotedName: name, columnType: type, octets: octets) { return column }
+            throw Self.failure("the column \(name) has the unsupported type \(type)")
+        }
+        self.queries = queries
+        encoder = RowEventEncoder(
+            table: TableName(schema: queries.schema, name: queries.name), columns: columns,
+            key: rows.indices.filter { rows[$0][3] == "PRI" })
+    }
+
+    /// The events that insert the range's rows with these digests; empty if there are none.
+    func insertEvents(for digests: [String], in range: TableChecksumQueries.Range, _ session: SQLSession)
+        throws(SQLError) -> Data
+    {
+        try events(.insert, queries.select(encoder.selection(for: .insert), in: range, digests: digests), session)
+    }
+
+    /// Deletes the range's rows, except those with these digests.
+    func deleteRows(in range: TableChecksumQueries.Range, except digests: [String], _ session: SQLSession)
+        throws(SQLError)
+    {
+        var rest = range
+        repeat {
+            let part = try queries.prefix(Self.rowsPerDelete, of: rest, session)
+            let query = queries.select(encoder.selection(for: .delete), in: part, digests: digests, areExcluded: true)
+            try Self.apply(events(.delete, query, session), session)
+            rest.after = part.through
+        } while rest.after != range.through
+    }
+
+    /// Prepares a session for ``apply(_:_:)``.
+    func prepareForWriting(_ session: SQLSession) throws(SQLError) {
+        let forcedTriggers = try session.execute(
+            """
+            SELECT 1 FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA = ? AND EVENT_OBJECT_TABLE = ? \
+            AND @@slave_run_triggers_for_rbr = 'ENFORCE'
+            """, [.string(queries.schema), .string(queries.name)])
+        guard forcedTriggers.rows.isEmpty else {
+            throw Self.failure("slave_run_triggers_for_rbr = ENFORCE would run its triggers")
+        }
+        try Self.apply(Data(RowChange.formatDescription.readableBytesView), session)
+    }
+
+    static func apply(_ events: Data, _ session: SQLSession) throws(SQLError) {
+        if !events.isEmpty { try session.query("BINLOG '\(events.base64EncodedString())'") }
+    }
+
+    private func events(_ operation: RowEventEncoder.Operation, _ query: String, _ session: SQLSession) throws(SQLError)
+        -> Data
+    {
+        var rows: [[[UInt8]?]] = []
+        try session.stream(query) { row in
+            var values: [[UInt8]?] = []
+            for index in 0..<row.count { values.append(row.bytes(index).map { Array($0) }) }
+            rows.append(values)
+        }
+        if rows.isEmpty { return Data() }
+        guard let events = encoder.events(operation, rows: rows) else {
+            throw Self.failure("a value does not fit its column's type")
+        }
+        return events.withUnsafeReadableBytes { Data($0) }
+    }
+
+    private static func failure(_ reason: String) -> SQLError { SQLError(kind: .client, message: reason) }
+}
