@@ -41,9 +41,9 @@ import Testing
             "INSERT INTO types VALUES (\(samples.map(\.value).joined(separator: ", ")), 1, 'x', DEFAULT, DEFAULT)",
             "INSERT INTO types (id) VALUES (2), (3)",
             "CREATE TABLE parent (id INT PRIMARY KEY, code INT UNIQUE)",
-            "INSERT INTO parent SELECT seq, seq FROM seq_1_to_20000",
+            "INSERT INTO parent SELECT seq, seq FROM seq_1_to_23000",
             "CREATE TABLE child (id INT PRIMARY KEY, FOREIGN KEY (id) REFERENCES parent (id) ON DELETE CASCADE)",
-            "INSERT INTO child VALUES (1), (900)",
+            "INSERT INTO child VALUES (1), (2900)",
             "CREATE TABLE audit (id INT AUTO_INCREMENT PRIMARY KEY)",
         ] { try session.query(statement) }
     }
@@ -57,10 +57,11 @@ import Testing
         try change(
             lab.b.nodes, "UPDATE types SET c0 = 0 WHERE id = 1", "UPDATE types SET name = 'X' WHERE id = 2",
             "DELETE FROM types WHERE id = 3", "UPDATE appends SET note = 'wrong'",
-            // Two ranges hold each other's unique keys, and more rows are missing than one round repairs.
-            "UPDATE parent SET code = NULL WHERE id IN (1, 900)",
-            "UPDATE parent SET code = 901 - id WHERE code IS NULL",
-            "DELETE FROM parent WHERE id > 4000", "INSERT INTO parent SELECT seq, seq FROM seq_30000_to_32500")
+            // Two ranges hold each other's unique keys, and more ranges differ than one round repairs.
+            "UPDATE parent SET code = NULL WHERE id IN (1, 2900)",
+            "UPDATE parent SET code = 2901 - id WHERE code IS NULL",
+            "DELETE FROM parent WHERE id % 2000 BETWEEN 100 AND 200 OR id > 20000",
+            "INSERT INTO parent SELECT seq, seq FROM seq_30000_to_32500")
         try change([lab.b.nodes[0]], "DELETE FROM parent WHERE id = 2")
         try change([lab.b.nodes[1]], "DELETE FROM parent WHERE id = 3")
         for event in ["INSERT", "DELETE"] {
@@ -68,7 +69,7 @@ import Testing
                 "CREATE TRIGGER on_\(event) AFTER \(event) ON parent FOR EACH ROW INSERT INTO audit VALUES ()")
         }
 
-        let workload = BridgeWorkload(lab: lab, clients: 2, restMicroseconds: 20_000)
+        let workload = BridgeWorkload(lab: lab, clients: 2, restMicroseconds: 100_000)
         workload.start()
         defer { workload.stop() }
         let output = try command(lab.agentB, "verify", "--repair")
@@ -78,7 +79,7 @@ import Testing
         workload.stop()
         try lab.waitUntilEqualPositions(from: lab.a)
         try lab.requireEqual()
-        #expect(try primary.query("SELECT COUNT(*) FROM parent WHERE code = id").scalar == "20000")
+        #expect(try primary.query("SELECT COUNT(*) FROM parent WHERE code = id").scalar == "23000")
         let check = try lab.b.nodes[0].client().query("CHECK TABLE types")
         #expect(check.rows.map { $0[3] } == ["OK"])
     }

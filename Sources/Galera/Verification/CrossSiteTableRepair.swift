@@ -19,8 +19,9 @@ struct CrossSiteTableRepair {
 
     /// In base64, a row of this size fits into the default `max_allowed_packet`.
     nonisolated static let rowBytesMax: Int = 8 << 20
-    private static let rangeRows: ClosedRange<Int> = 300...200_000
-    private static let rangesPerRound: Int = 50
+    /// Each request costs several round trips, so even the smallest range is large. Its digests fit into one frame.
+    private static let rangeRows: ClosedRange<Int> = 2_000...200_000
+    private static let rangesPerRound: Int = 10
     private static let batchBytesMax: Int = 1 << 20
     private static let fragmentBytesMax: Int = 256 << 10
     private static let requestTimeout: Duration = .seconds(120)
