@@ -24,7 +24,7 @@ final class RaftLogArchiver: NodeComponent {
     /// Where the oldest base backup starts.
     private var oldestBackup: RaftLogPosition?
 
-    private nonisolated static let pieceBytesMax = 16 << 20
+    private nonisolated static let pieceBytesMax = 4 << 20
     private static let pollInterval = Duration.milliseconds(100)
     private static let clockSkewMax = Duration.seconds(1)
 

@@ -12,7 +12,8 @@ struct StoredBaseBackup {
 
     let store: any BackupStore
     let folder: String
-    private static let partBytes = 16 << 20
+    /// A part is in memory three times while it is encrypted.
+    private static let partBytes: Int = 8 << 20
 
     func name(_ part: Int) -> String { folder + String(format: "%06ld", part) }
 
