@@ -21,6 +21,7 @@ struct BridgeAPITests {
             try lab.waitUntil(lab.agentA, is: "primary")
             try lab.agentA.write("ddl", #"{"ddl": "CREATE TABLE users (id BIGINT PRIMARY KEY, name TEXT)"}"#)
             try lab.agentA.post("/write/insert?durability=remote", Self.order, expecting: 400)
+            #expect(try lab.agentA.http("GET", "/cluster/durability?gtid=1-101-1").status == 409)
             try lab.agentA.post("/query", #"{"sql": "SELECT * FROM mysql.global_priv"}"#, expecting: 403)
 
             try lab.agentB.start(.join(lab.joinAddress))

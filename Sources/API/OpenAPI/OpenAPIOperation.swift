@@ -113,7 +113,7 @@ extension OpenAPIOperation {
                 Parameter(
                     name: "timeout_ms", location: .query, description: "How long to wait.",
                     schema: #"{"type":"integer","minimum":0,"maximum":600000,"default":10000}"#),
-            ], response: "DurabilityReport"),
+            ], response: "DurabilityReport", errorCodes: [409]),
         OpenAPIOperation(
             method: "GET", path: "/events", access: .status, summary: "This node's events, newest first",
             parameters: [

@@ -17,7 +17,9 @@ struct DurabilityRoutes {
             guard let timeoutMS = query["timeout_ms"].map({ Int($0) }) ?? Self.timeoutMSDefault,
                 (0...Self.timeoutMSMax).contains(timeoutMS)
             else { throw HTTPProblem.badRequest("timeout_ms must be a whole number from 0 to \(Self.timeoutMSMax).") }
-            try await cluster.requireRemoteDurability()
+            guard await cluster.durabilityOptions().offersRemote else {
+                throw HTTPProblem(.refused, status: 409, "Cannot wait: \(Durability.remoteRequirement).")
+            }
             switch await cluster.waitForRemoteSite(toStore: position, timeout: .milliseconds(timeoutMS)) {
             case .confirmed: return JSONResponseBuilder.json(DurabilityReport(confirmed: true))
             case .unconfirmed(let reason):
@@ -32,11 +34,4 @@ public struct DurabilityReport: Sendable, Codable {
     public var confirmed: Bool
     /// Why the position is not confirmed.
     public var reason: String?
-}
-
-extension APIClusterStateProvider {
-    func requireRemoteDurability() async throws(HTTPProblem) {
-        if await durabilityOptions().offersRemote { return }
-        throw .badRequest("Nothing was executed: \(Durability.remoteRequirement).")
-    }
 }

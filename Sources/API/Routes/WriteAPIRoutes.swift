@@ -44,7 +44,10 @@ struct WriteAPIRoutes {
         guard let wanted = Durability(requested: String(text)) else {
             throw .badRequest("durability must be local or remote, not '\(text.prefix(40))'.")
         }
-        if wanted == .remote { try await cluster.requireRemoteDurability() }
+        if wanted == .remote, await !cluster.durabilityOptions().offersRemote {
+            // Not 409, after which clients repeat a write that has an idempotency key.
+            throw .badRequest("Nothing was executed: \(Durability.remoteRequirement).")
+        }
         return wanted
     }
 
