@@ -71,6 +71,13 @@ import Testing
         )
     }
 
+    /// `FeatureTableTests` runs what the table lists.
+    @Test func theFeatureTableHasEveryCommand() throws {
+        let rows = try ManualPages.read("docs/features.md").split(separator: "\n").filter { $0.contains("| yes |") }
+            .joined()
+        #expect(Self.commands(of: WolfscaleCommand.self).map(\.name).filter { !rows.contains("`\($0)`") } == [])
+    }
+
     private static func commands(of parent: any ParsableCommand.Type) -> [(name: String, help: String)] {
         parent.configuration.subcommands.flatMap { command -> [(name: String, help: String)] in
             let name = command._commandName
