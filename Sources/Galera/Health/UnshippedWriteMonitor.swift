@@ -51,8 +51,7 @@ final class UnshippedWriteMonitor: GaleraSiteComponent {
 
     /// The cluster's last known write. Unreachable nodes count too: losing them ships nothing.
     private var written: GTIDPosition {
-        let nodes = site.ownNodes.compactMap(\.observation).filter { $0.stateID == site.expected?.stateID }
-        return GTIDPosition(nodes.compactMap { $0.binlogPosition[$0.domain] })
+        capture.lastWrite(on: site.ownNodes.filter { $0.observation?.stateID == site.expected?.stateID })
     }
 }
 

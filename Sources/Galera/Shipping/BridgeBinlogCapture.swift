@@ -162,17 +162,23 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
     /// Compares the capture with the cluster, after a probe of the node that it reads.
     func didProbe(at start: ClusterCore.Instant) {
         guard let domain = site.ownDomain else { return }
-        let written = site.endpoints.filter(\.verdict.isUsable).compactMap(\.observation).compactMap { seen in
-            // After a state transfer, a node's binlog may begin at a GTID that nobody wrote.
-            seen.binlogPosition[domain].flatMap { seen.binlogStart?.covers($0) == true ? nil : $0 }
-        }
-        // Transactions from before a binlog rotation count too, if the capture has yet to read them.
-        let last = GTIDPosition(written + [site.chosen?.observation?.binlogPosition[domain]].compactMap(\.self))
+        let last = lastWrite(on: site.endpoints.filter(\.verdict.isUsable))
         recency.probed(sequence: last[domain]?.sequence ?? 0, at: start)
         guard isAttached, isSettled, lastCapturedAt < start, captured.covers(last) else { return }
         watermark = CaptureWatermark(
             position: RaftLogPosition(lsn: cluster.last, term: cluster.lastTerm),
             time: clock.date - (clock.now - start) / .seconds(1))
+    }
+
+    /// The cluster's last transaction, according to the latest probes of `nodes`.
+    func lastWrite(on nodes: [MonitoredGaleraNode]) -> GTIDPosition {
+        guard let domain = site.ownDomain else { return GTIDPosition() }
+        let written = nodes.compactMap(\.observation).compactMap { seen in
+            // After a state transfer, a node's binlog may begin at a GTID that nobody wrote.
+            seen.binlogPosition[domain].flatMap { seen.binlogStart?.covers($0) == true ? nil : $0 }
+        }
+        // Transactions from before a binlog rotation count too, if the capture has yet to read them.
+        return GTIDPosition(written + [site.chosen?.observation?.binlogPosition[domain]].compactMap(\.self))
     }
 
     private func take(_ transactions: [CapturedTransaction]) throws {
