@@ -64,25 +64,24 @@ final class FeatureColumn {
 
     /// - Parameter parameter: The value for the placeholder in the route's path.
     func route(
-        _ name: String, _ body: String = "{}", parameter: String = "", at member: LabNode? = nil,
+        _ name: String, _ body: String = "{}", parameter: String = "", query: String = "", at member: LabNode? = nil,
         unless precondition: String? = nil
     ) throws {
         let words = name.replacing(/\{\w+\}/, with: parameter).split(separator: " ").map(String.init)
         let (status, text) = try Lab.eventually("\(name) is available", every: .milliseconds(200)) {
-            let answer = try (member ?? node).http(words[0], words[1], body: words[0] == "POST" ? body : nil)
+            let answer = try (member ?? node).http(words[0], words[1] + query, body: words[0] == "POST" ? body : nil)
             let text = "\(answer.status): \(String(decoding: answer.body, as: UTF8.self))"
             // Clients retry a 503, so a permanent one fails the test.
             if answer.status == 503 { throw LabError(text) }
             return (answer.status, text)
         }
-        try compare(name, succeeded: status == 200, isRefusal: [404, 409].contains(status), text, precondition)
+        try compare(name, succeeded: status == 200, isRefusal: [400, 404, 409].contains(status), text, precondition)
     }
 
     private func compare(_ name: String, succeeded: Bool, isRefusal: Bool, _ text: String, _ precondition: String?)
         throws
     {
         unchecked.remove(name)
-        print("TIME", Date().timeIntervalSince1970, name)
         switch try #require(cells[name], "docs/features.md lacks \(name)") {
         case .supported:
             let isDeclined = isRefusal && precondition.map { text.contains($0) } == true

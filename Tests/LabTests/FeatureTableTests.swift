@@ -150,6 +150,7 @@ private struct FeatureTour {
         try column.route("POST /write/transaction", #"{"operations": [{"sql": "INSERT INTO t VALUES (2, 2)"}]}"#)
         try column.route("POST /query", #"{"sql": "SELECT * FROM t", "consistency": "leader"}"#)
         try column.route("POST /ids")
+        try column.route("GET /cluster/durability", query: "?gtid=1-1-1&timeout_ms=0")
     }
 
     private func proxy(_ administrator: SQLSession) throws {
@@ -170,7 +171,7 @@ private struct FeatureTour {
         let list = try column.command("backup list", "--json")
         try column.command("backup check")
         try column.command("restore --table", "shop.t --as shop.restored")
-        try column.command("restore", "--data-dir \(node.folder)/restored", unless: "Use an empty cluster")
+        try column.command("restore", "--data-dir \(node.folder)/restored", at: primary, unless: "Use an empty cluster")
         try column.route(
             "POST /cluster/restore-account", #"{"password_hash": "*\#(String(repeating: "A", count: 40))"}"#)
         let backup = try #require(list.firstMatch(of: /"id":"([^"]+)"/))
