@@ -84,7 +84,7 @@ import Testing
 
     @Test(
         arguments: [
-            (bridge + "host = \"localhost\"\n[backup]\ndestination = \"/b\"", "backup.destination"),
+            (bridge + "host = \"localhost\"\n[database]\nsocket = \"/s\"", "database.socket"),
             ("[backup]\nkeep = 30", "backup.keep"), ("[galera]\nbatch_apply = false", "galera.batch_apply"),
             ("[proxy]\nmembers = [\"a:1\"]", "proxy.members"),
             ("[database]\nfence_command = \"x\"", "database.fence_command"),
