@@ -75,8 +75,8 @@ final class SiteCopyReader: @unchecked Sendable {
     /// DDL on a table that is yet to be read fails the copy, so the tables that are quick to read or likely to change
     /// come first. So do those outside InnoDB, which the snapshot does not cover.
     private func readRows(_ send: (SiteCopyFrame) throws -> Void) throws {
-        func rank(_ table: TableCatalogEntry) -> UInt64 {
-            volatile.contains(table) || table.engine != "InnoDB" ? 0 : table.bytes + 1
+        func rank(_ table: TableCatalogEntry) -> (Int, UInt64) {
+            (volatile.contains(table) || table.engine != "InnoDB" ? 0 : 1, table.bytes)
         }
         let tables = zip(definitions.tables.filter { !$0.isView }, definitions.creations)
             .filter { table, _ in table.hasRows && !Self.enginesWithoutRows.contains(table.engine) }
