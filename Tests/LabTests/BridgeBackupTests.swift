@@ -81,6 +81,7 @@ import Testing
             try session.query("DELETE FROM old.items")
             #expect(try Self.run(lab.agentA, "backup", "check").contains("compared with this host's"))
             try LabTests.requireRefusal(lab.agentA, ["restore"], saying: ["never overwrites"])
+            try Self.continuesWithANewBackupAfterLostBinlogs(lab, session)
             lab.agentA.endAgent()
 
             let output = try Self.run(lab.agentB, "restore", "--to", moment)
@@ -102,6 +103,23 @@ import Testing
             _ = try Lab.eventually("site A follows") { try session.query("SELECT * FROM old.later") }
             try Self.expectRestoredData(at: lab.a.nodes[0])
         }
+    }
+
+    private static func continuesWithANewBackupAfterLostBinlogs(_ lab: BridgeLab, _ session: SQLSession) throws {
+        lab.agentA.endAgent()
+        try session.query("INSERT INTO old.items (id) VALUES (9)")
+        let lostAt = Date()
+        try session.query("FLUSH LOCAL BINARY LOGS")
+        let newest = try #require(try session.query("SHOW BINARY LOGS").rows.last?[0])
+        try Lab.eventually("the old binlogs are gone") {
+            try session.query("PURGE BINARY LOGS TO '\(newest)'")
+            return try session.query("SHOW BINARY LOGS").rows.count == 1
+        }
+        try lab.agentA.start(.again)
+        try Lab.eventually("a new backup is restorable", every: .milliseconds(300)) {
+            try lab.agentA.listBackups().last?.until ?? lostAt > lostAt
+        }
+        #expect(try #require(try lab.agentA.listBackups().first?.until) < lostAt)
     }
 
     private static func expectRestoredData(at node: GaleraNode) throws {

@@ -101,6 +101,11 @@ struct TemporarySQLAccount {
         let password = "Ws1-" + (0..<24).map { _ in String(UInt8.random(in: 0...255), radix: 16) }.joined()
         let request = RestoreAccountRequest(passwordHash: NativePassword.stored(password))
         let api = try LocalAgentClient(configuration)
+        if !configuration.proxy.enabled, try await !api.status().database.writable {
+            throw CLIError(
+                "this host does not lead, and has no proxy. Run the command on the leader's host, or set proxy.enabled = true"
+            )
+        }
         let account: TemporaryRestoreAccount = try await api.call(
             .post, "/cluster/restore-account", body: request, timeout: .seconds(60))
         var login = SQLConfiguration(
@@ -111,24 +116,16 @@ struct TemporarySQLAccount {
         } else if configuration.replication.mode == .async, let node = try configuration.syncedGaleraNode() {
             (login.address, login.tls) = (node.address, node.tls)
         }
-        let session = try await connect(login)
-        defer { session.close() }
-        if !configuration.proxy.enabled {
-            guard try session.query("SELECT \(SQLSession.isReadOnly)").scalar == "0" else {
-                throw CLIError(
-                    "this host does not lead, and has no proxy. Run the command on the leader's host, or set proxy.enabled = true"
-                )
-            }
-        }
+        try await waitUntilUsable(login)
         return TemporarySQLAccount(login: login)
     }
 
-    /// Logs in as soon as the new account has been replicated to this site.
-    private static func connect(_ login: SQLConfiguration) async throws -> SQLSession {
+    /// Waits until the new account has been replicated to this site.
+    private static func waitUntilUsable(_ login: SQLConfiguration) async throws {
         let accessDenied: UInt32 = 1045
         let deadline = ContinuousClock.now + .seconds(30)
         while true {
-            do throws(SQLError) { return try SQLSession(login) } catch {
+            do throws(SQLError) { return try SQLSession(login).close() } catch {
                 guard error.errno == accessDenied else { throw error }
                 guard ContinuousClock.now < deadline else {
                     throw CLIError(

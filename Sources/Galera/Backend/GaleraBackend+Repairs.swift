@@ -92,10 +92,11 @@ extension GaleraBackend: SiteRepairOperations {
             guard need.missing(whenLogsBeginAfter: seen.binlogStart) != nil else { return }
             baseline.advance(to: seen.binlogState.restricted(to: [galera.domain]))
         }
+        guard baseline != galera.baselineState else { return }
         galera.baseline = baseline.description
         try await reload.setGalera(galera)
         logger.warning(
-            "the binary logs that the bridge needs are gone; it resumes at the current position, and the other site gets a copy",
+            "the binary logs that the bridge needs are gone; it resumes at the current position, and other sites and the backups need a new copy",
             metadata: ["position": "\(baseline)"])
         history.record(
             "site.reload", "the log continues after \(baseline), because the nodes no longer have what comes before")

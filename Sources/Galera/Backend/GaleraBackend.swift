@@ -1,6 +1,7 @@
 import APIModel
 import ClusterCore
 import Config
+import Jobs
 import MariaDBClient
 import MariaDBWire
 import Orphans
@@ -23,8 +24,9 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
     private lazy var backups: SiteBackupSource = SiteBackupSource(bridge)
     /// Sends this site's data to a site that reloads.
     private lazy var copies = SiteCopyServer(bridge) { [weak self] in try await self?.skipLostBinlogs() }
-
     private lazy var apiAccount: GaleraAPIAccount = GaleraAPIAccount(environment)
+    private lazy var skipping: Job = jobs.makeJob("skipping lost binlogs", backoff: .fixed(.seconds(2)))
+
     var exporter: SiteOrphanExporter { bridge.exporter }
 
     package init(_ leadership: LeadershipCoordinator, relayServer: BinlogServer) throws {
@@ -50,6 +52,10 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
         verification.reconcile()
         reload.runIfNeeded()
         bridge.switchover.returnLentVote()
+        // No other site needs the lost transactions, and the next base backup has them.
+        if cluster.isOnlyDatabase, site.chosen?.candidate(for: bridge.neededBinlogs).missing != nil {
+            skipping.startIfDue { try await self.skipLostBinlogs() }
+        }
     }
 
     /// Keeps this site the primary while its agent restarts.
