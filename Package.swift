@@ -326,7 +326,8 @@ let package = Package(
         .testTarget(
             name: "ImporterTests",
             dependencies: [
-                "APIModel", "ClusterCore", "DataTransfer", "Importer", "LabSupport", "MariaDBClient", "Platform",
+                "APIModel", "ClusterCore", "ControlPlaneSupport", "DataTransfer", "Importer", "LabSupport",
+                "MariaDBClient", "Platform", "Reconciler",
             ],
             swiftSettings: strict
         ),

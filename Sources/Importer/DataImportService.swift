@@ -121,7 +121,8 @@ package final class DataImportService: NodeComponent {
             throw .unavailable(reason: "the leader's database takes no writes now", retryAfterSeconds: 2)
         }
         do {
-            if loadedInTerm != cluster.term, !job.isRunning { state = try await load() }
+            // A new leader's job may still be waiting for the same query.
+            if loadedInTerm != cluster.term { state = try await load() }
             switch request.action {
             case .status: break
             case .start: try await start(request)

@@ -37,11 +37,10 @@ extension LabTests {
                         return status.contains("copying: ") || status.contains(": following")
                     }
                     try Self.kill(first)
-                    let output =
-                        try Lab.eventually("the next leader copies", within: .seconds(300)) {
-                            try outcome.withLock { try $0?.get() }
-                        } as String
-                    print(output)
+                    let output = try Lab.eventually("the next leader copies", within: .seconds(300)) {
+                        outcome.withLock { $0 }
+                    }
+                    print(try output.get())
 
                     // Definitions, and statements that a row format does not have.
                     let session = try writer.open()
