@@ -95,8 +95,13 @@ extension BridgeLab {
 
     private static func eachRow(of table: String, _ session: SQLSession, _ body: (String) -> Void) throws {
         try session.stream("SELECT * FROM \(LabNode.schema).`\(table)`") { row in
-            body((0..<row.count).map { row[$0] ?? "NULL" }.joined(separator: "|"))
+            body((0..<row.count).map { row.bytes($0).map(text) ?? "NULL" }.joined(separator: "|"))
         }
+    }
+
+    /// Binary values become base64. Decoding them as UTF-8 would hide differences.
+    private static func text(_ value: UnsafeRawBufferPointer) -> String {
+        String(validating: value, as: UTF8.self) ?? Data(value).base64EncodedString()
     }
 
     private func difference(in table: String, _ one: GaleraNode, _ other: GaleraNode) throws -> LabError {
