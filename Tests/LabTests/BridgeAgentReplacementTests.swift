@@ -38,6 +38,9 @@ struct BridgeAgentReplacementTests {
             }
             #expect(!lab.tail(lab.agentB, lines: .max).contains("this site takes writes"))
             try lab.switchOver(to: lab.agentB, at: lab.agentA)
+            try BridgeTests.restartNewPrimaryAgent(lab) {
+                try lab.b.nodes[0].client().query("INSERT INTO notes (note) VALUES ('unshipped')")
+            }
             try session.query("INSERT INTO notes (note) VALUES ('after')")
             try lab.waitUntilEqualPositions(from: lab.b)
 

@@ -105,20 +105,26 @@ struct BridgeTests {
             try BridgeWorkload.prepare(lab.a)
             try lab.waitUntilEqualPositions(from: lab.a)
             try lab.switchOver(to: lab.agentB, at: lab.agentA)
-            try lab.waitUntil(lab.agentB, is: "primary")
-            // Then only this site votes.
-            try Lab.eventually("the switchover is finished") {
-                let body = String(decoding: try lab.agentB.http("GET", "/cluster").body, as: UTF8.self)
-                return body.components(separatedBy: "\"learner\"").count == 2
+            try Self.restartNewPrimaryAgent(lab) {
+                let session = try lab.b.nodes[1].client()
+                for id in 1...7 { try session.query("INSERT INTO appends VALUES (\(id), 'b2', 'unshipped')") }
             }
-            lab.agentB.endAgent(SIGKILL)
-            let session = try lab.b.nodes[1].client()
-            for id in 1...7 { try session.query("INSERT INTO appends VALUES (\(id), 'b2', 'while the agent is away')") }
-            try lab.agentB.start(.again)
-            try lab.waitUntil(lab.agentB, is: "primary")
             try lab.waitUntilEqualPositions(from: lab.b)
             try lab.requireEqual()
         }
+    }
+
+    /// Kills the agent of site B when the switchover to it has finished, and expects it back as the primary.
+    static func restartNewPrimaryAgent(_ lab: BridgeLab, whileItIsDown write: () throws -> Void) throws {
+        try lab.waitUntil(lab.agentB, is: "primary")
+        try Lab.eventually("only site B votes") {
+            let body = String(decoding: try lab.agentB.http("GET", "/cluster").body, as: UTF8.self)
+            return body.components(separatedBy: "\"learner\"").count == 2
+        }
+        lab.agentB.endAgent(SIGKILL)
+        try write()
+        try lab.agentB.start(.again)
+        try lab.waitUntil(lab.agentB, is: "primary")
     }
 
     @Test func aForcedFailoverExportsWhatTheLostSiteHadMore() throws {

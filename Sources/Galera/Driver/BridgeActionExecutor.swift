@@ -96,6 +96,7 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
             }
             try await site.fence()
         case .open:
+            site.memory.promotedInEra = cluster.term.era
             try await site.lease.acquire()
             try await site.makeWritable()
         case .compare(let id, let lsn): return .compared(try await channel.comparator.compare(site[id], through: lsn))

@@ -31,7 +31,9 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
         let committed = cluster.committed
         if sentAtMost.isEmpty { sentAtMost = try await site.position(through: committed) }
         let domains = site.domains
-        let wasLastPrimary = site.lease.isRecorded || Self.wasLastPrimary(identity.number, membership, cluster.term)
+        let wasLastPrimary =
+            site.lease.isRecorded
+            || Self.wasLastPrimary(identity.number, membership, cluster.term, promotedInEra: site.memory.promotedInEra)
         let wanted = try await site.position(through: lsn == .zero ? committed : lsn)
         let from = try await site.channelStart(after: seen.position)
         return try await readLog { log in
@@ -66,9 +68,13 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
     /// Whether this site has taken writes since the last switchover, even if none is in the log yet. That is so if it
     /// is the only voter, or if its agent replaces the only voter.
     ///
-    /// A site that took over by force is the only voter too, but may hold older orphans, so it does not count.
-    nonisolated static func wasLastPrimary(_ number: NodeNumber, _ membership: Membership, _ term: Term) -> Bool {
-        membership[number]?.resumesAsPrimary == true || term.era == 0 && membership.voters.map(\.number) == [number]
+    /// A site that took over by force is the only voter too, but may hold older orphans. So it counts only once it has
+    /// been promoted in the new era.
+    nonisolated static func wasLastPrimary(
+        _ number: NodeNumber, _ membership: Membership, _ term: Term, promotedInEra: UInt64?
+    ) -> Bool {
+        if membership[number]?.resumesAsPrimary == true { return true }
+        return term.era == promotedInEra ?? 0 && membership.voters.map(\.number) == [number]
     }
 
     /// Removes other sites' accepted orphans from `wanted`: neither the log nor the baseline has them.

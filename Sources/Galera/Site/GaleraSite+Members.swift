@@ -20,6 +20,8 @@ struct PersistedSiteState: Codable, Sendable, Equatable {
     /// `host:port` of the node that was chosen last.
     var lastChosen: String?
     var bootstrapCandidate: BootstrapCandidate?
+    /// The last era in which the site was made the primary. It had no orphans then.
+    var promotedInEra: UInt64?
 }
 
 /// Which nodes belong to the site. Galera's membership decides; the configured endpoints are where discovery starts.
