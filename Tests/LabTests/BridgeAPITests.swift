@@ -42,6 +42,7 @@ struct BridgeAPITests {
             }
             try Lab.run(Lab.agent, ["verify", "--config", lab.agentB.configuration])
             try conflictAndMoveToAnotherNode(lab)
+            try keepARemoteWriteThroughAForcedFailover(lab)
         }
     }
 
@@ -54,6 +55,9 @@ struct BridgeAPITests {
         let deleted = try agent.write("delete?durability=remote", #"{"table": "users", "where_key": {"id": 1}}"#)
         #expect(try deleted.durability == "remote" && agent.names(withID: 1, after: deleted.gtid) == [])
         try commitRemotely(agent.proxyClient())
+        for change in ["ADD COLUMN email VARCHAR(255)", "DROP COLUMN email"] {
+            try agent.write("ddl", #"{"ddl": "ALTER TABLE users \#(change)"}"#)
+        }
     }
 
     private func commitRemotely(_ session: SQLSession) throws {
@@ -108,6 +112,17 @@ struct BridgeAPITests {
         try first.stop()
         let written = try lab.agentA.write("insert?durability=remote", Self.order)
         #expect(try lab.agentB.names(withID: 3, after: written.gtid) == ["winner"])
+    }
+
+    private func keepARemoteWriteThroughAForcedFailover(_ lab: BridgeLab) throws {
+        let written = try lab.agentB.write("insert?durability=remote", Self.order, key: "last-order")
+        lab.agentB.endAgent(SIGKILL)
+        _ = try Lab.eventually("site A takes over") {
+            try Lab.run(Lab.agent, ["switchover", "--force", "--yes", "--config", lab.agentA.configuration])
+        }
+        let replay = try lab.agentA.write("insert", Self.order, key: "last-order")
+        #expect(replay.replayed == true && replay.id == written.id)
+        #expect(try lab.agentA.names(withID: #require(written.id), after: written.gtid) == ["Carol"])
     }
 }
 

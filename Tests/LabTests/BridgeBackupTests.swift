@@ -84,6 +84,7 @@ import Testing
             try Self.continuesWithANewBackupAfterLostBinlogs(lab, session)
             lab.agentA.endAgent()
 
+            try Self.interruptARestore(lab)
             let output = try Self.run(lab.agentB, "restore", "--to", moment)
             #expect(!output.contains("not restored"), "\(output)")
             for node in lab.b.nodes { try Self.expectRestoredData(at: node) }
@@ -120,6 +121,16 @@ import Testing
             try lab.agentA.listBackups().last?.until ?? lostAt > lostAt
         }
         #expect(try #require(try lab.agentA.listBackups().first?.until) < lostAt)
+    }
+
+    /// Site B rejects one table after it has created others. No bridge may start on that part of the data.
+    private static func interruptARestore(_ lab: BridgeLab) throws {
+        let nodes = try lab.b.nodes.map { try $0.administrator() }
+        for node in nodes { try node.query("SET GLOBAL innodb_force_primary_key = ON") }
+        try LabTests.requireRefusal(lab.agentB, ["restore"], saying: ["old.keyless", "Run the command again"])
+        for node in nodes { try node.query("SET GLOBAL innodb_force_primary_key = OFF") }
+        #expect(try nodes[0].query("SELECT COUNT(*) FROM old.items").scalar == "0")
+        try LabTests.requireRefusal(lab.agentB, ["start", "--bootstrap"], saying: ["`wolfscale restore` again"])
     }
 
     private static func expectRestoredData(at node: GaleraNode) throws {
