@@ -30,6 +30,10 @@ package struct ClusterRestore {
 
     /// - Parameter runsEvents: Whether scheduled events are enabled again; false for a server that is only inspected.
     package func run(to point: BackupRestorePlan, runsEvents: Bool = false) throws {
+        guard configuration.node.role == .voter else {
+            throw CLIError(
+                "a restore makes the first node of a new cluster, which must vote. Set node.role = \"voter\"")
+        }
         let paths = MariaDBPaths(dataDirectory: configuration.node.dataDirectory)
         // The log directory is renamed into place last, so that no agent can start on an incomplete restore.
         let log = paths.dataDirectory + "/wal.restoring"

@@ -79,6 +79,9 @@ public enum BridgeActionResult: Sendable, Hashable {
     case done
     case compared(SiteToLogComparison)
     case failed(reason: String)
+
+    /// Why an action did not have the expected result.
+    var failureReason: String { if case .failed(let reason) = self { reason } else { "unexpected result: \(self)" } }
 }
 
 /// How a site's history relates to the committed log.

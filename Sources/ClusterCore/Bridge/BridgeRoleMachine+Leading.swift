@@ -16,14 +16,14 @@ extension BridgeRoleMachine {
             requireCopy(reason)
         case (.comparing, _): restartPromotion()
         case (.applying, _):
-            note(.channelLost, "what the log holds could not be applied: \(outcome)")
-            enter(.following(.searching(reason: "\(outcome)")), .pause)
+            note(.channelLost, "what the log holds could not be applied: \(outcome.failureReason)")
+            enter(.following(.searching(reason: outcome.failureReason)), .pause)
         case (.clearing, .done):
             guard let endpoint else { return order(.pause) }
             connect(endpoint, promoting: term)
         case (.connecting, .compared(.contained)): restartPromotion()
         case (.clearing, _), (.connecting, .failed), (.connecting, .compared):
-            note(.captureLost, "\(outcome)")
+            note(.captureLost, outcome.failureReason)
             order(.pause)
         case (.connecting(let id), .done):
             setSite(.open)

@@ -88,7 +88,7 @@ extension ConfigurationRules {
             (isWitness, server + bridge + ["backup."], "a witness has no database"),
             (!isWitness, ["cluster.site_takeover"], "only a witness uses it"),
             (isBridge, server.filter { $0 != "database.verify_hours" }, "a Galera bridge does not use it"),
-            (!isBridge, bridge, "only a Galera bridge uses it"),
+            (!isBridge, bridge + ["proxy.durability_timeout_ms"], "only a Galera bridge uses it"),
             (isBridge, ["database.host", "database.port"], "a Galera bridge finds its nodes by [[galera.endpoint]]"),
             (isBridge, ["cluster.site_takeover"], "the witness of a Galera bridge allows a failover without it"),
             (configuration.database.managed, attached, "the agent runs this server itself (database.managed)"),

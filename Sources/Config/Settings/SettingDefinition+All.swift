@@ -82,7 +82,7 @@ extension SettingDefinition {
         ),
         .list(
             "database.server_options", \.database.serverOptions,
-            "More options for a managed server, such as [\"innodb_buffer_pool_size=4G\"]. They cannot override those that the guarantees need."
+            "More options for a managed server, or for the temporary servers of a bridge's restores, such as [\"innodb_buffer_pool_size=4G\"]. They cannot override those that the guarantees need."
         ),
         .integer(
             "database.log_max_size_mb", \.database.logMaxSizeMB, 0...1_000_000,
