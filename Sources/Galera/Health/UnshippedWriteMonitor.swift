@@ -10,21 +10,21 @@ import Replication
 @NodeLoop
 final class UnshippedWriteMonitor: GaleraSiteComponent {
     private let capture: BridgeBinlogCapture
-    private var watermark: CaptureLagEstimate
+    private var estimate: CaptureLagEstimate
     private var savedTime: Date = .distantPast
     /// The age of the oldest write that is only in the nodes' binlogs; nil at a standby site.
     private(set) var captureLagSeconds: Double?
     /// The age of the oldest write that no other member has acknowledged; nil at a standby site, and at the only site.
     private(set) var atRiskSeconds: Double?
 
-    private static let watermarkKey: String = "capture_watermark"
+    private static let estimateKey: String = "capture_lag"
     private static let saveIntervalSeconds: TimeInterval = 60
 
     init(_ capture: BridgeBinlogCapture) {
         self.capture = capture
-        // Binlogs keep ageing while the agent is offline, so the watermark must survive a restart.
-        watermark =
-            capture.loadState(Self.watermarkKey, "cannot read the capture's lag; it is measured from now")
+        // Binlogs keep ageing while the agent is offline, so the estimate must survive a restart.
+        estimate =
+            capture.loadState(Self.estimateKey, "cannot read the capture's lag; it is measured from now")
             ?? CaptureLagEstimate(time: capture.clock.date)
     }
 
@@ -34,7 +34,7 @@ final class UnshippedWriteMonitor: GaleraSiteComponent {
         (captureLagSeconds, atRiskSeconds) = (nil, nil)
         if cluster.isLeader, var captured = capture.resumePosition {
             captured.advance(to: capture.captured)
-            let lag = watermark.advance(
+            let lag = estimate.advance(
                 isCaughtUp: captured.covers(written), lastCaptured: capture.lastEventTime, now: clock.date)
             captureLagSeconds = lag
             if !cluster.otherSites.isEmpty {
@@ -42,11 +42,11 @@ final class UnshippedWriteMonitor: GaleraSiteComponent {
                 atRiskSeconds = max(lag, cluster.ageOfTransaction(after: acknowledged) ?? 0)
             }
         } else if site.state.serving == .replica {
-            watermark.time = clock.date
+            estimate.time = clock.date
         }
-        guard abs(watermark.time.timeIntervalSince(savedTime)) >= Self.saveIntervalSeconds else { return }
-        savedTime = watermark.time
-        saveState(watermark, as: Self.watermarkKey)
+        guard abs(estimate.time.timeIntervalSince(savedTime)) >= Self.saveIntervalSeconds else { return }
+        savedTime = estimate.time
+        saveState(estimate, as: Self.estimateKey)
     }
 
     /// The cluster's last known write. Unreachable nodes count too: losing them ships nothing.
