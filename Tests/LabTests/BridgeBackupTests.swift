@@ -85,7 +85,9 @@ import Testing
             lab.agentA.endAgent()
 
             try Self.interruptARestore(lab)
+            try lab.b.nodes[0].administrator().query("CREATE USER newcomer")
             let output = try Self.run(lab.agentB, "restore", "--to", moment)
+            #expect(output.contains("kept, although the backup lacks it: account newcomer@%"), "\(output)")
             #expect(!output.contains("not restored"), "\(output)")
             for node in lab.b.nodes { try Self.expectRestoredData(at: node) }
             #expect(try lab.b.nodes[0].administrator().query("SELECT status FROM mysql.event").scalar == "ENABLED")

@@ -24,7 +24,7 @@ package struct GaleraRestore {
         return target
     }
 
-    /// - Returns: Messages about objects that could not be restored.
+    /// - Returns: Messages about objects in which the cluster differs from the backup.
     package func run(
         to point: BackupRestorePlan, from catalog: BackupCatalog, on scratch: ScratchRestoreServer,
         _ progress: @escaping (String) -> Void

@@ -21,7 +21,7 @@ package struct BackupInventory: Sendable {
     }
 
     /// The copies that have all their parts and their log.
-    var usable: [BaseBackupMetadata] {
+    package var usable: [BaseBackupMetadata] {
         let ids = Set(chains.flatMap(\.copies).map(\.id))
         return copies.filter { ids.contains($0.id) }
     }

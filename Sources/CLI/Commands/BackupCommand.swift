@@ -85,6 +85,10 @@ struct BackupCommand: AsyncParsableCommand {
                 ])
             }
             print(table.render())
+            if windows.isEmpty, inventory.usable.last?.isLogical == true {
+                print(
+                    "\nNo moment can be restored with --to until the log is stored next. A restore without --to works")
+            }
             for (index, window) in windows.reversed().enumerated() {
                 let moments = "\(RestoreTimeFormat.show(window.since)) until \(RestoreTimeFormat.show(window.until))"
                 print(index == 0 ? "\nYou can restore any moment since \(moments)" : "and any since \(moments)")

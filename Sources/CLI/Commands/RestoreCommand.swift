@@ -119,7 +119,7 @@ struct RestoreCommand: AsyncParsableCommand {
             let notes = try await restore.run(to: point, from: catalog, on: scratch) {
                 if !tables.json { printUnbuffered($0) }
             }
-            for note in notes { printError("not restored: \(note)") }
+            for note in notes { printError(note) }
             if tables.json { return try ["copy": point.copy.id, "lsn": "\(point.end)"].printAsJSON() }
             print(
                 "the Galera cluster has the data. Set a new backup.destination, and start the agent: wolfscale-setup --yes"

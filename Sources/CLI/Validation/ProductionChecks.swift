@@ -104,7 +104,7 @@ struct ProductionChecks {
         }
         let text =
             "trial and table restores need \(missing.joined(separator: " and ")) on this host: install the release of "
-            + "the Galera nodes (Debian: apt install mariadb-server-core)"
+            + "the Galera nodes (Debian: apt install mariadb-server)"
         return [DiagnosticCheck("restores", .warning, text)]
     }
 

@@ -50,7 +50,7 @@ package struct GaleraRestoreTarget {
     /// - Parameters:
     ///   - disabledEvents: The scheduled events that stay off; nil leaves all off.
     ///   - progress: Called with the size of the rows that were written so far.
-    /// - Returns: Messages about objects that could not be restored.
+    /// - Returns: Messages about objects in which the cluster differs from the backup.
     package func load(from server: SQLConfiguration, disabledEvents: [String]?, progress: (UInt64) -> Void) throws
         -> [String]
     {
@@ -75,7 +75,8 @@ package struct GaleraRestoreTarget {
         try session.query("DELETE FROM \(IncompleteReloadMarker.table)")
         // The nodes may not sync at each commit. (I20)
         for node in nodes { try Self.sync(node) }
-        return writer.progress.leftOut + failures
+        let kept = try AccountsKeptOnReload.read(session).map { "kept, although the backup lacks it: \($0)" }
+        return (writer.progress.leftOut + failures).map { "not restored: \($0)" } + kept
     }
 
     private static func sync(_ node: SQLConfiguration) throws(SQLError) {
