@@ -133,11 +133,14 @@ prepare_slow_tests() {
     need_minio || true
 }
 
+# The quick tier runs a tenth of their rounds. With a job for each module, they use both cores once the release is built.
 fuzzers() {
-    local files
-    # The quick tier runs a tenth of the rounds of these.
-    files=$(grep -rlE 'Fuzz\.(rounds|seeds)' Tests/*Tests | sed 's|.*/|/|' | paste -sd'|')
-    WOLFSCALE_FUZZ=full job_seconds_max=1800 test_job "fuzzers at full length" --no-parallel --filter "$files"
+    local module files
+    for module in Tests/*Tests; do
+        files=$(grep -rlE 'Fuzz\.(rounds|seeds)' "$module" | sed 's|.*/|/|' | paste -sd'|') || continue
+        module=${module#Tests/}
+        WOLFSCALE_FUZZ=full job_seconds_max=1800 test_job "fuzzers of $module" --no-parallel --filter "^$module\\..*($files)"
+    done
 }
 
 # The optimiser uses one core for most of the build, so one other job at a time runs beside it.
