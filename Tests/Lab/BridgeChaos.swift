@@ -44,6 +44,8 @@ struct BridgeChaos: ParsableCommand {
         }
         try lab.start()
         try BridgeWorkload.prepare(lab.a)
+        // An early failover would otherwise lose counters that the workload relies on.
+        try lab.waitUntilEqualPositions(from: lab.a)
         var injector = BridgeFaultInjector(lab: lab, seed: seed)
         let workload = BridgeWorkload(
             lab: lab, clients: clients ?? 2 * nodes + 2, restMicroseconds: rest,
