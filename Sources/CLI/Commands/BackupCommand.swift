@@ -87,7 +87,7 @@ struct BackupCommand: AsyncParsableCommand {
             print(table.render())
             if windows.isEmpty, inventory.usable.last?.isLogical == true {
                 print(
-                    "\nNo moment can be restored with --to until the log is stored next. A restore without --to works")
+                    "\nYou can restore the latest state now, and a point in time once more of the log is stored")
             }
             for (index, window) in windows.reversed().enumerated() {
                 let moments = "\(RestoreTimeFormat.show(window.since)) until \(RestoreTimeFormat.show(window.until))"
