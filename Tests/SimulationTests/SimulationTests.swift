@@ -22,6 +22,13 @@ import Testing
         #expect(try await first == second)
     }
 
+    @Test func databasesThatSkipSyncsRecoverFromPowerCuts() async throws {
+        for seed: UInt64 in 1...8 {
+            if try await SimulatedSystem.runDatabases(seed: seed, skipsSyncs: true).exactRecoveries > 0 { return }
+        }
+        Issue.record("no seed cut the power of a database that skipped syncs")
+    }
+
     @Test func databasesRestartAtAnyTime() async throws {
         for seed: UInt64 in 1...8 {
             if try await SimulatedSystem.runDatabases(seed: seed, restarts: true).restarts > 0 { return }

@@ -14,8 +14,10 @@ struct InjectedBug: Sendable {
             }
         }
         let databases = DatabaseSabotage.allCases.map { bug in
-            InjectedBug(name: "databases: \(bug)", seeds: [bug.likelySeed] + (1...200)) {
-                _ = try await SimulatedSystem.runDatabases(seed: $0, sabotage: bug)
+            InjectedBug(
+                name: "\(bug.needsSkippedSyncs ? "power" : "databases"): \(bug)", seeds: [bug.likelySeed] + (1...200)
+            ) {
+                _ = try await SimulatedSystem.runDatabases(seed: $0, sabotage: bug, skipsSyncs: bug.needsSkippedSyncs)
             }
         }
         let proxy = ProxySabotage.allCases.map { bug in

@@ -10,6 +10,8 @@ enum SimulatedSystem: String, CaseIterable, Sendable {
     case databases
     /// The same, with clean restarts of the databases at any time, as for an upgrade.
     case restarts
+    /// Clusters whose databases skip syncs, with power cuts of one host or of all.
+    case power
     /// Client sessions at the proxy.
     case proxy
     /// Bridges between two Galera sites.
@@ -27,6 +29,7 @@ enum SimulatedSystem: String, CaseIterable, Sendable {
         case .sites: "\(try await Self.runSites(seed: seed, tracing: tracing))"
         case .databases: "\(try await Self.runDatabases(seed: seed, tracing: tracing))"
         case .restarts: "\(try await Self.runDatabases(seed: seed, restarts: true, tracing: tracing))"
+        case .power: "\(try await Self.runDatabases(seed: seed, skipsSyncs: true, tracing: tracing))"
         case .proxy: "\(try await Self.runProxy(seed: seed, tracing: tracing))"
         case .bridges: "\(try await Self.runBridges(seed: seed))"
         case .leases: "\(try Self.runLeases(seed: seed))"
@@ -51,12 +54,12 @@ enum SimulatedSystem: String, CaseIterable, Sendable {
     @NodeLoop
     static func runDatabases(
         seed: UInt64, sabotage: DatabaseSabotage? = nil, rebuilds: Bool = true, restarts: Bool = false,
-        tracing: Bool = false
+        skipsSyncs: Bool = false, tracing: Bool = false
     ) async throws -> DatabaseWorld.Counts {
         var scenario = Scenario(seed: seed, steps: steps)
         // Retention, membership changes and leadership transfers are covered by `logs`.
         (scenario.trims, scenario.transfers, scenario.changesMembership, scenario.spares) = (false, false, false, 0)
-        (scenario.rebuilds, scenario.restarts) = (rebuilds, restarts)
+        (scenario.rebuilds, scenario.restarts, scenario.skipsSyncs) = (rebuilds, restarts, skipsSyncs)
         let simulation = Simulation(scenario, tracing: tracing)
         let world = DatabaseWorld(simulation, sabotage: sabotage)
         defer { for agent in world.agents { agent.backend?.crash() } }

@@ -70,6 +70,16 @@ public enum DatabaseAction: Sendable, Hashable {
     case rebuild
     /// Waits before the next attempt.
     case pause
+
+    /// Whether the server must sync each commit before this action begins. See ``DurabilityMachine``.
+    public var needsFullDurability: Bool {
+        switch self {
+        case .start, .kill, .shutDown, .rebuild, .pause, .awaitApplied: false
+        case .inspect, .exportOrphans, .follow, .unfollow, .holdCommits, .attachCapture, .openWrites, .closeWrites,
+            .settle, .releaseCommits:
+            true
+        }
+    }
 }
 
 public enum RoleActionResult: Sendable, Hashable {

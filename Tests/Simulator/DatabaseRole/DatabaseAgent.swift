@@ -25,6 +25,11 @@ final class DatabaseAgent {
     /// What the last inspection found.
     var doubt = DataIntegrityRisk.unusable
     var isTrusted = false
+    var durability = DurabilityMachine()
+    /// The last entry that the agent has seen its database apply.
+    var applied = LSN.zero
+    /// What the other members last heard of ``durability``.
+    var reportedCheckpoint: LSN?
     /// Since when the database has been writable though its agent does not lead its term.
     var servesInVainSince: UInt64?
 
@@ -52,6 +57,7 @@ final class DatabaseAgent {
         owesAcknowledgement = false
         mayLackChanges = true
         servesInVainSince = nil
+        (durability, applied) = (DurabilityMachine(), .zero)
         isTrusted = false
     }
 

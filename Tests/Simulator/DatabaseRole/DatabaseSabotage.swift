@@ -36,6 +36,27 @@ enum DatabaseSabotage: String, CaseIterable, Sendable {
     case waitsForACopyForever
     /// Trusts a follower that may lack a confirmed change, when all databases are in doubt. (I14)
     case trustsAnyDatabase
+    /// Puts a DDL statement into the log while its primary skips syncs. (D1)
+    case logsDDLUnsynced
+    /// Gives a DDL statement to a replica that skips syncs. (D1)
+    case appliesDDLUnsynced
+    /// Promotes or demotes a server that skips syncs. (D1)
+    case changesRoleUnsynced
+    /// Purges the log through what a database has applied, not through what it has synced. (D2)
+    case purgesUnsynced
+    /// Lets a primary skip syncs whatever its replicas have stored. (D3)
+    case needsNoReplica
+    /// Resumes at the checkpoint when InnoDB's coordinates prove nothing. (I10)
+    case guessesPosition
+
+    /// Whether the bug concerns `database.durability = "log"`.
+    var needsSkippedSyncs: Bool {
+        [
+            .logsDDLUnsynced, .appliesDDLUnsynced, .changesRoleUnsynced, .purgesUnsynced, .needsNoReplica,
+            .guessesPosition,
+        ]
+        .contains(self)
+    }
 
     /// Whether the bug shows only after a power cut of all hosts, which is otherwise rare.
     var needsBlackout: Bool { self == .waitsForACopyForever || self == .trustsAnyDatabase }
@@ -54,6 +75,9 @@ enum DatabaseSabotage: String, CaseIterable, Sendable {
         case .trustsAnyDatabase: 31
         case .comparesTooSoon: 49
         case .waitsForACopyForever: 102
+        case .logsDDLUnsynced, .appliesDDLUnsynced, .changesRoleUnsynced, .purgesUnsynced, .needsNoReplica,
+            .guessesPosition:
+            1
         }
     }
 }

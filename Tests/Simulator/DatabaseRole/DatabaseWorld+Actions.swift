@@ -82,12 +82,16 @@ extension DatabaseWorld: BackendModel {
     func act(_ pending: PendingAction<DatabaseRoleMachine>, process: Int, at index: Int) throws {
         let agent = agents[index]
         guard !pending.isCancelled else { return try actLate(pending, process: process, at: index) }
+        guard admits(pending.action, at: index) else {
+            guard agent.database.isRunning else { return finish(pending, .failed(reason: "no server"), at: index) }
+            return later(.act(pending, process: process), at: index, within: 5 * millisecond)
+        }
         if pending.action != .kill, pending.action != .pause, chance.below(100) < failuresPercent {
             if chance.below(2) == 0 { try statement(pending.action, at: index) }
             return finish(pending, .failed(reason: "injected failure"), at: index)
         }
         switch pending.action {
-        case .start: finish(pending, .started(start(index)), at: index)
+        case .start: finish(pending, .started(try start(index)), at: index)
         case .kill:
             kill(index)
             finish(pending, .killed, at: index)
@@ -113,8 +117,11 @@ extension DatabaseWorld: BackendModel {
 
     private var failuresPercent: UInt64 { simulation.isHealing ? 0 : 3 }
 
-    private func start(_ index: Int) -> ServerStateAtStart {
+    private func start(_ index: Int) throws -> ServerStateAtStart {
         let agent = agents[index]
+        agent.durability = DurabilityMachine(
+            hasCheckpoint: agent.database.isRunning && agent.database.skipsSyncs, intervals: Self.durabilityIntervals)
+        agent.applied = .zero
         if agent.database.isRunning {
             if agent.database.isPrimary { counts.adoptedPrimaries += 1 }
             agent.owesAcknowledgement = agent.database.isPrimary
@@ -122,6 +129,7 @@ extension DatabaseWorld: BackendModel {
             agent.mayLackChanges = !agent.database.isPrimary
             return agent.database.isPrimary ? .adoptedPrimary : .adoptedReplica
         }
+        try rollBackAfterPowerLoss(index)
         counts.cutTransactions += agent.database.waiters
         agent.database.start(cutsTail: sabotage != .keepsTail, fate: fate)
         agent.mayLackChanges = true
@@ -131,6 +139,7 @@ extension DatabaseWorld: BackendModel {
     private func kill(_ index: Int) {
         if sabotage == .stopsPolitely { agents[index].database.releaseWaiters() }
         crashDatabase(index)
+        agents[index].database.syncEachCommit()
     }
 
     /// SIGTERM: it keeps what it has, and lets waiting commits through.
@@ -140,6 +149,7 @@ extension DatabaseWorld: BackendModel {
             throw Violation("I5: database \(index + 1) is stopped in order while commits wait in it")
         }
         agent.database.crash { $0 }
+        agent.database.syncEachCommit()
     }
 
     /// Whether everything that the database holds is committed in the log, as this node knows it. (I6)
@@ -149,6 +159,7 @@ extension DatabaseWorld: BackendModel {
             return .failed(reason: "no server")
         }
         if sabotage == .skipsInspection { return .inspected(.contained) }
+        if let outcome = try recoverFromPowerLoss(index, raft) { return outcome }
         if agent.isTrusted { acceptAsComplete(index) }
         let last = position(of: index, through: raft.last)
         agent.doubt = last.map(agent.database.binlog.contains) ?? true ? .unconfirmedWrites : .unusable

@@ -58,6 +58,7 @@ extension DatabaseWorld {
         guard let agent = agents.randomElement(using: &chance), hasDatabase(agent.index) else { return }
         let index = agent.index
         let life = simulation.nodes[index].life
+        if simulation.scenario.skipsSyncs, chance.below(3) == 0 { return cutPower(of: index) }
         switch chance.below(9) {
         case 0:
             guard agent.database.isRunning else { return }

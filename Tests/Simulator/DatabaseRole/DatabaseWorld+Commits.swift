@@ -81,7 +81,11 @@ extension DatabaseWorld {
         let agent = agents[index]
         guard agent.capture?.connection == connection, agent.database.isRunning else { return }
         agent.capture?.isReading = false
-        for id in agent.database.binlog.dropFirst(agent.capture?.next ?? 0).prefix(8) {
+        let arrived = agent.database.binlog.dropFirst(agent.capture?.next ?? 0).prefix(8)
+        guard admits(arrived, through: (simulation.nodes[index].raft?.last ?? .zero) + arrived.count, at: index) else {
+            return read(index)
+        }
+        for id in arrived {
             let transaction = SemiSyncCommitGate.Transaction(
                 gtid: gtid(id), part: .whole, position: place(of: id, at: index),
                 ackWanted: transactions[id].sequence > agent.database.committed, bytes: 100)
@@ -179,6 +183,7 @@ extension DatabaseWorld {
             guard isCommitted(found.id) else {
                 throw Violation("I2: database \(index + 1) applies \(describe(found.id)), which is not committed")
             }
+            guard admits([found.id], through: found.lsn, at: index) else { break }
             let flushes = transactions[found.id].statement.flushes
             agent.database.apply(found.id, flushed: flushes || blackout == nil && chance.below(4) == 0)
             if blackout == nil { agent.prove() }

@@ -56,7 +56,7 @@ extension DatabaseWorld {
 
     /// What a client of this database does next. It does not wait for another client's locks, but does something else.
     func statement(at index: Int) -> ModelStatement {
-        guard chance.below(8) == 0 else { return .insert }
+        guard chance.below(simulation.scenario.skipsSyncs ? 100 : 8) == 0 else { return .insert }
         let statement = content.statement(&chance)
         let database = agents[index].database
         let waits = database.binlog[database.committed...].contains {

@@ -20,6 +20,9 @@ final class DatabaseWorld {
         var abandonedPromotions = 0
         var repeatedChanges = 0
         var trustedDatabases = 0
+        var checkpoints = 0
+        var exactRecoveries = 0
+        var uncertainRecoveries = 0
     }
 
     unowned let simulation: Simulation
@@ -139,6 +142,8 @@ final class DatabaseWorld {
         agent.start(in: self)
         try simulation.handle(.mayLead(false), at: index)
         agent.backend?.reconciler.start()
+        guard simulation.scenario.skipsSyncs else { return }
+        later(.reconcileDurability(life: simulation.nodes[index].life), at: index, within: 20 * millisecond)
     }
 
     /// The agent's process ends; its server outlives it, unless the whole host went down.
@@ -194,7 +199,9 @@ final class DatabaseWorld {
         case .probe(life, let process):
             guard agent.database.process == process, simulation.nodes[index].raft != nil else { return }
             probe(index)
-        case .serverLost, .probe: break
+        case .reconcileDurability(life): try reconcileDurability(index)
+        case .durabilityStep(life, agent.database.process, let step): try perform(step, at: index)
+        case .serverLost, .probe, .reconcileDurability, .durabilityStep: break
         }
     }
 }

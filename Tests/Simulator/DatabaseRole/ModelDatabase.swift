@@ -42,6 +42,14 @@ struct ModelDatabase {
     /// Counts the processes, so that a late statement never reaches the next one.
     private(set) var process = 0
 
+    /// Whether commits return without a sync. Only a checkpoint or a barrier then makes them durable.
+    private(set) var skipsSyncs = false
+    private(set) var checkpoint: ModelCheckpoint?
+    /// Whether a power cut has cost it its binlog, and its position is not set yet.
+    private(set) var isRecovering = false
+    /// Whether it has the effect of a statement that is beyond its engine's position.
+    private(set) var ranAhead = false
+
     var waiters: Int { binlog.count - committed }
     /// Clients may write, or commits may be waiting: somebody's primary.
     var isPrimary: Bool { !isReadOnly || holdsCommits }
@@ -56,7 +64,7 @@ struct ModelDatabase {
     mutating func apply(_ transaction: Int, flushed: Bool) {
         binlog.append(transaction)
         (committed, applied) = (binlog.count, binlog.count)
-        if flushed { durable = committed }
+        if flushed, !skipsSyncs { durable = committed }
     }
 
     mutating func follow() { (isFollowing, applied) = (true, committed) }
@@ -71,7 +79,7 @@ struct ModelDatabase {
     mutating func acknowledge(through sequence: Int, flushed: Bool) {
         answered = max(answered, sequence)
         committed = max(committed, min(sequence, binlog.count))
-        if flushed { durable = committed }
+        if flushed, !skipsSyncs { durable = committed }
     }
 
     mutating func flush(through sequence: Int) { durable = max(durable, sequence) }
@@ -113,6 +121,28 @@ struct ModelDatabase {
         durable = committed
         isReadOnly = true
         holdsCommits = false
+        skipsSyncs = false
+    }
+
+    mutating func skipSyncs(after checkpoint: ModelCheckpoint) {
+        (self.checkpoint, skipsSyncs, durable) = (checkpoint, true, committed)
+    }
+
+    /// The agent's barrier, or its sync of a server that it has seen exit.
+    mutating func syncEachCommit() {
+        guard checkpoint != nil, !isRecovering else { return }
+        (checkpoint, skipsSyncs, durable) = (nil, false, committed)
+    }
+
+    /// Rolls back what the engine has not committed.
+    mutating func discardBinlog(ranAhead: Bool) {
+        binlog.removeLast(waiters)
+        (isRecovering, self.ranAhead) = (true, ranAhead)
+    }
+
+    mutating func endRecovery() {
+        forgetOrphans(keeping: committed)
+        (checkpoint, isRecovering, ranAhead) = (nil, false, false)
     }
 
     /// It has the changes of everything in its binlog.
@@ -126,6 +156,7 @@ struct ModelDatabase {
         binlogStart = transactions.count
         undone = []
         unremovable = []
+        (checkpoint, isRecovering, ranAhead) = (nil, false, false)
         committed = transactions.count
         (durable, applied) = (committed, committed)
     }

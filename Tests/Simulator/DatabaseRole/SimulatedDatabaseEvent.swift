@@ -18,4 +18,8 @@ enum SimulatedDatabaseEvent {
     case serverLost(life: Int, process: Int)
     /// The agent compares the server with what it must be.
     case probe(life: Int, process: Int)
+    /// The agent decides whether the server may skip syncs.
+    case reconcileDurability(life: Int)
+    /// A checkpoint or a barrier ends.
+    case durabilityStep(life: Int, process: Int, DurabilityMachine.Step)
 }

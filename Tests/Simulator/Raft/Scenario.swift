@@ -33,6 +33,8 @@ struct Scenario {
     var rebuilds = true
     /// Whether databases are restarted in order at any time, as for another release.
     var restarts = false
+    /// Whether databases rely on the log instead of syncing their commits.
+    var skipsSyncs = false
     var transfers = true
     /// Hosts lose their disks, one at a time, and come back as new members.
     var losesDisks = false
