@@ -143,8 +143,14 @@ extension NodeStatus {
         /// The database's GTID position in MariaDB's notation; empty if nothing was ever written.
         @ExplicitJSONNull public var gtid: String?
         public var writable: Bool
+        /// `log` while the server relies on the replicated log, and `full` while it syncs each commit. Nil on a bridge
+        /// and on a witness.
+        public var durability: String?
 
-        public init(mode: String, state: String, endpoint: String?, gtid: String?, writable: Bool) {
+        public init(
+            mode: String, state: String, endpoint: String?, gtid: String?, writable: Bool, durability: String? = nil
+        ) {
+            self.durability = durability
             self.mode = mode
             self.state = state
             self.endpoint = endpoint

@@ -24,6 +24,8 @@ package protocol DatabaseBackend: AppliedLSNProvider {
     func prepareToStop() async
     /// Stops the backend so that no commit can bypass the quorum. (I5)
     func stop() async throws
+    /// The last log entry that no power cut can take from the database. The log keeps all later ones.
+    var storedLSN: LSN { get }
 
     // MARK: Leadership
 
@@ -152,6 +154,7 @@ package struct MemberProblem {
 extension DatabaseBackend {
     package var traits: DatabaseBackendTraits { DatabaseBackendTraits() }
     package func prepareToStop() async {}
+    package var storedLSN: LSN { appliedLSN }
 
     package var isPrimary: Bool { state == .primary }
     package func prepareHandover() async {}

@@ -28,6 +28,12 @@ import Testing
             "[node]\nid = \"a\"\n[replication]\nmode = \"async\"\n[[galera.endpoint]]\nhost = \"g1\"\n",
             "relay.advertise_address is missing"
         ),
+        (bridge + "[database]\ndurability = \"log\"\n", "a Galera cluster confirms a commit before"),
+        (
+            "[node]\nid = \"a\"\n[database]\nmanaged = false\ndurability = \"log\"\n",
+            "only a server that the agent runs"
+        ),
+        ("[node]\nid = \"a\"\n[database]\ndurability = \"log\"\n[wal]\nfsync = false\n", "nothing would sync a commit"),
         ("[node]\nid = \"a\"\n[cluster]\nelection_timeout_min_ms = 4000\n", "is below the shortest"),
         ("[node]\nid = \"a\"\n[cluster]\nheartbeat_interval_ms = 1000\n", "is too rare for an election timeout"),
         ("[node]\nid = \"a\"\n[api]\ntls_certificate = \"c.pem\"\n", "give both, or neither"),

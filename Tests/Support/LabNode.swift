@@ -263,6 +263,7 @@ public struct LabStatus: Decodable, Sendable {
         public var state: String
         public var gtid: String?
         public var writable: Bool
+        public var durability: String?
     }
     public struct Backup: Decodable, Sendable {
         public var lastCopy: String?

@@ -102,6 +102,18 @@ extension LabCluster {
         "database": [#"server_options = ["innodb_buffer_pool_size=32M", "innodb_log_file_size=16M"]"#]
     ]
 
+    /// Waits until no database syncs its commits, in a cluster with `database.durability = "log"`.
+    public func waitUntilSkippingSyncs() throws {
+        try Lab.eventually("every database skips syncs", every: .milliseconds(100)) {
+            try nodes.filter(\.agentIsRunning).allSatisfy { try $0.status().database.durability == "log" }
+        }
+    }
+
+    /// How often the agents have logged `text`.
+    public func count(ofLogLines text: String) -> Int {
+        nodes.reduce(0) { $0 + tail($1, lines: .max).split(separator: "\n").count { $0.contains(text) } }
+    }
+
     /// Adds nodes whose data directories are on disks of their own.
     public func addNodesWithDisks(_ count: Int) throws {
         for _ in 0..<count {

@@ -123,7 +123,7 @@ final class Node: NodeComponent {
         permits.resendRequests()
         peers.sendReport()
         cluster.routingChanged()
-        purger.checkpoint(applied: backend.appliedLSN, mayLeaveBehind: backend.traits.rebuildsAutomatically)
+        purger.checkpoint(applied: backend.storedLSN, mayLeaveBehind: backend.traits.rebuildsAutomatically)
     }
 
     // MARK: Shutdown

@@ -80,6 +80,7 @@ enum NodeStatusFormatter {
 
     private static func database(_ database: NodeStatus.Database) -> String {
         var parts = ["\(database.state), \(database.mode)", database.writable ? "writable" : "read-only"]
+        if database.durability == "log" { parts.append("durability log") }
         if let endpoint = database.endpoint { parts.append("at \(endpoint)") }
         if let gtid = database.gtid, !gtid.isEmpty { parts.append("GTID \(gtid)") }
         return parts.joined(separator: ", ")

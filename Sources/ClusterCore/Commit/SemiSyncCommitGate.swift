@@ -224,8 +224,8 @@ public struct SemiSyncCommitGate: Sendable {
         public static let disk = PauseReasons(rawValue: 2)
         /// Followers are too far behind with applying.
         public static let appliers = PauseReasons(rawValue: 4)
-        /// The files of a DDL statement are being synced.
-        public static let schemaFiles = PauseReasons(rawValue: 8)
+        /// The database's files are being synced for a DDL statement, or for a durability barrier.
+        public static let syncing = PauseReasons(rawValue: 8)
     }
 
     /// Whether binlog reading is paused, so that commits are delayed deliberately.

@@ -63,8 +63,10 @@ package struct Configuration: Sendable, Equatable {
         package var serverOptions: [String] = []
         package var rebuild = RebuildPolicy.automatic
         package var verifyHours = 24
+        package var durability = DurabilityMode.full
 
         package enum RebuildPolicy: String, Sendable, CaseIterable { case automatic, ask }
+        package enum DurabilityMode: String, Sendable, CaseIterable { case full, log }
     }
 
     package struct WAL: Sendable, Equatable {

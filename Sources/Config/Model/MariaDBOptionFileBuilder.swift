@@ -52,6 +52,7 @@ package struct MariaDBOptionFileBuilder: Sendable {
     package var extraHosts: [String] = []
     /// Where the server listens instead of ``MariaDBPaths/socket``, which is then a link to it.
     package var socket: String?
+    package let durability: Configuration.Database.DurabilityMode
 
     package init(_ configuration: Configuration, number: NodeNumber, user: String?) {
         let database = configuration.database
@@ -59,7 +60,7 @@ package struct MariaDBOptionFileBuilder: Sendable {
         paths = MariaDBPaths(dataDirectory: configuration.node.dataDirectory)
         takesProxyHeaders = configuration.proxy.enabled
         (host, port, extra) = (database.host, database.port, database.serverOptions)
-        (extraHosts, socket) = (database.extraHosts, database.socket)
+        (extraHosts, socket, durability) = (database.extraHosts, database.socket, database.durability)
     }
 
     /// The path, address and identity options that the agent always sets, and the setting that decides each.
@@ -154,6 +155,8 @@ package struct MariaDBOptionFileBuilder: Sendable {
         if takesProxyHeaders {
             lines += ["proxy_protocol_networks=" + MariaDBOptionFileBuilder.ownAddresses(host).joined(separator: ",")]
         }
+        // Direct I/O would make each commit wait for the disk, although it skips the sync.
+        if durability == .log { lines += ["loose_innodb_log_file_buffering=ON"] }
         lines += extra
         lines += [
             "datadir=\(paths.data)", "socket=\(socket ?? paths.socket)", "pid_file=\(paths.pidFile)",

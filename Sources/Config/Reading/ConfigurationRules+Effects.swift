@@ -72,6 +72,7 @@ extension ConfigurationRules {
             let keys = [
                 "database.host", "database.port", "database.pool_size", "proxy.enabled", "proxy.drain_timeout_ms",
                 "api.loopback_", "api.rate_limit_", "api.write_", "api.query_", "api.idempotency_",
+                "database.durability",
             ]
             return [(true, sections + keys + server + bridge, "`wolfscale proxy` does not use it")]
         }
@@ -85,7 +86,7 @@ extension ConfigurationRules {
                 true, ["proxy.members", "proxy.nearest_window_ms", "proxy.read_weights"],
                 "only `wolfscale proxy` uses it"
             ),
-            (isWitness, server + bridge + ["backup."], "a witness has no database"),
+            (isWitness, server + bridge + ["backup.", "database.durability"], "a witness has no database"),
             (!isWitness, ["cluster.site_takeover"], "only a witness uses it"),
             (isBridge, server.filter { $0 != "database.verify_hours" }, "a Galera bridge does not use it"),
             (!isBridge, bridge + ["proxy.durability_timeout_ms"], "only a Galera bridge uses it"),

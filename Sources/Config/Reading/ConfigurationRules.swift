@@ -117,6 +117,14 @@ struct ConfigurationRules {
         ("slave_skip_errors", "this host would silently lack what it cannot apply"),
     ]
 
+    private var obstacleToLogDurability: String? {
+        if configuration.replication.mode == .async {
+            return "a Galera cluster confirms a commit before the bridge's log has it"
+        }
+        if !configuration.database.managed { return "only a server that the agent runs can be recovered from the log" }
+        return configuration.wal.fsync ? nil : "with wal.fsync = false, nothing would sync a commit"
+    }
+
     private mutating func checkDatabase() {
         let database = configuration.database
         if database.password != nil, database.passwordFile != nil {
@@ -127,6 +135,9 @@ struct ConfigurationRules {
             report("database.server_options", "remove \(option) from database.server_options: \(reason)")
         }
         guard configuration.node.role.hasDatabase else { return }
+        if database.durability == .log, let reason = obstacleToLogDurability {
+            report("database.durability", "database.durability cannot be \"log\": \(reason). Remove the setting")
+        }
         switch (configuration.replication.mode, database.managed) {
         case (.async, true):
             report("database.managed", "a managed server needs replication.mode = \"quorum\"")

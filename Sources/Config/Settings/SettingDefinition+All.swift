@@ -80,6 +80,10 @@ extension SettingDefinition {
             "database.rebuild", \.database.rebuild,
             "automatic: a database that is lost or has diverged is replaced by a copy; ask: only `wolfscale rebuild` does that."
         ),
+        .choice(
+            "database.durability", \.database.durability,
+            "full: a managed server syncs its own logs at every commit; log: only the replicated log does, and the server recovers from it after a power cut."
+        ),
         .list(
             "database.server_options", \.database.serverOptions,
             "More options for a managed server, or for the temporary servers of a bridge's restores, such as [\"innodb_buffer_pool_size=4G\"]. They cannot override those that the guarantees need."

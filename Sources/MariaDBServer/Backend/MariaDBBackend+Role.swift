@@ -30,6 +30,7 @@ extension MariaDBBackend: RoleActionExecutor {
     }
 
     package func perform(_ action: DatabaseAction) async throws -> RoleActionResult {
+        if action.needsFullDurability { try await driver.durability.requireFull() }
         switch action {
         case .start: return .started(try await driver.start())
         case .kill:
@@ -86,7 +87,10 @@ extension MariaDBBackend: RoleActionExecutor {
         case .rebuilt: rebuild.succeeded()
         case .rebuildFailed: rebuild.failed()
         case .following: rebuild.circuitBreaker.follows()
-        case .guaranteeBroken: guaranteeBroken = note.reason
+        case .guaranteeBroken:
+            guaranteeBroken = note.reason
+            // Only a synced binlog could be exported, if the log never gets that commit.
+            _ = driver.durability.admits(through: cluster.last)
         case .started, .adopted, .lost, .fenced, .promotionFailed, .drained, .diverged, .needsProvision, .repairing,
             .rebuilding, .restarting:
             break

@@ -28,6 +28,14 @@ extension MariaDBBackend {
         return details
     }
 
+    package var metrics: [MetricFamily] {
+        [
+            .gauge(
+                "wolfscale_database_skips_syncs", "1 while the database relies on the log instead of syncing commits.",
+                driver.durability.current == .log)
+        ]
+    }
+
     package var orphans: OrphanExport? { driver.exporter.latest }
     package var comparison: (any DataVerificationBackend)? { verification }
 
@@ -35,7 +43,8 @@ extension MariaDBBackend {
         .init(
             mode: configuration.database.managed ? "managed" : "attached", state: state.rawValue,
             endpoint: "\(configuration.database.host):\(configuration.database.port)",
-            gtid: driver.monitor?.observation?.position.description, writable: isPrimary)
+            gtid: driver.monitor?.observation?.position.description, writable: isPrimary,
+            durability: driver.durability.current.rawValue)
     }
 
     package var health: NodeRoleHealth {
@@ -54,6 +63,9 @@ extension MariaDBBackend {
         warnings += driver.health.keptDatabases.map {
             "\($0) is this member's former database. It may hold writes of clients that bypassed the proxy while its binary log was "
                 + "off. Compare it with the cluster, then delete it; see /usr/share/doc/wolfscale/docs/recover.md"
+        }
+        if let obstacle = driver.durability.obstacle {
+            warnings.append("database.durability is \"log\", but the database syncs every commit: \(obstacle)")
         }
         if let tables = driver.monitor?.foreignTables, !tables.isEmpty {
             warnings.append(

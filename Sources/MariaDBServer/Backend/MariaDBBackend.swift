@@ -83,6 +83,7 @@ package final class MariaDBBackend: DatabaseBackend, UsesLocalDatabase {
     package func reconcile() {
         saveProgress()
         driver.health.assessDamage()
+        driver.reconcileDurability()
         checkLeadership()
         timeline.checkMembers()
         if let lsn = cluster.divergedAt {
@@ -107,8 +108,9 @@ package final class MariaDBBackend: DatabaseBackend, UsesLocalDatabase {
     }
 
     private func saveProgress() {
+        let crashSafe = driver.monitor?.crashSafePosition ?? GTIDPosition()
         records.saveProgress(
-            applied: appliedLSN, crashSafePosition: driver.monitor?.crashSafePosition ?? GTIDPosition(),
+            applied: appliedLSN, crashSafePosition: driver.durability.isDurable(crashSafe) ? crashSafe : GTIDPosition(),
             mark: driver.inspector.skips.replicaCheckpoint)
     }
 
@@ -134,6 +136,7 @@ package final class MariaDBBackend: DatabaseBackend, UsesLocalDatabase {
     // MARK: The log
 
     package var appliedLSN: LSN { driver.appliedLSN }
+    package var storedLSN: LSN { driver.durability.machine.durableLSN(applied: appliedLSN) }
 
     package func logAbandoned(_ export: OrphanExport) {
         driver.exporter.latest = export
@@ -152,6 +155,7 @@ package final class MariaDBBackend: DatabaseBackend, UsesLocalDatabase {
         )
         report.rebuildRequest = rebuild.lastRequestID
         report.doubt = driver.doubt
+        report.replicaCheckpoint = driver.durability.machine.replicaCheckpoint
         report.trustedAt = records.trustedAt.flatMap { $0 <= cluster.committed ? $0 : nil }
         let damaged = driver.health.damages.all.map(\.object)
         report.damaged = damaged.isEmpty ? nil : damaged

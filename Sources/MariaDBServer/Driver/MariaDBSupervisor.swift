@@ -31,6 +31,7 @@ final class MariaDBSupervisor: UsesLocalDatabase, AppliedLSNProvider {
         health = DatabaseFaultTracker(inspector)
     }
 
+    var durability: DurabilityController { inspector.durability }
     var isPrimary: Bool { role.state.serving == .primary }
     var appliedLSN: LSN { isPrimary ? cluster.committed : monitor?.applied ?? .zero }
 
@@ -53,6 +54,8 @@ final class MariaDBSupervisor: UsesLocalDatabase, AppliedLSNProvider {
         }
         health.startFailure = nil
         running = started.process
+        inspector.powerLoss.recorded = started.recorded
+        try await durability.serverStarted(adopted: started.adopted)
         // A fresh installation that replaces a lost database needs a copy, because the log may refer to plugins and
         // files that are gone. A cluster's only database can only replay the log.
         if started.isNew {
@@ -83,6 +86,7 @@ final class MariaDBSupervisor: UsesLocalDatabase, AppliedLSNProvider {
         releaseServer()
         try await running?.fence()
         removeBarrier()
+        if running != nil { await durability.serverExited() }
         running = nil
         // If the binlog failure cannot be recorded here, the next start retries, and does not proceed without it.
         try? await inspector.persistBinlogFailure()
@@ -95,6 +99,7 @@ final class MariaDBSupervisor: UsesLocalDatabase, AppliedLSNProvider {
             let mustFence = await mayHoldCommits()
             releaseServer()
             if mustFence { try await running.fence() } else { try await running.stop() }
+            await durability.serverExited()
         }
         releaseServer()
         removeBarrier()
@@ -112,7 +117,21 @@ final class MariaDBSupervisor: UsesLocalDatabase, AppliedLSNProvider {
         // A server that is still starting would otherwise be left running.
         if isStarting { await database.reconciler.waitForAction() }
         guard let running else { return }
+        durability.serverStopping()
         if await mayHoldCommits() { try await running.fence() } else { try await running.stop() }
+        await durability.serverExited()
+    }
+
+    /// Lets the server skip syncs only while it is healthy, and no change of its role is in progress.
+    func reconcileDurability() {
+        let isSteady = role.finishedOrderID != nil && health.deviation == nil && monitor?.applier.localWrite == nil
+        let steadyRole: DurabilityMachine.Role? =
+            switch isSteady && damage == nil ? database.serverRole : nil {
+            case .primary: .primary
+            case .replica: .replica
+            case nil: nil
+            }
+        durability.reconcile(role: steadyRole, applied: appliedLSN)
     }
 
     func removeBarrier() { barrier.take()?.remove() }
@@ -123,6 +142,7 @@ final class MariaDBSupervisor: UsesLocalDatabase, AppliedLSNProvider {
     private func releaseServer() {
         capture.detach()
         stopMonitoring()
+        durability.serverStopping()
         database.control.take()?.runner.close()
     }
 

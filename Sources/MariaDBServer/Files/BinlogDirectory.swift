@@ -103,6 +103,9 @@ package struct BinlogDirectory: Sendable {
         }
     }
 
+    /// Syncs the current file. The server syncs each earlier one as it closes it. Blocks.
+    func sync() throws { if let file = try files().last { try DurableFile.sync(path(file)) } }
+
     /// Saves the transactions after `position` in `destination`, as binlog files and as SQL. Needs no running server.
     func exportOrphans(after position: String, to destination: String) async throws {
         let files = try files()
@@ -150,12 +153,12 @@ package struct BinlogDirectory: Sendable {
     }
 
     /// The names of the binary log's files, the oldest first.
-    private func files() throws -> [String] {
+    func files() throws -> [String] {
         try FileManager.default.contentsOfDirectory(atPath: directory)
             .filter { $0.hasPrefix("binlog.") && $0.dropFirst(7).allSatisfy(\.isNumber) }.sorted()
     }
 
-    private func path(_ file: String) -> String { directory + "/" + file }
+    func path(_ file: String) -> String { directory + "/" + file }
 }
 
 /// Reads a file of a binary log, one event after the other.

@@ -80,6 +80,30 @@ package final class UnsyncedSchemaFiles: Sendable {
         return nil
     }
 
+    /// Describes the schemas by their change times. Creating, renaming or deleting a file changes the result. Blocks.
+    func describeDirectories() throws -> String {
+        try schemas().sorted().map { schema in
+            let folder = "\(dataDirectory)/\(schema)"
+            return "\(schema) \(Self.changeTime(of: folder)) \(Self.changeTime(of: folder + "/db.opt"))"
+        }.joined(separator: "\n")
+    }
+
+    /// Describes the files that define schemas, tables, views and triggers. MariaDB replaces such a file to change it,
+    /// except for `db.opt`. Unlike ``describeDirectories()``, this survives a crash recovery and a `chown`. Blocks.
+    func describeDefinitions() throws -> String {
+        try schemas().sorted().flatMap { schema in
+            let folder = "\(dataDirectory)/\(schema)"
+            let names = try FileManager.default.contentsOfDirectory(atPath: folder).filter { name in
+                !name.hasPrefix("#sql") && [".frm", ".par", ".TRG", ".TRN"].contains(where: name.hasSuffix)
+            }
+            return ["\(schema) \(FileManager.default.text(atPath: folder + "/db.opt") ?? "")"]
+                + names.sorted().map { name in
+                    var status = stat()
+                    return stat("\(folder)/\(name)", &status) == 0 ? "\(name) \(status.st_ino) \(status.st_size)" : name
+                }
+        }.joined(separator: "\n")
+    }
+
     /// Whether losing this file makes a table or a schema unusable.
     static func isDefinition(_ path: String) -> Bool { path.hasSuffix(".par") || path.hasSuffix("db.opt") }
 

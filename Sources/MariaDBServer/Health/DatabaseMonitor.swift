@@ -113,7 +113,7 @@ final class DatabaseMonitor: UsesLocalDatabase {
         let (account, order) = (server.agentAccount, self.role.finishedOrderID)
         let wanted = role == .primary ? [] : upkeep.wantedPlugins
         let place = await inspector.skips.coordinatesForCheckpoint()
-        let upkeepWorked = upkeep.hasCompleted
+        let (upkeepWorked, wasFull) = (upkeep.hasCompleted, inspector.durability.machine.isFull)
         upkeep.hasCompleted = false
         let (seen, values, names, outcome, channels, tables, locked) = try await runner.run {
             session throws(SQLError) in
@@ -194,9 +194,11 @@ final class DatabaseMonitor: UsesLocalDatabase {
         if role == .primary, seen.semiSync.clients > 1 { health.stopExternalReplicas() }
         // The replica channel's status is unknown if this poll saw waiting commits, which a replica normally never has.
         if role == .replica, channels == nil { return }
+        var variables = values
+        if !wasFull || !inspector.durability.machine.isFull { DurabilityStatements.maskSkippedSyncs(in: &variables) }
         health.compare(
             ServerRoleRequirements.PolledState(
-                observation: seen, variables: values, channel: channel, captured: captured,
+                observation: seen, variables: variables, channel: channel, captured: captured,
                 hasLostAck: commits.hasLostAck(seen), localWrite: applier.localWrite,
                 channelWasStarted: inspector.skips.channelWasStarted(seen)),
             role)

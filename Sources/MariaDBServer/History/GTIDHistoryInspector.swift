@@ -17,7 +17,9 @@ final class GTIDHistoryInspector: UsesLocalDatabase {
     private(set) lazy var skips = SkippedTransactionDetector(database)
     private(set) lazy var recovery = CrashRepairRunner(database)
     private(set) lazy var truncation = BinlogTruncationCheck(database)
+    private(set) lazy var powerLoss = PowerLossRecovery(database)
     let schemas: DDLCrashProtection
+    let durability: DurabilityController
     /// The binlog coordinates up to which every transaction is known to be in the log, and a GTID position that the
     /// server had reached by then. Nil on a primary, whose own writes would be applied twice from that position.
     var comparedThrough: (place: BinlogCoordinates, position: GTIDPosition)?
@@ -32,11 +34,13 @@ final class GTIDHistoryInspector: UsesLocalDatabase {
     init(_ database: LocalDatabase) {
         self.database = database
         schemas = DDLCrashProtection(database)
+        durability = DurabilityController(database)
     }
 
     var unlogged: UnloggedWritesMarker { UnloggedWritesMarker(paths: database.paths) }
 
     func inspect() async throws -> DatabaseLogComparison {
+        if let (doubt, reason) = try await powerLoss.run(isTrusted: isTrusted) { return needsCopy(doubt, reason) }
         if isTrusted { try await acceptAsComplete() }
         // Read the binlog's end before the comparison, which may miss anything that is logged later.
         let end = await server.binlog?.end()
@@ -98,7 +102,10 @@ final class GTIDHistoryInspector: UsesLocalDatabase {
                 .missingWrites,
                 "its applier skipped \(skipped), because a statement such as ANALYZE TABLE took that GTID")
         }
-        if let position = try await control.forgetOwnTransactions(holding: compared, ifStill: held) {
+        let position = try await resetBinlog {
+            try await control.forgetOwnTransactions(holding: compared, ifStill: held)
+        }
+        if let position {
             // The binary log was reset, so positions in the old one mean nothing.
             skips.replicaCheckpoint = nil
             comparedThrough = await server.binlog?.end().map { ($0.startOfFile, position) }
@@ -107,6 +114,11 @@ final class GTIDHistoryInspector: UsesLocalDatabase {
                 metadata: ["transactions": "\(found.maintenance.count)"])
         }
         return try await inspect()
+    }
+
+    private func resetBinlog<Value>(_ reset: @NodeLoop () async throws -> Value) async throws -> Value {
+        guard let binlog = server.binlog else { return try await reset() }
+        return try await binlog.keepingUniqueNames(reset)
     }
 
     func compareWithLog() async throws -> DatabaseLogComparison {
@@ -162,9 +174,11 @@ final class GTIDHistoryInspector: UsesLocalDatabase {
         if let intact = try await truncation.find()?.intact,
             try await readLog({ log in try intact.gtids.allSatisfy(log.contains) })
         {
-            try await control.setPosition(GTIDPosition(intact.gtids + seen.slavePosition.gtids))
+            try await resetBinlog {
+                try await control.setPosition(GTIDPosition(intact.gtids + seen.slavePosition.gtids))
+            }
         } else if hasOrphans || !seen.position.covers(records.crashSafePosition) {
-            try await control.setPosition(cluster.position(through: cluster.committed))
+            try await resetBinlog { try await control.setPosition(cluster.position(through: cluster.committed)) }
         }
         (skips.replicaCheckpoint, records.ddlCheckpoint) = (nil, nil)
         records.flags.remove(.predatesTrust)

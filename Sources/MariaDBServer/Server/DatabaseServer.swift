@@ -15,6 +15,8 @@ package protocol DatabaseServer: ReplaceableDataDirectory {
 
     /// Adopts the server if it is running, and starts it otherwise. Returns when it accepts logins.
     func start() async throws -> MariaDBStartResult
+    /// Makes durable what a server that skipped syncs has written, right after its process has exited.
+    func syncAfterExit() async
 
     /// The configured values of the variables that decide which statements the server accepts as a primary.
     var strictness: [ServerRoleRequirements.RequiredVariable] { get }
@@ -48,6 +50,8 @@ package struct MariaDBStartResult: Sendable {
     var isNew = false
     /// Whether this is the first start on a copy of another member's data.
     var isCopy = false
+    /// InnoDB's last binlog coordinates, which a former primary needs after a power cut.
+    var recorded: InnoDBRecordedPosition?
 }
 
 protocol RunningMariaDBHandle: Sendable {
@@ -65,6 +69,9 @@ enum MariaDBLoginOutcome: Sendable {
 }
 
 extension DatabaseServer {
+    /// Only a managed server ever skips syncs.
+    package func syncAfterExit() async {}
+
     /// Runs `body` on a pool thread, with a new administrative session.
     func withSession<Value: Sendable>(
         on threads: NIOThreadPool, _ body: @escaping @Sendable (SQLSession) throws -> Value

@@ -43,7 +43,8 @@ package struct ManagedMariaDB: DatabaseServer {
 
     var paths: MariaDBPaths { options.paths }
 
-    package var binlog: BinlogDirectory? { BinlogDirectory(directory: paths.data, threads: threads, logger: logger) }
+    var binlogDirectory: BinlogDirectory { BinlogDirectory(directory: paths.data, threads: threads, logger: logger) }
+    package var binlog: BinlogDirectory? { binlogDirectory }
     package var agentAccount: AgentAccount? { account }
 
     package var administration: SQLConfiguration { account.login(paths, timeout: .seconds(5)) }
@@ -54,40 +55,78 @@ package struct ManagedMariaDB: DatabaseServer {
 
     package var runsEvents: Bool { ["ON", "1"].contains(options.value(of: "event_scheduler")?.uppercased() ?? "ON") }
 
-    package func start() async throws -> MariaDBStartResult { try await start(hasRolledBack: false) }
-
-    private func start(hasRolledBack: Bool, arguments: [String] = []) async throws -> MariaDBStartResult {
-        let recovery = CrashRecoveryMarker(paths: paths)
-        if let running = MariaDBProcess.adopt(pidFile: paths.pidFile, marker: paths.marker) {
-            try await makeAccountIfMissing()
-            if await isUp(running, silentMax: Self.loginTimeout.adopted) {
-                try await threads.runIfActive(recovery.didStart)
-                await upgradeTables(adopted: true)
-                return MariaDBStartResult(process: running, adopted: true)
-            }
-            logger.warning(
-                "the running server does not respond; killing and restarting it",
-                metadata: ["pid": "\(running.pid)"])
-            await running.fence()
+    package func start() async throws -> MariaDBStartResult {
+        if let running = try await adopt() { return MariaDBStartResult(process: running, adopted: true) }
+        let (isNew, lostPower) = try await threads.runIfActive {
+            let isNew = try prepare()
+            try checkpointFile.beginRecoveryIfUnsynced()
+            return (isNew, checkpointFile.isRecovering)
         }
-        let isNew = try await threads.runIfActive { try prepare() }
+        let needsUniqueNames = lostPower || options.durability == .log
+        var recorded = lostPower ? try await rollBackAfterPowerLoss() : nil
+        if needsUniqueNames, let last = isNew ? "" : recorded?.file {
+            try await threads.runIfActive { try binlogDirectory.reserveNumbers(through: last) }
+        }
+        let server = try await launch()
+        var process = server.process
+        let isCopy: Bool
+        do {
+            isCopy = try await threads.runIfActive { PhysicalCopyReceiver.isUnused(paths.data) }
+            try await adoptPositionOfCopy()
+            if needsUniqueNames, try await !threads.runIfActive(binlogDirectory.hasUniqueNames) {
+                (process, recorded) = try await renumberBinlog(of: server)
+            }
+        } catch {
+            // These steps throw when the agent stops. No caller knows of the new process yet, so stop it here.
+            await process.stop()
+            throw error
+        }
+        await upgradeTables(adopted: false)
+        return MariaDBStartResult(process: process, adopted: false, isNew: isNew, isCopy: isCopy, recorded: recorded)
+    }
+
+    /// The server that an earlier process of the agent has left running. One that cannot be used is killed.
+    private func adopt() async throws -> MariaDBProcess? {
+        guard let running = MariaDBProcess.adopt(pidFile: paths.pidFile, marker: paths.marker) else { return nil }
+        // What InnoDB reported at the start of that recovery was lost with the earlier process.
+        if try await threads.runIfActive({ checkpointFile.isRecovering }) {
+            await running.fence()
+            return nil
+        }
+        try await makeAccountIfMissing()
+        if await isUp(running, silentMax: Self.loginTimeout.adopted) {
+            try await threads.runIfActive(didStart)
+            await upgradeTables(adopted: true)
+            return running
+        }
+        logger.warning(
+            "the running server does not respond; killing and restarting it", metadata: ["pid": "\(running.pid)"])
+        await running.fence()
+        await syncAfterExit()
+        return nil
+    }
+
+    private func didStart() throws {
+        try CrashRecoveryMarker(paths: paths).didStart()
+        try binlogDirectory.removePlaceholders()
+    }
+
+    /// A server that accepts logins, and what it wrote to its error log until then.
+    typealias LaunchedServer = (process: MariaDBProcess, messages: String)
+
+    /// Runs mariadbd on the prepared data directory.
+    func launch(hasRolledBack: Bool = false, arguments: [String] = []) async throws -> LaunchedServer {
+        let recovery = CrashRecoveryMarker(paths: paths)
         try await threads.runIfActive(recovery.willStart)
-        let logStart = UInt64(FileStatus(paths.errorLog)?.bytes ?? 0)
+        let logStart = errorLogEnd
         let process = try MariaDBProcess.spawn(
             [try MariaDBExecutable.require("mariadbd"), paths.marker] + arguments, log: paths.errorLog)
         if await isUp(process, silentMax: Self.loginTimeout.started) {
-            let isCopy: Bool
-            do {
-                try await threads.runIfActive(recovery.didStart)
-                isCopy = try await threads.runIfActive { PhysicalCopyReceiver.isUnused(paths.data) }
-                try await adoptPositionOfCopy()
-            } catch {
-                // These steps throw when the agent stops. No caller knows of the new process yet, so stop it here.
+            do { try await threads.runIfActive(didStart) } catch {
                 await process.stop()
                 throw error
             }
-            await upgradeTables(adopted: false)
-            return MariaDBStartResult(process: process, adopted: false, isNew: isNew, isCopy: isCopy)
+            return (process, readErrorLog(from: logStart))
         }
         if process.isRunning {
             await process.fence()
@@ -98,14 +137,14 @@ package struct ManagedMariaDB: DatabaseServer {
         try await threads.runIfActive { try recovery.didFail(logging: messages) }
         if !hasRolledBack, messages.contains(Self.preparedMessage), PhysicalCopyReceiver.mark(in: paths.data) != nil {
             try await rollBackPrepared()
-            return try await start(hasRolledBack: true)
+            return try await launch(hasRolledBack: true)
         }
         let failure = Self.explain(messages, paths: paths, port: options.port)
         guard case .refusesReplicaRole = failure, arguments.isEmpty else { throw failure }
         // After a power cut, every member's server may refuse to start as a replica. With the MASTER role it stays
         // read-only, and what its crash recovery commits is compared with the log as usual.
         logger.notice("the end of the binary log cannot be undone, so the server recovers with all of it")
-        return try await start(hasRolledBack: hasRolledBack, arguments: ["--init-rpl-role=MASTER"])
+        return try await launch(hasRolledBack: hasRolledBack, arguments: ["--init-rpl-role=MASTER"])
     }
 
     /// Creates the agent's account on a running server that an earlier release started without one.
@@ -158,6 +197,8 @@ package struct ManagedMariaDB: DatabaseServer {
         return false
     }
 
+    private var errorLogEnd: UInt64 { UInt64(FileStatus(paths.errorLog)?.bytes ?? 0) }
+
     private func readErrorLog(from offset: UInt64) -> String {
         guard let file = FileHandle(forReadingAtPath: paths.errorLog) else { return "" }
         do {
@@ -169,11 +210,16 @@ package struct ManagedMariaDB: DatabaseServer {
 
     private static let preparedMessage = "prepared transactions! It means"
 
-    /// Runs mariadbd once to roll back the prepared transactions in a copy, which lacks the donor's binlog that decides
-    /// their outcome. The copy's position excludes them, so they are applied again from the log.
-    private func rollBackPrepared() async throws {
+    /// Runs mariadbd once to roll back the prepared transactions, when the binlog that decides their outcome is gone:
+    /// in a copy, or after a power cut. The database's position excludes them, so they are applied again from the log.
+    ///
+    /// - Returns: What the server wrote to its error log.
+    @discardableResult
+    func rollBackPrepared() async throws -> String {
+        let logStart = errorLogEnd
         let arguments = [try MariaDBExecutable.require("mariadbd"), paths.marker, "--tc-heuristic-recover=ROLLBACK"]
         await (try MariaDBProcess.spawn(arguments, log: paths.errorLog)).waitUntilEnded()
+        return readErrorLog(from: logStart)
     }
 
     /// Error messages that blame the host or the options for a failed start, rather than the data files.

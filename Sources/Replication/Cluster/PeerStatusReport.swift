@@ -24,6 +24,8 @@ package struct PeerStatusReport: Codable, Sendable {
     package var doubt: DataIntegrityRisk?
     /// The entry at which the cluster last continued with a database that was in doubt. Older databases need a copy.
     package var trustedAt: LSN?
+    /// Sent by a replica that skips syncs: the last entry that its database has stored durably.
+    package var replicaCheckpoint: LSN?
     /// The tables and files that the sender's database cannot read.
     package var damaged: [String]?
     /// A digest of the server variables that affect query results.

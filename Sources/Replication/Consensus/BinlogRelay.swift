@@ -16,6 +16,7 @@ package final class BinlogRelay: NodeComponent {
     package var limit: LSN? { didSet { advance() } }
     /// The listener through which databases connect, which lives as long as the relay.
     package var server: BinlogServer?
+    package weak var barrier: (any DurabilityBarrier)?
     package let skipped = ReplicaIgnoredTables()
     /// Each new session starts with a copy of this batcher. Only a Galera site sets one.
     package var batcher: RowTransactionMerger?
@@ -33,6 +34,9 @@ package final class BinlogRelay: NodeComponent {
     }
 
     private func advance() { for feed in feeds.values { feed.advance(committed: end) } }
+
+    /// Continues with a transaction that ``barrier`` did not admit.
+    package func resume() { for feed in feeds.values { feed.resume() } }
 
     /// Everything that was ever sent to a replica since the agent started.
     package var sentPosition: GTIDPosition { feeds.values.reduce(into: sentBefore) { $0.advance(to: $1.sent) } }
@@ -59,6 +63,7 @@ package final class BinlogRelay: NodeComponent {
         ) { [weak self] error in
             self?.failed(session, error)
         }
+        feed.barrier = barrier
         feeds[ObjectIdentifier(session)] = feed
         logger.debug("the local server asks for the log", metadata: ["position": "\(position)"])
         feed.begin(committed: end)

@@ -37,6 +37,9 @@ final class RelayBinlogSender {
     private var next: LSN?
     private var committed: LSN = .zero
     private var busy = false
+    weak var barrier: (any DurabilityBarrier)?
+    /// Whether the batch at `next` waits for ``barrier``.
+    private var isHeld = false
     /// The fragmented transaction that begins at `next`, as far as it is known.
     private var run: FragmentedTransactionScan?
     /// The last transaction of each domain that was sent, in part or whole.
@@ -80,7 +83,7 @@ final class RelayBinlogSender {
     func advance(committed: LSN) {
         self.committed = max(self.committed, committed)
         var sent = false
-        while let next, !busy, !isTurnOver, next <= self.committed, session.isWritable, !awaitsFragments() {
+        while let next, !busy, !isHeld, !isTurnOver, next <= self.committed, session.isWritable, !awaitsFragments() {
             guard let batches = log.cached(from: next, bytesMax: Self.readBytesMax) else {
                 readFromDisk(from: next)
                 break
@@ -90,6 +93,12 @@ final class RelayBinlogSender {
         }
         if sent { session.flush() }
         if isTurnOver, !busy { yield() }
+    }
+
+    func resume() {
+        guard isHeld else { return }
+        isHeld = false
+        advance(committed: committed)
     }
 
     private func yield() {
@@ -167,11 +176,13 @@ final class RelayBinlogSender {
             switch batch.kind {
             case .noOp, .membership: break
             case .transactions:
-                for entry in try batch.entries() {
-                    send(entry)
-                }
+                let entries = try batch.entries()
+                guard admits(entries, through: batch.last) else { return false }
+                for entry in entries { send(entry) }
             case .fragmentFirst:
-                guard knowsFate(of: batch) else { return false }
+                guard knowsFate(of: batch), let run, admits(try batch.entries(), through: run.scanned) else {
+                    return false
+                }
                 try serveFragment(batch)
             case .fragmentMiddle, .fragmentLast:
                 try serveFragment(batch)
@@ -182,6 +193,12 @@ final class RelayBinlogSender {
             next = nil
             return false
         }
+    }
+
+    private func admits(_ entries: [RaftLogEntry], through lsn: LSN) -> Bool {
+        guard let barrier, entries.contains(where: { GTIDEvent($0.body)?.isAtomic != true }) else { return true }
+        isHeld = !barrier.admits(through: lsn)
+        return !isHeld
     }
 
     private func serveFragment(_ batch: LogBatch) throws {

@@ -12,12 +12,17 @@ package final class SemiSyncBinlogCapture: LeaderBinlogCapture {
     /// Makes durable what the server has written for DDL statements. It runs before such a statement is proposed, so at
     /// least this database has the files of every statement in the log, whenever the power fails. (I20)
     package var beforeDDL: (@NodeLoop () async throws -> Void)?
-    /// The transactions that wait for ``beforeDDL``.
+    package weak var barrier: (any DurabilityBarrier)?
+    /// The last transaction that needed ``barrier``. Its later fragments need it too.
+    private var lastNonAtomic: GTID?
+    private let consensus: Consensus
+    /// The transactions that wait for ``beforeDDL`` or ``barrier``.
     private var deferred: (transactions: [CapturedTransaction], task: Task<Void, Never>)?
     /// A counter that advances with each read from the server and each new connection.
     package private(set) var arrivals: UInt64 = 0
 
     package init(consensus: Consensus, batchEntriesMax: Int) {
+        self.consensus = consensus
         intake = BinlogProposer(consensus, holdsCommits: true, batchEntriesMax: batchEntriesMax)
         intake.onTransactions = { [weak self] in try self?.captured($0) }
         // Leadership may have ended. Waiting commits stay unacknowledged, and the reconciler fences the server.
@@ -71,33 +76,47 @@ package final class SemiSyncBinlogCapture: LeaderBinlogCapture {
         arrivals += 1
         if deferred != nil {
             deferred?.transactions += transactions
-        } else if let beforeDDL, transactions.contains(where: \.isDDL) {
-            hold(.schemaFiles, true)
-            deferred = (transactions, Task { await takeDeferred(after: beforeDDL) })
+        } else if !isAdmitted(transactions) || beforeDDL != nil && transactions.contains(where: \.isDDL) {
+            hold(.syncing, true)
+            deferred = (transactions, Task { await takeDeferred() })
         } else {
             try take(transactions)
         }
     }
 
-    private func takeDeferred(after sync: @NodeLoop () async throws -> Void) async {
-        let count = deferred?.transactions.count ?? 0
+    private func isAdmitted(_ transactions: [CapturedTransaction]) -> Bool {
+        var needsBarrier = false
+        for transaction in transactions {
+            let isStart = transaction.part == .whole || transaction.part == .first
+            if isStart, GTIDEvent(transaction.events)?.isAtomic != true { lastNonAtomic = transaction.gtid }
+            if transaction.gtid == lastNonAtomic { needsBarrier = true }
+        }
+        return !needsBarrier || barrier?.admits(through: consensus.raft.last + transactions.count) ?? true
+    }
+
+    private func takeDeferred() async {
+        let first = deferred?.transactions ?? []
+        let count = first.count
         var failure: (any Error)?
-        do { try await sync() } catch { failure = error }
+        do {
+            if first.contains(where: \.isDDL) { try await beforeDDL?() }
+            while !Task.isCancelled, !isAdmitted(first) { try await barrier?.waitForBarrier() }
+        } catch { failure = error }
         guard !Task.isCancelled, let transactions = deferred?.transactions else { return }
         dropDeferred()
         do {
             if let failure { throw failure }
-            try take(Array(transactions.prefix(count)))
+            try take(first)
             // Transactions that arrived during the sync may need another one.
             if transactions.count > count, isAttached { try captured(Array(transactions.dropFirst(count))) }
-        } catch { intake.end("a DDL statement can't be proposed: \(error)") }
+        } catch { intake.end("a transaction can't be proposed: \(error)") }
     }
 
     private func dropDeferred() {
         guard let task = deferred?.task else { return }
         task.cancel()
         deferred = nil
-        hold(.schemaFiles, false)
+        hold(.syncing, false)
     }
 
     private func take(_ transactions: [CapturedTransaction]) throws {

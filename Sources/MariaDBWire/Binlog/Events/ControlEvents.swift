@@ -20,6 +20,12 @@ public struct GTIDEvent: Hashable, Sendable {
     public var gtid: GTID
     public var flags: Flags
 
+    /// Whether the transaction is one commit of a transactional engine: no DDL, account change, XA branch or change of
+    /// a non-transactional table.
+    public var isAtomic: Bool {
+        flags.intersection([.transactional, .standalone, .ddl, .preparedXA, .completedXA]) == .transactional
+    }
+
     /// Encodes the body of a GTID event without commit id or other optional fields.
     static func body(_ gtid: GTID, flags: Flags) -> ByteBuffer {
         var body = ByteBuffer()

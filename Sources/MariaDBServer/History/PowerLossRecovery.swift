@@ -1,0 +1,65 @@
+import ClusterCore
+import Logging
+import NIOPosix
+import Platform
+import Probes
+import Reconciler
+import ReplicatedLog
+import Replication
+
+/// Gives a server its exact GTID position back after a power cut during which it skipped syncs. The replica channel
+/// then applies the rest of the log. The start of the server has already discarded its binlog.
+@NodeLoop
+final class PowerLossRecovery: UsesLocalDatabase {
+    let database: LocalDatabase
+    /// What InnoDB reported when this server process started.
+    var recorded: InnoDBRecordedPosition?
+    private var file: DurabilityCheckpointFile { DurabilityCheckpointFile(paths: database.paths) }
+
+    init(_ database: LocalDatabase) { self.database = database }
+
+    /// - Parameter isTrusted: Accepts a database that may have the effect of a statement that the log lacks.
+    /// - Returns: Why the database needs a copy; nil if it has its position, or had not lost it.
+    func run(isTrusted: Bool) async throws -> (DataIntegrityRisk, reason: String)? {
+        guard let schemas = server.schemaFiles, let binlog = server.binlog,
+            try await threads.runIfActive({ [file] in file.isRecovering })
+        else { return nil }
+        guard let checkpoint = try await threads.runIfActive(file.readForRecovery),
+            let position = try await findPosition(after: checkpoint)
+        else { return (.unusable, "it lost power, and InnoDB does not show which transaction it committed last") }
+
+        let control = try requireControl()
+        try await binlog.keepingUniqueNames { try await control.setPosition(position) }
+        if !isTrusted, try await DurabilitySteps.fingerprint(schemas, control.runner) != checkpoint.fingerprint {
+            return (.unconfirmedWrites, "it lost power during a DDL statement or an account change that the log lacks")
+        }
+        try await threads.runIfActive(file.endRecovery)
+        logger.notice(
+            "the database has recovered from a power cut, and applies the rest from the log",
+            metadata: ["position": "\(position)"])
+        history.record("database.powerLossRecovered", "at GTID position \(position)")
+        return nil
+    }
+
+    private func findPosition(after checkpoint: DurabilityCheckpoint) async throws -> GTIDPosition? {
+        guard let end = checkpoint.binlog else { return try await requireControl().observe().slavePosition }
+        // This host's own log may lack the last transactions that the other voters confirmed.
+        guard cluster.isSettled else { throw ServerControlError.wrongState("the log is not complete yet") }
+        let committed = cluster.committed
+        // A forced recovery may have replaced the entries that the checkpoint refers to.
+        guard let recorded = recorded?.position, cluster.term(at: checkpoint.lsn) == end.term else { return nil }
+        return try await readLog { log in
+            var resolver = EnginePositionResolver(recorded: recorded, checkpoint: checkpoint.lsn, end: end.position)
+            var next = checkpoint.lsn.next
+            while next <= committed, log.term(at: next) == end.term {
+                guard let batch = try log.read(from: next, bytesMax: 1).first else { return nil }
+                for (index, entry) in try batch.entries().enumerated() where batch.first + index >= next {
+                    guard let source = entry.source, entry.part == nil || entry.part == .last else { continue }
+                    resolver.add(source, at: batch.first + index)
+                }
+                next = batch.last.next
+            }
+            return try resolver.position.map { try log.state(through: $0).position }
+        }
+    }
+}
