@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Measurements, as ratios within one run, in release mode.
 #   scripts/bench.sh commit   [--json] [--seconds S] [--rounds N] [--threads 1,16,64] [--beside PROGRAM | --beside-encrypted]
+#                             [--durability log|full] [--sync-delay MICROSECONDS]
 #   scripts/bench.sh failover [--json] [--runs N] [--quick] [--fault NAME]
 #   scripts/bench.sh wan      [--json] [--quick] [--backlog-mb N] [--workloads a,b] [--lines 20/0,100/0.1] [--contenders a,b]
 #                             over an emulated line, beside MariaDB's own replication; needs root. --help says the rest

@@ -5,7 +5,7 @@
 #                     The standby site is kept behind, so that faults hit batches; --no-backlog lets it keep up
 #                     --restores N also makes backups, and restores N random moments
 #   backup            backups to MinIO, and restores to random moments
-#   --power           power cuts and hung disks, on loop devices; needs root
+#   --power           power cuts and hung disks, on loop devices; needs root. --durability log lets the databases skip syncs
 #   --starved         no faults, but a busy machine, long statements and locks; nothing may fail over
 #   --mariadb 11.8    servers of that release
 #   --mixed 11.8      servers of that release beside this machine's

@@ -10,6 +10,8 @@ struct CommitBenchmark: ParsableCommand {
             semisync: MariaDB's semi-sync as it comes; a replica acknowledges what its kernel has.
             durable: the same with sync_relay_log=1; a replica acknowledges what its disk has, as our followers do.
             async: asynchronous replication.
+            single: one server without replicas.
+            All native servers sync their binary log and their redo log at every commit.
             tps counts commits while the clients run; applied_tps counts them until every replica has applied them all.
             """)
 
@@ -18,11 +20,14 @@ struct CommitBenchmark: ParsableCommand {
     @Option(help: "Client threads, separated by commas.") var threads = "1,16,64"
     @Option(help: "Compares with a cluster of this other wolfscale program instead.") var beside: String?
     @Flag(help: "Compares with a cluster that encrypts its log instead.") var besideEncrypted = false
+    @Option(help: "database.durability of this cluster: log or full.") var durability = "log"
+    @Option(help: "Microseconds that are added to every sync of every contender.") var syncDelay = 0
     @Flag(help: "One JSON object a line.") var json = false
 
     func run() throws {
-        let cluster = try LabCluster(name: "bench-commit")
+        let cluster = try LabCluster(name: "bench-commit", settings: durabilitySetting)
         defer { cluster.remove() }
+        if syncDelay > 0 { try SyncDelay.install(microseconds: syncDelay, in: cluster.folder) }
         progress("starting three agents with their databases")
         try cluster.start(3)
         if beside != nil || besideEncrypted { return try compare(cluster) }
@@ -34,14 +39,17 @@ struct CommitBenchmark: ParsableCommand {
             natives.append(
                 try NativeReplication(like: leader, folder: "\(cluster.folder)/\(mode)", servers: 3, mode: mode))
         }
+        natives.append(
+            try NativeReplication(like: leader, folder: "\(cluster.folder)/single", servers: 1, mode: .asynchronous))
         let contenders =
             [Contender(port: leader.databasePort) { try cluster.waitUntilApplied(within: .seconds(300)) }]
             + natives.map { native in Contender(port: native.ports[0]) { try native.waitUntilApplied() } }
         for contender in contenders { try contender.bench.prepare() }
+        if durability == "log" { try cluster.waitUntilSkippingSyncs() }
         if !json {
             printLine(
-                "threads  wolfscale  semisync   durable     async  ratio_semisync  ratio_durable  ratio_applied"
-                    + "  p95_ms  p95_semisync_ms  cpu_s/1000tx  peak_mb")
+                "threads  wolfscale  semisync   durable     async    single  ratio_semisync  ratio_durable  ratio_single"
+                    + "  ratio_applied  p95_ms  p95_semisync_ms  cpu_s/1000tx  peak_mb")
         }
         for count in threads.split(separator: ",").compactMap({ Int($0) }) {
             var runs: [[Contender.Run]] = []
@@ -60,11 +68,15 @@ struct CommitBenchmark: ParsableCommand {
         try cluster.requireEqual()
     }
 
+    private var durabilitySetting: [String: [String]] { ["database": ["durability = \"\(durability)\""]] }
+
     private func compare(_ cluster: LabCluster) throws {
         let key = cluster.folder + "/key"
         try String(repeating: "0123456789abcdef", count: 4).write(toFile: key, atomically: true, encoding: .utf8)
         let other = try LabCluster(
-            name: "bench-other", settings: besideEncrypted ? ["node": ["encryption_key_file = \"\(key)\""]] : [:])
+            name: "bench-other",
+            settings: besideEncrypted
+                ? durabilitySetting.merging(["node": ["encryption_key_file = \"\(key)\""]], uniquingKeysWith: +) : [:])
         defer { other.remove() }
         for _ in 1...3 { try other.addNode().agent = beside ?? Lab.agent }
         try other.start(3)
@@ -72,6 +84,9 @@ struct CommitBenchmark: ParsableCommand {
             Contender(port: try cluster.leader().databasePort) { try cluster.waitUntilApplied(within: .seconds(300)) }
         }
         for contender in contenders { try contender.bench.prepare() }
+        for relaxed in besideEncrypted ? [cluster, other] : [cluster] where durability == "log" {
+            try relaxed.waitUntilSkippingSyncs()
+        }
         for count in threads.split(separator: ",").compactMap({ Int($0) }) {
             let before = [cluster, other].map(usage)
             let runs = try (1...rounds).map { _ in try contenders.map { try $0.run(threads: count, seconds: seconds) } }
@@ -146,6 +161,7 @@ struct CommitBenchmark: ParsableCommand {
                 "semisync_tps": figures.perSecond(1).rounded(1),
                 "durable_semisync_tps": figures.perSecond(2).rounded(1),
                 "async_tps": figures.perSecond(3).rounded(1), "ratio_semisync": figures.ratio(to: 1).rounded(3),
+                "single_tps": figures.perSecond(4).rounded(1), "ratio_single": figures.ratio(to: 4).rounded(3),
                 "ratio_durable_semisync": figures.ratio(to: 2).rounded(3),
                 "ratio_semisync_applied": figures.appliedRatio(to: 1).rounded(3),
                 "ratio_durable_semisync_applied": figures.appliedRatio(to: 2).rounded(3),
@@ -155,8 +171,10 @@ struct CommitBenchmark: ParsableCommand {
         } else {
             let columns: [(Double, Int, Int)] = [
                 (Double(figures.threads), 7, 0), (figures.perSecond(0), 11, 1), (figures.perSecond(1), 10, 1),
-                (figures.perSecond(2), 10, 1), (figures.perSecond(3), 10, 1), (figures.ratio(to: 1), 16, 3),
-                (figures.ratio(to: 2), 15, 3), (figures.appliedRatio(to: 2), 15, 3), (figures.p95(0), 8, 2),
+                (figures.perSecond(2), 10, 1), (figures.perSecond(3), 10, 1), (figures.perSecond(4), 10, 1),
+                (figures.ratio(to: 1), 16, 3),
+                (figures.ratio(to: 2), 15, 3), (figures.ratio(to: 4), 14, 3), (figures.appliedRatio(to: 2), 15, 3),
+                (figures.p95(0), 8, 2),
                 (figures.p95(1), 17, 2), (cpuPer1000, 14, 3), (peak, 9, 1),
             ]
             printLine(

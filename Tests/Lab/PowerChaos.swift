@@ -14,6 +14,15 @@ struct PowerChaos: ParsableCommand {
     @Option(help: "Repeats a run.") var seed: UInt64 = UInt64.random(in: 0 ... .max)
     @Option(help: "Only these faults, separated by commas.") var only: String?
     @Option(help: "Microseconds that a client rests after a statement.") var rest: UInt32 = 30_000
+    @Option(
+        help: """
+            database.durability. With log, DDL pauses until the databases skip syncs, and half of the faults follow \
+            DDL or a switchover within a second.
+            """)
+    var durability = "full"
+
+    /// What begins right before a fault, on databases that skip syncs.
+    private enum Prelude: CaseIterable { case ddl, accountsAndXA, switchover }
 
     func run() throws {
         guard PowerDisk.isAvailable else { throw ValidationError("this needs root and loop devices") }
@@ -29,7 +38,7 @@ struct PowerChaos: ParsableCommand {
         var plan: [PowerFault] = []
         while plan.count < faults { plan += kinds ?? PowerFault.round.shuffled(using: &generator) }
 
-        var lab = try PowerLab(seed: seed)
+        var lab = try PowerLab(seed: seed, durability: durability)
         progress("folder \(lab.cluster.folder)")
         var failed = true
         defer { lab.remove(keepingLogs: failed) }
@@ -63,13 +72,32 @@ struct PowerChaos: ParsableCommand {
 
         for (index, fault) in plan.prefix(faults).enumerated() {
             try awaitWrites()
-            let mark = Workload.now
-            progress("\(Date().formatted(.iso8601)) \(fault.rawValue)")
-            try lab.inflict(fault)
+            var prelude: Prelude?
+            if durability == "log" {
+                (definitions.isPaused, schemas.isPaused) = (true, true)
+                try cluster.waitUntilSkippingSyncs()
+                prelude = Bool.random(using: &generator) ? Prelude.allCases.randomElement(using: &generator) : nil
+            }
+            let (mark, leader) = (Workload.now, try cluster.leader())
+            let name = fault.rawValue + (prelude.map { " after \($0)" } ?? "")
+            progress("\(Date().formatted(.iso8601)) \(name)")
+            try lab.inflict(
+                fault,
+                after: prelude.map { prelude in
+                    {
+                        switch prelude {
+                        case .ddl: schemas.isPaused = false
+                        case .accountsAndXA: definitions.isPaused = false
+                        case .switchover:
+                            Thread { _ = try? leader.http("POST", "/cluster/switchover", body: "{}") }.start()
+                        }
+                    }
+                })
+            (definitions.isPaused, schemas.isPaused) = (false, false)
             try awaitWrites()
             let pause = Int(rows.longestGap(since: mark) * 1_000)
             let verdict = try check(cluster.waitUntilWritable())
-            printLine("\(index + 1)/\(faults) \(fault.rawValue): writes paused \(pause) ms; \(verdict)")
+            printLine("\(index + 1)/\(faults) \(name): writes paused \(pause) ms; \(verdict)")
             // A later copy would hide a difference.
             if index % 5 == 4 { try lab.verify() }
         }
@@ -82,6 +110,9 @@ struct PowerChaos: ParsableCommand {
         try lab.verify()
         let verdicts = try cluster.nodes.map(check)
         failed = false
+        let copies = cluster.count(ofLogLines: "replaced the database:")
+        printLine(
+            "\(cluster.count(ofLogLines: "recovered from a power cut")) recoveries from the log, \(copies) copies")
         printLine(
             "\(faults) faults, seed \(seed): \(verdicts[0]); \(definitions.confirmedCount + schemas.confirmedCount) DDL statements; all nodes equal"
         )

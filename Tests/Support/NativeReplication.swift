@@ -54,7 +54,7 @@ public final class NativeReplication {
     public func waitUntilApplied() throws {
         try Lab.eventually("native replicas have caught up", within: .seconds(300)) {
             let wanted = try session(1).query("SELECT @@gtid_binlog_pos").scalar
-            return try (2...ports.count).allSatisfy {
+            return try (1...ports.count).dropFirst().allSatisfy {
                 try session($0).query("SELECT @@gtid_slave_pos").scalar == wanted
             }
         }

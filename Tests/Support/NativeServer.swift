@@ -28,7 +28,9 @@ public final class NativeServer {
             "log_error": folder + "/err", "server_id": "\(serverID)", "port": "\(port)", "init_rpl_role": "MASTER",
             "read_only": "OFF", "bind_address": host,
         ]
-        let lines = options.split(separator: "\n").map { line -> String in
+        // A server that syncs each commit keeps MariaDB's default for this one.
+        let lines = options.split(separator: "\n").filter { !$0.contains("innodb_log_file_buffering") }.map {
+            line -> String in
             let name = line.prefix { $0 != "=" }
             return own[String(name)].map { "\(name)=\($0)" } ?? String(line)
         }

@@ -19,13 +19,15 @@ public struct PowerLab {
     private let store: PowerDisk
     private var generator: SplitMix64
 
-    public init(seed: UInt64) throws {
+    public init(seed: UInt64, durability: String = "full") throws {
         store = try PowerDisk(at: try Lab.makeFolder("power-store") + "/disk")
         let backup = [
-            "backup": ["destination = \"\(store.mountPoint)/backups\"", "log_interval_seconds = 2", "keep = 2"]
+            "backup": ["destination = \"\(store.mountPoint)/backups\"", "log_interval_seconds = 2", "keep = 2"],
+            "database": ["durability = \"\(durability)\""],
         ]
         cluster = try LabCluster(
-            name: "power", settings: LabCluster.proxy.merging(LabCluster.smallServers) { $1 }.merging(backup) { $1 })
+            name: "power",
+            settings: LabCluster.proxy.merging(LabCluster.smallServers) { $1 }.merging(backup, uniquingKeysWith: +))
         cluster.commandTimeMax = .seconds(300)
         generator = SplitMix64(seed: seed)
     }
@@ -47,10 +49,16 @@ public struct PowerLab {
     }
 
     /// Inflicts the fault, and returns when every member works again.
-    public mutating func inflict(_ fault: PowerFault) throws {
+    ///
+    /// - Parameter prelude: Starts something in the background, at most a second before the fault.
+    public mutating func inflict(_ fault: PowerFault, after prelude: (() -> Void)? = nil) throws {
         let leader = try cluster.waitUntilWritable()
         let followers = cluster.nodes.filter { $0 !== leader }.shuffled(using: &generator)
         wait(upToMs: 1_500)
+        if let prelude {
+            prelude()
+            wait(upToMs: [30, 200, 1_000].randomElement(using: &generator) ?? 0)
+        }
         switch fault {
         case .leaderCut: try cluster.cutPower(of: [leader])
         case .followerCut: try cluster.cutPower(of: [followers[0]])

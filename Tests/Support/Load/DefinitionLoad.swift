@@ -17,11 +17,18 @@ public final class DefinitionLoad: @unchecked Sendable {
     private var total = 0
     private var next = 0
     private var isStopped = false
+    private var paused = false
     private let finished = DispatchGroup()
 
     public init(cluster: LabCluster, throughProxy: Bool) {
         self.cluster = cluster
         self.throughProxy = throughProxy
+    }
+
+    /// While paused, it starts no statement.
+    public var isPaused: Bool {
+        get { lock.withLock { paused } }
+        set { lock.withLock { paused = newValue } }
     }
 
     public var confirmedCount: Int { lock.withLock { total } }
@@ -42,6 +49,7 @@ public final class DefinitionLoad: @unchecked Sendable {
                         let session = try connect()
                         defer { session.close() }
                         while !lock.withLock({ isStopped }) {
+                            while lock.withLock({ paused && !isStopped }) { usleep(2_000) }
                             try makeOne(session)
                             usleep(restMicroseconds)
                         }

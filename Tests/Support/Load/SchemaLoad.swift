@@ -64,9 +64,16 @@ public final class SchemaLoad: @unchecked Sendable {
     private var confirmed: [Int: Int] = [:]
     private var total = 0
     private var isStopped = false
+    private var paused = false
     private let finished = DispatchGroup()
 
     public init(cluster: LabCluster) { self.cluster = cluster }
+
+    /// While paused, it starts no statement.
+    public var isPaused: Bool {
+        get { lock.withLock { paused } }
+        set { lock.withLock { paused = newValue } }
+    }
 
     public var confirmedCount: Int { lock.withLock { total } }
 
@@ -114,6 +121,7 @@ public final class SchemaLoad: @unchecked Sendable {
 
     private func run(_ round: Int, _ session: SQLSession, rest: UInt32) throws {
         for (index, step) in Self.steps.enumerated() where !lock.withLock({ isStopped }) {
+            while lock.withLock({ paused && !isStopped }) { usleep(2_000) }
             try session.query(Self.text(step.statement, round))
             lock.withLock { (confirmed[round], total) = (index + 1, total + 1) }
             usleep(rest)
