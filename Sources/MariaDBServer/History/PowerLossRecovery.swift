@@ -33,6 +33,9 @@ final class PowerLossRecovery: UsesLocalDatabase {
         if !isTrusted, try await DurabilitySteps.fingerprint(schemas, control.runner) != checkpoint.fingerprint {
             return (.unconfirmedWrites, "it lost power during a DDL statement or an account change that the log lacks")
         }
+        // The fingerprint has ruled out unlogged DDL, and setting the position leaves the traces of a TRUNCATE TABLE.
+        records.ddlCheckpoint = nil
+        await records.drain()
         try await threads.runIfActive(file.endRecovery)
         logger.notice(
             "the database has recovered from a power cut, and applies the rest from the log",
