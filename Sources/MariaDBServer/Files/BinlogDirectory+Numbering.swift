@@ -1,5 +1,6 @@
 import ClusterCore
 import Foundation
+import Glibc
 import NIOPosix
 import Platform
 
@@ -27,7 +28,10 @@ extension BinlogDirectory {
 
     /// A placeholder that stayed would give an administrator's `RESET MASTER` a high number too. Blocks.
     func removePlaceholders() throws {
-        for file in try files() where Self.hasUniqueName(file) && FileStatus(path(file))?.bytes == 0 {
+        for file in try files() where Self.hasUniqueName(file) {
+            // A file that the server is just creating is empty too, but its group may read it.
+            var status = stat()
+            guard stat(path(file), &status) == 0, status.st_size == 0, status.st_mode & S_IRGRP == 0 else { continue }
             try DurableFile.remove(path(file))
         }
     }

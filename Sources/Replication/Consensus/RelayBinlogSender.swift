@@ -19,6 +19,13 @@ extension BinlogReplicaSession: RelayReplicaConnection {}
 /// A fragmented transaction is sent only when its last fragment is committed. An abandoned one is skipped.
 @NodeLoop
 final class RelayBinlogSender {
+    private enum PauseReason {
+        /// A disk read is in flight, or the feed has yielded the loop.
+        case busy
+        /// The next batch waits for the durability barrier.
+        case barrier
+    }
+
     private let session: any RelayReplicaConnection
     private let log: Log
     private let clock: any NodeClock
@@ -29,17 +36,14 @@ final class RelayBinlogSender {
     private let skip: GTIDPosition
     /// Merges transactions for a Galera applier; nil sends each one separately.
     private var batcher: RowTransactionMerger?
-    /// The applier has earlier batches to work on, so the next one may grow meanwhile.
-    private var isApplierBehind = false
-    private var sentAtLastProbe = GTIDPosition()
+    /// An applier that is behind has earlier batches to work on, so the next one may grow meanwhile.
+    private var applier = (isBehind: false, sentAtLastProbe: GTIDPosition())
     private var batchDeadline: ScheduledTimer?
     private static let batchDelayMax = Duration.milliseconds(200)
     private var next: LSN?
     private var committed: LSN = .zero
-    private var busy = false
+    private var pause: PauseReason?
     weak var barrier: (any DurabilityBarrier)?
-    /// Whether the batch at `next` waits for ``barrier``.
-    private var isHeld = false
     /// The fragmented transaction that begins at `next`, as far as it is known.
     private var run: FragmentedTransactionScan?
     /// The last transaction of each domain that was sent, in part or whole.
@@ -83,7 +87,7 @@ final class RelayBinlogSender {
     func advance(committed: LSN) {
         self.committed = max(self.committed, committed)
         var sent = false
-        while let next, !busy, !isHeld, !isTurnOver, next <= self.committed, session.isWritable, !awaitsFragments() {
+        while let next, pause == nil, !isTurnOver, next <= self.committed, session.isWritable, !awaitsFragments() {
             guard let batches = log.cached(from: next, bytesMax: Self.readBytesMax) else {
                 readFromDisk(from: next)
                 break
@@ -92,20 +96,20 @@ final class RelayBinlogSender {
             sent = true
         }
         if sent { session.flush() }
-        if isTurnOver, !busy { yield() }
+        if isTurnOver, pause == nil { yield() }
     }
 
     func resume() {
-        guard isHeld else { return }
-        isHeld = false
+        guard pause == .barrier else { return }
+        pause = nil
         advance(committed: committed)
     }
 
     private func yield() {
-        busy = true
+        pause = .busy
         EventLoopYield.afterNextPoll { [weak self] in
             guard let self else { return }
-            (busy, turnStart) = (false, sentBytes)
+            (pause, turnStart) = (nil, sentBytes)
             advance(committed: committed)
         }
     }
@@ -149,14 +153,13 @@ final class RelayBinlogSender {
             next = batch.last.next
             passed = true
         }
-        if isApplierBehind { flushBatchLater() } else { batcher?.flush(to: session.send) }
+        if applier.isBehind { flushBatchLater() } else { batcher?.flush(to: session.send) }
         return passed
     }
 
     /// Takes the position from a probe. A replica stores events as fast as they come, so only this shows its backlog.
     func applierReached(_ position: GTIDPosition) {
-        isApplierBehind = !position.covers(sentAtLastProbe)
-        sentAtLastProbe = sent
+        applier = (isBehind: !position.covers(applier.sentAtLastProbe), sentAtLastProbe: sent)
         flushBatch()
     }
 
@@ -197,8 +200,9 @@ final class RelayBinlogSender {
 
     private func admits(_ entries: [RaftLogEntry], through lsn: LSN) -> Bool {
         guard let barrier, entries.contains(where: { GTIDEvent($0.body)?.isAtomic != true }) else { return true }
-        isHeld = !barrier.admits(through: lsn)
-        return !isHeld
+        if barrier.admits(through: lsn) { return true }
+        pause = .barrier
+        return false
     }
 
     private func serveFragment(_ batch: LogBatch) throws {
@@ -233,11 +237,11 @@ final class RelayBinlogSender {
     private func offLoop<T: Sendable>(
         _ work: @escaping @Sendable () throws -> T, then: @escaping @NodeLoop @Sendable (RelayBinlogSender, T) -> Void
     ) {
-        busy = true
+        pause = .busy
         threads.runIfActive(eventLoop: NodeLoop.eventLoop, work).whenComplete { [weak self] result in
             NodeLoop.assumeIsolated {
                 guard let self else { return }
-                self.busy = false
+                self.pause = nil
                 switch result {
                 case .success(let value): then(self, value)
                 case .failure(let error): self.failed(error)
