@@ -37,47 +37,69 @@ extension LabTests {
         }
 
         private func expect(rows: Int, in cluster: LabCluster) throws {
+            try cluster.waitUntilApplied()
+            for node in cluster.nodes {
+                #expect(try node.client().query("SELECT COUNT(*) FROM t").scalar == "\(rows)", "\(node.id)")
+            }
             try cluster.requireEqual()
-            #expect(try cluster.leader().client().query("SELECT COUNT(*) FROM t").scalar == "\(rows)")
+        }
+
+        /// Cuts the power of `hosts` after `write`. Repeats that until a cut has found them all skipping syncs, since the
+        /// agent's own statements need barriers too. Every round must end with exactly the rows that were confirmed.
+        private func cutWhileUnsynced(
+            _ hosts: () throws -> [LabNode], of cluster: LabCluster, after write: () throws -> Void
+        ) throws {
+            for _ in 1...5 {
+                try cluster.waitUntilSkippingSyncs()
+                try write()
+                let rows = try cluster.leader().client().query("SELECT COUNT(*) FROM t").scalar.flatMap { Int($0) }
+                let (hosts, before) = (try hosts(), cluster.count(ofLogLines: Self.recovered))
+                try cutAndRestart(hosts, of: cluster)
+                try expect(rows: rows ?? -1, in: cluster)
+                if cluster.count(ofLogLines: Self.recovered) == before + hosts.count { return }
+            }
+            Issue.record("no power cut was recovered from the log")
         }
 
         @Test func allHostsRecoverExactlyAndWithoutACopy() throws {
             try withDisks("log-all") { cluster in
-                let variables = "SELECT @@sync_binlog, @@innodb_flush_log_at_trx_commit"
-                for node in cluster.nodes { #expect(try node.administrator().query(variables).rows == [["0", "2"]]) }
                 // Some of these are on disk at the cut, and some are not.
-                try insert(200, into: cluster)
-                try cluster.leader().administrator().query("FLUSH LOCAL ENGINE LOGS")
-                try insert(200, into: cluster)
-                try cutAndRestart(cluster.nodes, of: cluster)
-                try expect(rows: 400, in: cluster)
-                #expect(cluster.count(ofLogLines: Self.recovered) == 3)
-
+                try cutWhileUnsynced({ cluster.nodes }, of: cluster) {
+                    try insert(200, into: cluster)
+                    try cluster.leader().administrator().query("FLUSH LOCAL ENGINE LOGS")
+                    try insert(200, into: cluster)
+                }
                 // After a full checkpoint, InnoDB runs no crash recovery, and does not report its position.
-                try cluster.waitUntilSkippingSyncs()
-                try insert(50, into: cluster)
-                let leader = try cluster.leader()
-                try flushAllPages(of: leader)
-                try cutAndRestart([leader], of: cluster)
-                try expect(rows: 450, in: cluster)
-                #expect(cluster.count(ofLogLines: Self.recovered) == 4)
-
-                // These would fail, or add rows, if any member ran them twice.
-                try cluster.waitUntilSkippingSyncs()
-                try insert(50, into: cluster)
-                let session = try cluster.leader().administrator(database: LabNode.schema)
-                for statement in ["CREATE USER late", "CREATE VIEW v AS SELECT 1", "ALTER TABLE t ADD m INT"] {
-                    try session.query(statement)
+                try cutWhileUnsynced({ [try cluster.leader()] }, of: cluster) {
+                    try insert(50, into: cluster)
+                    try flushAllPages(of: cluster.leader())
                 }
-                try cluster.waitUntilApplied()
-                try cutAndRestart(cluster.nodes, of: cluster)
-                try expect(rows: 500, in: cluster)
-                for node in cluster.nodes {
-                    try node.administrator(database: LabNode.schema).query("SELECT m FROM t, v")
-                    try node.administrator().query("SHOW GRANTS FOR late")
-                }
-                #expect(cluster.count(ofLogLines: Self.recovered) == 4)
                 #expect(cluster.count(ofLogLines: Self.copied) == 0)
+            }
+        }
+
+        /// D1, D3. A reader's lock holds the statement in each applier, so that no server can skip syncs again.
+        @Test func noServerSkipsSyncsDuringDDL() throws {
+            try withDisks("log-ddl") { cluster in
+                let variables = "SELECT @@sync_binlog, @@innodb_flush_log_at_trx_commit"
+                let readers = try cluster.followers().map { try $0.administrator(database: LabNode.schema) }
+                for reader in readers {
+                    try Lab.eventually("it skips syncs") { try reader.query(variables).rows == [["0", "2"]] }
+                    try reader.query("START TRANSACTION")
+                    try reader.query("SELECT * FROM t")
+                }
+                try insert(50, into: cluster)
+                let session = try cluster.leader().client()
+                try session.query("ALTER TABLE t ADD m INT")
+                #expect(try session.query(variables).rows == [["1", "1"]])
+                let waiting = "SELECT 1 FROM information_schema.PROCESSLIST WHERE STATE LIKE '%metadata lock'"
+                for reader in readers {
+                    try Lab.eventually("the applier runs the statement") { try reader.query(waiting).scalar != nil }
+                    #expect(try reader.query(variables).rows == [["1", "1"]])
+                }
+                for reader in readers { reader.close() }
+                try cluster.waitUntilSkippingSyncs()
+                try expect(rows: 50, in: cluster)
             }
         }
 
@@ -90,7 +112,8 @@ extension LabTests {
             }
         }
 
-        @Test func aStatementThatNeverReachedTheLogCostsTheLeaderACopy() throws {
+        /// MariaDB undoes some of these statements. TRUNCATE TABLE stays, and costs a copy.
+        @Test func aStatementThatNeverReachedTheLogLeavesNoTrace() throws {
             try withDisks("log-ahead") { cluster in
                 let statements = ["CREATE USER ghost", "CREATE VIEW shop.ghost AS SELECT 1", "TRUNCATE TABLE shop.t"]
                 for (index, statement) in statements.enumerated() {
@@ -112,8 +135,8 @@ extension LabTests {
                         UNION SELECT 1 FROM information_schema.VIEWS WHERE TABLE_NAME = 'ghost'
                         """
                     #expect(try leader.administrator().query(ghosts).rows.isEmpty)
-                    #expect(cluster.count(ofLogLines: Self.copied) == index + 1)
                 }
+                #expect(cluster.count(ofLogLines: Self.copied) > 0)
             }
         }
 

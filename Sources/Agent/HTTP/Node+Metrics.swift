@@ -141,6 +141,9 @@ extension Node {
                 is: status.database.state),
             .gauge("wolfscale_database_writable", "1 while the database takes writes.", status.database.writable),
             .gauge(
+                "wolfscale_database_skips_syncs", "1 while the database relies on the log instead of syncing commits.",
+                status.database.durability == "log"),
+            .gauge(
                 "wolfscale_database_locked_seconds", "How long writes have waited for a lock on the whole server.",
                 UInt64(backend.details.lockedSeconds)),
             .gauge(

@@ -28,14 +28,6 @@ extension MariaDBBackend {
         return details
     }
 
-    package var metrics: [MetricFamily] {
-        [
-            .gauge(
-                "wolfscale_database_skips_syncs", "1 while the database relies on the log instead of syncing commits.",
-                driver.durability.current == .log)
-        ]
-    }
-
     package var orphans: OrphanExport? { driver.exporter.latest }
     package var comparison: (any DataVerificationBackend)? { verification }
 
