@@ -10,7 +10,7 @@ extension LabTests {
         private static let copied = "replaced the database:"
 
         private static func settings(_ durability: String) -> [String: [String]] {
-            LabCluster.distantElections.merging(LabCluster.smallServers, uniquingKeysWith: +)
+            LabCluster.distantElections.merging(LabCluster.smallServers(syncingEvery: 2_700), uniquingKeysWith: +)
                 .merging(["database": ["durability = \"\(durability)\""]], uniquingKeysWith: +)
         }
 
@@ -61,12 +61,22 @@ extension LabTests {
             Issue.record("no power cut was recovered from the log")
         }
 
+        /// InnoDB's periodic sync is as good as off in these tests, so only the agent's checkpoints sync the redo log.
+        private func awaitCheckpoint(of node: LabNode) throws {
+            struct Checkpoint: Decodable { let lsn: UInt64 }
+            let committed = try node.status().log.committedLsn
+            let file = URL(fileURLWithPath: node.dataDirectory + "/mariadb/wolfscale-unsynced")
+            try Lab.eventually("\(node.id) has a checkpoint at \(committed)") {
+                try JSONDecoder().decode(Checkpoint.self, from: Data(contentsOf: file)).lsn >= committed
+            }
+        }
+
         @Test func allHostsRecoverExactlyAndWithoutACopy() throws {
             try withDisks("log-all") { cluster in
                 // Some of these are on disk at the cut, and some are not.
                 try cutWhileUnsynced({ cluster.nodes }, of: cluster) {
                     try insert(200, into: cluster)
-                    try cluster.leader().administrator().query("FLUSH LOCAL ENGINE LOGS")
+                    try awaitCheckpoint(of: cluster.leader())
                     try insert(200, into: cluster)
                 }
                 // After a full checkpoint, InnoDB runs no crash recovery, and does not report its position.

@@ -98,9 +98,15 @@ public final class PowerDisk: Sendable {
 
 extension LabCluster {
     /// Small servers, so that the images stay small.
-    public static let smallServers = [
-        "database": [#"server_options = ["innodb_buffer_pool_size=32M", "innodb_log_file_size=16M"]"#]
-    ]
+    public static let smallServers = smallServers(syncingEvery: 1)
+
+    /// - Parameter seconds: How often InnoDB syncs its redo log by itself.
+    public static func smallServers(syncingEvery seconds: Int) -> [String: [String]] {
+        let options = [
+            "innodb_buffer_pool_size=32M", "innodb_log_file_size=16M", "innodb_flush_log_at_timeout=\(seconds)",
+        ]
+        return ["database": ["server_options = \(options)"]]
+    }
 
     /// Waits until no database syncs its commits, in a cluster with `database.durability = "log"`.
     public func waitUntilSkippingSyncs() throws {
@@ -110,8 +116,10 @@ extension LabCluster {
     }
 
     /// How often the agents have logged `text`.
-    public func count(ofLogLines text: String) -> Int {
-        nodes.reduce(0) { $0 + tail($1, lines: .max).split(separator: "\n").count { $0.contains(text) } }
+    public func count(ofLogLines text: String) -> Int { logLines(with: text).count }
+
+    public func logLines(with text: String) -> [Substring] {
+        nodes.flatMap { tail($0, lines: .max).split(separator: "\n").filter { $0.contains(text) } }
     }
 
     /// Adds nodes whose data directories are on disks of their own.

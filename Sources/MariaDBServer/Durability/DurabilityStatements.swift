@@ -12,7 +12,8 @@ enum DurabilityStatements {
         try session.query("SET GLOBAL sync_binlog = 1, GLOBAL innodb_flush_log_at_trx_commit = 1")
     }
 
-    static func syncRedoLog(_ session: SQLSession) throws(SQLError) { try session.query("FLUSH LOCAL ENGINE LOGS") }
+    /// Writes the redo log to its file. While the server skips syncs, this does not sync the file either.
+    static func writeRedoLog(_ session: SQLSession) throws(SQLError) { try session.query("FLUSH LOCAL ENGINE LOGS") }
 
     /// Replaces the values of ``skipSyncs(_:)`` in polled variables, so that they do not count as a deviation.
     static func maskSkippedSyncs(in variables: inout [String: String]) {

@@ -12,7 +12,6 @@ final class DurabilitySteps: UsesLocalDatabase {
     let database: LocalDatabase
     /// One session runs all steps, so that a statement that timed out cannot take effect after a later one.
     private let runner: SQLRunner
-    private let binlog: BinlogDirectory
     private let schemas: UnsyncedSchemaFiles
     private let file: DurabilityCheckpointFile
     /// The checkpoint on disk, and the GTID position at its entry.
@@ -31,8 +30,8 @@ final class DurabilitySteps: UsesLocalDatabase {
 
     /// Returns nil for an attached server.
     init?(_ database: LocalDatabase) {
-        guard let binlog = database.server.binlog, let schemas = database.server.schemaFiles else { return nil }
-        (self.database, self.binlog, self.schemas) = (database, binlog, schemas)
+        guard let schemas = database.server.schemaFiles else { return nil }
+        (self.database, self.schemas) = (database, schemas)
         runner = SQLRunner(database.server.administration, deadline: .seconds(60), name: "durability")
         file = DurabilityCheckpointFile(paths: database.paths)
     }
@@ -67,8 +66,8 @@ final class DurabilitySteps: UsesLocalDatabase {
     }
 
     private func syncLogs() async throws {
-        try await runner.run(DurabilityStatements.syncRedoLog)
-        try await BlockingThread.run("durability") { [binlog] in try binlog.sync() }
+        try await runner.run(DurabilityStatements.writeRedoLog)
+        try await BlockingThread.run("durability") { [server] in try server.syncLogFiles() }
     }
 
     /// Takes the fingerprint for the first checkpoint. Later ones keep it, and fail once a statement has changed a
@@ -97,10 +96,7 @@ final class DurabilitySteps: UsesLocalDatabase {
     /// Waits until the primary's engine has committed the log through `lsn`, and returns where that ends in its binlog.
     private func awaitCommit(of position: GTIDPosition, at lsn: LSN) async throws -> DurabilityCheckpoint.BinlogEnd {
         guard case .primary(let term) = role.state else { throw ServerControlError.wrongState("it is no primary") }
-        let last = try await readLog { log in
-            let entry = try log.lastLSN(of: position)
-            return log.term(at: entry) == term ? try log.entry(at: entry)?.source : nil
-        }
+        let last = try await readLog { try $0.lastTransaction(of: position, in: term)?.source }
         var committed = SourceBinlogPosition(file: "", offset: 0)
         try await wait("the engine has not committed \(position)") {
             committed = try await runner.run(DurabilityStatements.committedCoordinates)
@@ -136,8 +132,12 @@ final class DurabilitySteps: UsesLocalDatabase {
 }
 
 extension Log {
-    fileprivate func entry(at lsn: LSN) throws(WALError) -> RaftLogEntry? {
-        guard lsn >= first, let batch = try read(from: lsn, bytesMax: 1).first else { return nil }
+    /// The entry that completes `position`; nil if it is of another term, or was purged.
+    func lastTransaction(of position: GTIDPosition, in term: Term) throws -> RaftLogEntry? {
+        let lsn = try lastLSN(of: position)
+        guard lsn >= first, self.term(at: lsn) == term, let batch = try read(from: lsn, bytesMax: 1).first else {
+            return nil
+        }
         return try batch.entries().enumerated().first { batch.first + $0.offset == lsn }?.element
     }
 }

@@ -17,7 +17,7 @@ final class GTIDHistoryInspector: UsesLocalDatabase {
     private(set) lazy var skips = SkippedTransactionDetector(database)
     private(set) lazy var recovery = CrashRepairRunner(database)
     private(set) lazy var truncation = BinlogTruncationCheck(database)
-    private(set) lazy var powerLoss = PowerLossRecovery(database)
+    private(set) lazy var powerLoss = PowerLossRecovery(recovery)
     let schemas: DDLCrashProtection
     let durability: DurabilityController
     /// The binlog coordinates up to which every transaction is known to be in the log, and a GTID position that the

@@ -1,5 +1,6 @@
 import ClusterCore
 import Logging
+import MariaDBWire
 import NIOPosix
 import Platform
 import Probes
@@ -11,12 +12,13 @@ import Replication
 /// then applies the rest of the log. The start of the server has already discarded its binlog.
 @NodeLoop
 final class PowerLossRecovery: UsesLocalDatabase {
-    let database: LocalDatabase
+    private let crashRepair: CrashRepairRunner
+    var database: LocalDatabase { crashRepair.database }
     /// What InnoDB reported when this server process started.
     var recorded: InnoDBRecordedPosition?
     private var file: DurabilityCheckpointFile { DurabilityCheckpointFile(paths: database.paths) }
 
-    init(_ database: LocalDatabase) { self.database = database }
+    init(_ crashRepair: CrashRepairRunner) { self.crashRepair = crashRepair }
 
     /// - Parameter isTrusted: Accepts a database that may have the effect of a statement that the log lacks.
     /// - Returns: Why the database needs a copy; nil if it has its position, or had not lost it.
@@ -37,6 +39,8 @@ final class PowerLossRecovery: UsesLocalDatabase {
         records.ddlCheckpoint = nil
         await records.drain()
         try await threads.runIfActive(file.endRecovery)
+        // It has also shown that no account change or XA branch was lost.
+        if !isTrusted { crashRepair.mayLackChanges = false }
         logger.notice(
             "the database has recovered from a power cut, and applies the rest from the log",
             metadata: ["position": "\(position)"])
@@ -52,6 +56,12 @@ final class PowerLossRecovery: UsesLocalDatabase {
         // A forced recovery may have replaced the entries that the checkpoint refers to.
         guard let recorded = recorded?.position, cluster.term(at: checkpoint.lsn) == end.term else { return nil }
         return try await readLog { log in
+            // If InnoDB lacks a commit that the checkpoint covers, the disk has lost a write that was synced.
+            if let last = try log.lastTransaction(of: log.state(through: checkpoint.lsn).position, in: end.term),
+                GTIDEvent(last.body)?.isAtomic == true, let source = last.source, recorded < source
+            {
+                return nil
+            }
             var resolver = EnginePositionResolver(recorded: recorded, checkpoint: checkpoint.lsn, end: end.position)
             var next = checkpoint.lsn.next
             while next <= committed, log.term(at: next) == end.term {

@@ -15,6 +15,8 @@ package protocol DatabaseServer: ReplaceableDataDirectory {
 
     /// Adopts the server if it is running, and starts it otherwise. Returns when it accepts logins.
     func start() async throws -> MariaDBStartResult
+    /// Syncs what the server has written to its redo log and its binlog. Blocks.
+    func syncLogFiles() throws
     /// Makes durable what a server that skipped syncs has written, right after its process has exited.
     func syncAfterExit() async
 
@@ -70,6 +72,7 @@ enum MariaDBLoginOutcome: Sendable {
 
 extension DatabaseServer {
     /// Only a managed server ever skips syncs.
+    package func syncLogFiles() throws {}
     package func syncAfterExit() async {}
 
     /// Runs `body` on a pool thread, with a new administrative session.

@@ -10,16 +10,19 @@ import Platform
 extension ManagedMariaDB {
     var checkpointFile: DurabilityCheckpointFile { DurabilityCheckpointFile(paths: paths) }
 
+    package func syncLogFiles() throws {
+        let home = options.value(of: "innodb_log_group_home_dir") ?? "."
+        try DurableFile.sync((home.hasPrefix("/") ? home : "\(paths.data)/\(home)") + "/ib_logfile0")
+        try binlogDirectory.sync()
+    }
+
     /// The agent has seen the process exit, so the page cache still has what it wrote. Once that is on disk, MariaDB's
     /// own crash recovery is safe. If the sync fails, the next start assumes a power cut.
     package func syncAfterExit() async {
-        let home = options.value(of: "innodb_log_group_home_dir") ?? "."
-        let redoLog = (home.hasPrefix("/") ? home : "\(paths.data)/\(home)") + "/ib_logfile0"
         do {
             try await BlockingThread.run("exit-sync") {
                 guard checkpointFile.exists else { return }
-                try DurableFile.sync(redoLog)
-                try binlogDirectory.sync()
+                try syncLogFiles()
                 try checkpointFile.remove()
             }
         } catch {
