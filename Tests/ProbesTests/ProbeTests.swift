@@ -71,6 +71,32 @@ import Testing
         }
     }
 
+    @Test("A commit counts as synced only when InnoDB has synced it, which FLUSH ENGINE LOGS does not force")
+    func redoLogSync() async throws {
+        try await MariaDBServer.withServer(id: 11) { server in
+            try await server.sql(
+                """
+                CREATE DATABASE d; CREATE TABLE d.t (n INT); \
+                SET GLOBAL innodb_flush_log_at_trx_commit = 2, innodb_flush_log_at_timeout = 2700; \
+                INSERT INTO d.t VALUES (1)
+                """)
+            // Background work may sync the log too, but not after every commit.
+            try await MariaDBServer.eventually("a commit is reported as not synced") {
+                let late = await error {
+                    try await withSession(server.login()) { session throws(SQLError) in
+                        try session.query("INSERT INTO d.t VALUES (1)")
+                        try RedoLogProbe.awaitSync(session, within: .milliseconds(100))
+                    }
+                }
+                return late?.message.contains("innodb_flush_log_at_timeout") == true
+            }
+            try await withSession(server.login()) { session throws(SQLError) in
+                try session.query("SET GLOBAL innodb_flush_log_at_timeout = 1")
+                try RedoLogProbe.awaitSync(session)
+            }
+        }
+    }
+
     @Test("Tables outside InnoDB are found, the server's own are not")
     func foreignTables() async throws {
         let tables = try await withSession(SharedServer.schema("probe_engines")) { session throws(SQLError) in

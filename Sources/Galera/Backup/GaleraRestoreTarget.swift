@@ -83,7 +83,7 @@ package struct GaleraRestoreTarget {
         let session = try SQLSession(node)
         defer { session.close() }
         _ = try GaleraProbe.observeInSync(session, channel: GaleraSite.channelName)
-        try session.query("FLUSH LOCAL ENGINE LOGS")
+        try RedoLogProbe.awaitSync(session)
     }
 
     /// Keeps a new bridge from starting on a cluster into which a restore was interrupted.

@@ -2,6 +2,7 @@ import DataTransfer
 import Foundation
 import MariaDBClient
 import Platform
+import Probes
 
 /// One round of a table's repair at the standby site: a transaction on each node, while the applier is paused.
 ///
@@ -84,7 +85,7 @@ final class StandbyTableRepair {
             }
             try session.query("COMMIT")
             // No log could replay this commit after a power cut, and Galera nodes rarely sync their commits. (I20)
-            try session.query("FLUSH LOCAL ENGINE LOGS")
+            try RedoLogProbe.awaitSync(session)
         }
     }
 
