@@ -180,6 +180,8 @@ faults() {
     if [ "$(id -u)" = 0 ] && losetup --find >/dev/null 2>&1; then
         chaos "power cuts and hung disks" scripts/chaos.sh --power --faults 4 \
             --only allCut,leaderDiskHangs,cutDuringCopy,twoCut
+        chaos "power cuts while only the log syncs" scripts/chaos.sh --power --durability log --faults 4 \
+            --only leaderCut,allCut
     else
         record skipped "power cuts and hung disks" "needs root and loop devices, for power cuts"
     fi

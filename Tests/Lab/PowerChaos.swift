@@ -16,13 +16,15 @@ struct PowerChaos: ParsableCommand {
     @Option(help: "Microseconds that a client rests after a statement.") var rest: UInt32 = 30_000
     @Option(
         help: """
-            database.durability. With log, DDL pauses until the databases skip syncs, and half of the faults follow \
-            DDL or a switchover within a second.
+            database.durability. With log, DDL pauses until the databases skip syncs. A quarter of the faults come \
+            within a second of a switchover, or of a burst of DDL or account changes.
             """)
     var durability = "full"
 
     /// What begins right before a fault, on databases that skip syncs.
     private enum Prelude: CaseIterable { case ddl, accountsAndXA, switchover }
+
+    private static let copied = "replaced the database:"
 
     func run() throws {
         guard PowerDisk.isAvailable else { throw ValidationError("this needs root and loop devices") }
@@ -76,9 +78,13 @@ struct PowerChaos: ParsableCommand {
             if durability == "log" {
                 (definitions.isPaused, schemas.isPaused) = (true, true)
                 try cluster.waitUntilSkippingSyncs()
-                prelude = Bool.random(using: &generator) ? Prelude.allCases.randomElement(using: &generator) : nil
+                if index % 4 == 3 { prelude = Prelude.allCases.randomElement(using: &generator) }
+                // Some faults must find a renewed checkpoint, which comes after five seconds.
+                if prelude == nil, Bool.random(using: &generator) { usleep(4_500_000) }
             }
+            let burst = UInt32.random(in: 0...300_000, using: &generator)
             let (mark, leader) = (Workload.now, try cluster.leader())
+            let copies = cluster.count(ofLogLines: Self.copied)
             let name = fault.rawValue + (prelude.map { " after \($0)" } ?? "")
             progress("\(Date().formatted(.iso8601)) \(name)")
             try lab.inflict(
@@ -91,13 +97,17 @@ struct PowerChaos: ParsableCommand {
                         case .switchover:
                             Thread { _ = try? leader.http("POST", "/cluster/switchover", body: "{}") }.start()
                         }
+                        DispatchQueue.global().asyncAfter(deadline: .now() + .microseconds(Int(burst))) {
+                            (definitions.isPaused, schemas.isPaused) = (true, true)
+                        }
                     }
                 })
             (definitions.isPaused, schemas.isPaused) = (false, false)
             try awaitWrites()
             let pause = Int(rows.longestGap(since: mark) * 1_000)
             let verdict = try check(cluster.waitUntilWritable())
-            printLine("\(index + 1)/\(faults) \(name): writes paused \(pause) ms; \(verdict)")
+            let copied = cluster.count(ofLogLines: Self.copied) - copies
+            printLine("\(index + 1)/\(faults) \(name): writes paused \(pause) ms; \(copied) copies; \(verdict)")
             // A later copy would hide a difference.
             if index % 5 == 4 { try lab.verify() }
         }
@@ -110,11 +120,15 @@ struct PowerChaos: ParsableCommand {
         try lab.verify()
         let verdicts = try cluster.nodes.map(check)
         failed = false
-        let copies = cluster.count(ofLogLines: "replaced the database:")
-        printLine(
-            "\(cluster.count(ofLogLines: "recovered from a power cut")) recoveries from the log, \(copies) copies")
+        reportRecoveries(cluster)
         printLine(
             "\(faults) faults, seed \(seed): \(verdicts[0]); \(definitions.confirmedCount + schemas.confirmedCount) DDL statements; all nodes equal"
         )
+    }
+
+    private func reportRecoveries(_ cluster: LabCluster) {
+        let recoveries = cluster.count(ofLogLines: "recovered from a power cut")
+        printLine("\(recoveries) recoveries from the log, \(cluster.count(ofLogLines: Self.copied)) copies")
+        for line in cluster.logLines(with: "critical the database").sorted() { printLine("  \(line)") }
     }
 }

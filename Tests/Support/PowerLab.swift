@@ -25,9 +25,11 @@ public struct PowerLab {
             "backup": ["destination = \"\(store.mountPoint)/backups\"", "log_interval_seconds = 2", "keep = 2"],
             "database": ["durability = \"\(durability)\""],
         ]
+        // InnoDB's own sync, once a second, could hide one that the agent has left out.
+        let servers = LabCluster.smallServers(syncingEvery: seed.isMultiple(of: 2) ? 1 : 60)
         cluster = try LabCluster(
             name: "power",
-            settings: LabCluster.proxy.merging(LabCluster.smallServers) { $1 }.merging(backup, uniquingKeysWith: +))
+            settings: LabCluster.proxy.merging(servers) { $1 }.merging(backup, uniquingKeysWith: +))
         cluster.commandTimeMax = .seconds(300)
         generator = SplitMix64(seed: seed)
     }
@@ -50,7 +52,7 @@ public struct PowerLab {
 
     /// Inflicts the fault, and returns when every member works again.
     ///
-    /// - Parameter prelude: Starts something in the background, at most a second before the fault.
+    /// - Parameter prelude: Runs at most a second before the fault.
     public mutating func inflict(_ fault: PowerFault, after prelude: (() -> Void)? = nil) throws {
         let leader = try cluster.waitUntilWritable()
         let followers = cluster.nodes.filter { $0 !== leader }.shuffled(using: &generator)
