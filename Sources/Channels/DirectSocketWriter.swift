@@ -2,7 +2,7 @@ import Glibc
 import NIOCore
 
 /// Writes flushed bytes straight to the socket in one system call. For a small packet, going through SwiftNIO's write
-/// queue costs more CPU than everything else that the proxy does.
+/// queue costs more CPU than the system call does.
 ///
 /// Bytes that the socket does not accept go to SwiftNIO's queue, as do later writes until it is empty. SwiftNIO still
 /// handles reading, writability, water marks, end of stream and errors.
@@ -31,6 +31,9 @@ public final class DirectSocketWriter: ChannelOutboundHandler {
     private var queued = 0
 
     public init() {}
+
+    /// Whether flushed bytes are waiting in SwiftNIO's queue.
+    public var hasBacklog: Bool { queued > 0 }
 
     /// Adds a handler that transforms outgoing bytes, such as TLS, next to the socket, where no write can bypass it.
     public static func addNearestToSocket(

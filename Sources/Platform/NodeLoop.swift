@@ -15,7 +15,7 @@ package actor NodeLoop {
     ///
     /// - Precondition: The caller is on that loop.
     package nonisolated static func assumeIsolated<T: Sendable>(_ body: @NodeLoop () throws -> T) rethrows -> T {
-        shared.preconditionIsolated()
+        eventLoop.preconditionInEventLoop()
         return try withoutActuallyEscaping(body) { body in
             // The cast is safe because the isolation was just checked. MainActor.assumeIsolated does the same.
             try unsafeBitCast(body, to: (() throws -> T).self)()

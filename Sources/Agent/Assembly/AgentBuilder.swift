@@ -181,7 +181,10 @@ extension AgentBuilder {
             node.proxy = proxy
             let topology = ProxyTopologyUpdater(node, proxy: proxy)
             node.cluster.subscribe { event in
-                if case .routingChanged = event { topology.refresh() }
+                if case .routingChanged = event {
+                    topology.renewLease()
+                    topology.refresh()
+                }
                 if case .tick = event { topology.renewLease() }
             }
             topology.refresh()

@@ -30,9 +30,14 @@ public struct Membership: Sendable, Hashable, Codable {
     public subscript(number: NodeNumber) -> Member? { members.first { $0.number == number } }
     public subscript(id id: String) -> Member? { members.first { $0.id == id } }
 
+    /// Cheaper than the subscript, which copies the member.
+    public func role(of number: NodeNumber) -> Role? {
+        members.indices.first { members[$0].number == number }.map { members[$0].role }
+    }
+
     /// The members that count towards the quorum, including witnesses.
     public var voters: [Member] { members.filter(\.role.votes) }
-    public var quorum: Int { voters.count / 2 + 1 }
+    public var quorum: Int { members.count(where: \.role.votes) / 2 + 1 }
 
     /// The same membership with `member` added, or put in the place of the one with its number.
     public func setting(_ member: Member) -> Membership {

@@ -86,9 +86,7 @@ struct RaftLeaderState: Sendable {
     var siteLeaseUntil = Instant.zero
     let since: Instant
     var heartbeatDue: Instant
-    /// When the commit index was last sent to idle followers.
-    var commitPushedAt = Instant.zero
-    var commitPushPending = false
+    var commitPush = CommitPushSchedule()
     var transfer: LeadershipTransfer?
     /// A reusable buffer for sorting match indexes, so that computing the commit index does not allocate.
     var scratch: [UInt64] = []

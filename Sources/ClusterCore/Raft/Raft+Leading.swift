@@ -114,6 +114,7 @@ extension Raft {
         }
         leadership?.peers[index].commitSent = request.commit
         leadership?.peers[index].owesCommit = false
+        if request.commit == committed { leadership?.commitPush.carried() }
         return true
     }
 
@@ -170,7 +171,7 @@ extension Raft {
     private mutating func recordReply(
         _ peer: NodeNumber, term answerTerm: Term, _ now: Instant, _ effects: inout RaftEffects
     ) -> Int? {
-        guard membership[peer] != nil else { return nil }
+        guard membership.role(of: peer) != nil else { return nil }
         if answerTerm > term {
             adopt(answerTerm, from: peer, leader: nil, now, &effects)
             return nil
@@ -260,7 +261,7 @@ extension Raft {
         if !wasEstablished, noOpCommitted, let noOp = leadership?.noOp {
             effects.note(.termEstablished(term, noOp: noOp))
         }
-        leadership?.commitPushPending = true
+        leadership?.commitPush.committed(now)
         pushCommit(now, &effects)
         if ownRole?.votes != true, membershipLSN <= committed {
             becomeFollower(reason: .removed, now, &effects)
@@ -291,21 +292,19 @@ extension Raft {
 
     /// Sends the commit index to idle followers. Busy ones receive it with their next append.
     mutating func pushCommit(_ now: Instant, _ effects: inout RaftEffects) {
-        guard let leadership, leadership.commitPushPending,
-            now.nanoseconds(since: leadership.commitPushedAt) >= timing.commitPush
-        else { return }
-        self.leadership?.commitPushPending = false
-        self.leadership?.commitPushedAt = now
-        for (index, peer) in leadership.peers.enumerated()
-        where peer.state == .replicate && peer.commitSent < committed {
-            self.leadership?.peers[index].owesCommit = true
+        guard leadership?.commitPush.takeIfDue(now) == true else { return }
+        for (index, peer) in peers.enumerated() where peer.state == .replicate && peer.commitSent < committed {
+            leadership?.peers[index].owesCommit = true
             effects.pump.append(peer.peer)
         }
     }
 
     /// When a tick should send the commit index to idle followers; nil if none is pending.
-    public var commitPushDue: Instant? {
-        guard let leadership, leadership.commitPushPending else { return nil }
-        return leadership.commitPushedAt.advanced(byNanoseconds: timing.commitPush)
+    public var commitPushDue: Instant? { leadership?.commitPush.due }
+
+    /// Whether ``RaftInput/durable(_:)`` is urgent. To a leader that needs other voters, its own sync is no news until
+    /// a peer has stored more than it has.
+    public var awaitsOwnSync: Bool {
+        role != .leader || membership.quorum == 1 || peers.contains { $0.match > durable }
     }
 }

@@ -74,7 +74,7 @@ public struct Raft: Sendable {
     public var membershipLSN: LSN { memberships.lsn }
     /// The last membership known to be committed, and the uncommitted ones after it.
     public var membershipRecords: [MembershipRecord] { memberships.records }
-    public var ownRole: Role? { membership[node]?.role }
+    public var ownRole: Role? { membership.role(of: node) }
 
     /// The replication progress of every other member; empty unless this node leads.
     public var peers: [PeerProgress] { leadership?.peers ?? [] }
@@ -95,6 +95,19 @@ public struct Raft: Sendable {
         if let leadership { return leadership.heartbeatDue }
         if let election { return min(election.retryAt, electionDeadline) }
         return electionDeadline
+    }
+
+    /// When to tick next, for a caller that also ticks after each heartbeat and heartbeat reply. While the leader's
+    /// lease holds, little else is due. Otherwise elections, transfers and takeovers need a tick every `interval`.
+    public func nextTick(_ now: Instant, interval: Duration) -> Instant {
+        var due = now + interval
+        if let lease = leaderKnownUntil, now < lease {
+            if leadership == nil { due = lease }
+            if let leadership, mayConfirm(now), leadership.transfer == nil {
+                due = min(lease, leadership.siteLeaseUntil)
+            }
+        }
+        return max(min(due, nextDeadline), now + .milliseconds(1))
     }
 
     /// Processes an event and returns the effects that the caller must execute. `now` must never decrease.

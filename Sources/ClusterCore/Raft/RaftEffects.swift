@@ -1,6 +1,5 @@
 public enum RaftInput: Sendable, Hashable {
-    /// Runs Raft's timers. Due by ``Raft/nextDeadline``, and every 5 to 10 ms under load so that idle followers learn
-    /// of commits.
+    /// Runs Raft's timers. Due at ``Raft/nextTick(_:interval:)`` and at ``Raft/commitPushDue``.
     case tick
     case message(from: NodeNumber, RaftMessage)
     /// The peer's connection was replaced, so unacknowledged appends may be lost. The leader probes first.

@@ -32,8 +32,6 @@ struct RaftTiming: Sendable {
     let electionMin: UInt64
     let electionMax: UInt64
     let heartbeat: UInt64
-    /// The minimum interval between commit index updates to idle followers.
-    let commitPush: UInt64 = 5_000_000
     /// The leader lease that an answered heartbeat grants, at most ``Raft/leaseMax``.
     let lease: UInt64
     /// How long a leader elected during its predecessor's lease withholds acknowledgements: the lease plus a margin for

@@ -44,7 +44,7 @@ extension Configuration {
     /// Where this machine's own commands reach the HTTP API; nil when it is switched off.
     package var localAPI: PeerAddress? { api.enabled ? PeerAddress(api.bindAddress)?.wildcardAsLoopback : nil }
 
-    /// Raft's tick interval: short enough to add little delay to an election.
+    /// Raft's tick interval while no leader holds a lease.
     package var raftTickInterval: TimeAmount {
         .milliseconds(Int64(min(20, max(5, cluster.electionTimeoutMinMs / 20))))
     }

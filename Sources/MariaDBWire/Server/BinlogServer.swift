@@ -128,7 +128,7 @@ public final class BinlogServer: @unchecked Sendable {  // all state is confined
         repeat { lastConnectionID &+= 1 } while lastConnectionID == 0 || connections[lastConnectionID] != nil
         let connection = BinlogServerConnection(server: self, channel: channel, connectionID: lastConnectionID)
         connections[lastConnectionID] = connection
-        try channel.pipeline.syncOperations.addHandlers(FlushReentrancyGuard(), connection)
+        try channel.pipeline.syncOperations.addHandlers(DirectSocketWriter(), FlushReentrancyGuard(), connection)
     }
 
     func kill(_ connectionID: UInt32) -> Bool {

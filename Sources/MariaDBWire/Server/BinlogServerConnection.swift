@@ -1,3 +1,4 @@
+import Channels
 import Glibc
 import Logging
 import NIOCore
@@ -123,7 +124,9 @@ final class BinlogServerConnection: ChannelInboundHandler {
         let rest = inbound
         inbound = ByteBuffer()
         let pipeline = channel.pipeline
-        do { try pipeline.syncOperations.addHandler(TLSHandler(accepting: context), position: .first) } catch {
+        do {
+            try DirectSocketWriter.addNearestToSocket(TLSHandler(accepting: context), to: pipeline.syncOperations)
+        } catch {
             server.configuration.logger.warning("the relay cannot begin TLS: \(error)")
             return close()
         }

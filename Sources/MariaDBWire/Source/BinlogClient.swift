@@ -168,7 +168,7 @@ extension BinlogClient {
                     let source = BinlogClient(configuration, channel: channel, delegate: delegate)
                     sources.value[ObjectIdentifier(channel)] = source
                     try channel.pipeline.syncOperations.addHandlers(
-                        FlushReentrancyGuard(), BinlogClientHandler(source))
+                        DirectSocketWriter(), FlushReentrancyGuard(), BinlogClientHandler(source))
                 }
             }
         let connecting: EventLoopFuture<any Channel> =

@@ -1,3 +1,4 @@
+import Channels
 import NIOCore
 import TLS
 
@@ -108,7 +109,8 @@ extension BinlogClient {
             name = host
         }
         do {
-            try channel.pipeline.syncOperations.addHandler(TLSHandler(dialling: name, with: context), position: .first)
+            try DirectSocketWriter.addNearestToSocket(
+                TLSHandler(dialling: name, with: context), to: channel.pipeline.syncOperations)
         } catch { throw BinlogClientError(.tlsFailed, "cannot begin TLS: \(error)") }
     }
 

@@ -66,6 +66,10 @@ struct WALTailCache: Sendable {
         guard let first = batches.first, let last = batches.last, lsn >= first.first, lsn <= last.last else {
             return nil
         }
+        // Most readers want one of the newest batches, and a binary search would touch cold memory on its way there.
+        for index in (max(0, batches.count - 4)..<batches.count).reversed() where batches[offset: index].first <= lsn {
+            return index
+        }
         return partitionPoint(batches.count) { batches[offset: $0].last < lsn }
     }
 

@@ -6,7 +6,7 @@ import ReplicatedLog
 
 /// A change in the cluster, as this node sees it.
 package enum ClusterEvent {
-    /// Raft's timer has fired.
+    /// Raft's timer has fired, or a heartbeat has renewed the leader's lease.
     case tick
     case committed(through: LSN)
     case raft(RaftOperatorNotice)

@@ -33,9 +33,11 @@ package final class Consensus: NodeComponent {
     let compressesForLinks: Bool
     /// The peers whose release can read a ``LogForwardingControlMessage``.
     private var standbyCapablePeers: Set<NodeNumber> = []
-    private var ticker: ScheduledTimer?
+    /// Nil before the start and after the stop.
+    private var ticker: (due: ClusterCore.Instant, timer: ScheduledTimer)?
     private var commitPushArmed = false
     private let writesInline: Bool
+    private let syncNotices = SyncNoticeMailbox()
     private let metadataQueue = DispatchQueue(label: "log-metadata")
     /// ``ClusterView/mayConfirm`` as of the last tick.
     private var couldConfirm = false
@@ -56,7 +58,9 @@ package final class Consensus: NodeComponent {
                 metadata: ["error": "\(error)"])
             failed("\(error)")
         }
-        replica.entries.notify { [weak self] notice in NodeLoop.enqueue { self?.durable(notice) } }
+        replica.entries.notify { [weak self, syncNotices] notice in
+            if syncNotices.put(notice) { NodeLoop.enqueue { self?.takeSyncNotice() } }
+        }
     }
 
     var raft: Raft { replica.raft }
@@ -73,17 +77,38 @@ package final class Consensus: NodeComponent {
         }
         applyMembership()
         relay.committed(through: raft.committed)
-        ticker = clock.schedule(every: Duration(configuration.raftTickInterval)) { [weak self] in self?.tick() }
+        armTicker(at: nextTick)
     }
 
     package func beginShutdown() { cluster.isStopping = true }
 
     package func stop() {
-        ticker?.cancel()
+        ticker.take()?.timer.cancel()
         replica.flushMetadata()
     }
 
+    private var nextTick: ClusterCore.Instant {
+        raft.nextTick(clock.now, interval: Duration(configuration.raftTickInterval))
+    }
+
+    private func armTicker(at due: ClusterCore.Instant) {
+        ticker?.timer.cancel()
+        let timer = clock.schedule(at: due) { [weak self] in
+            guard let self else { return }
+            tick()
+            if ticker != nil { armTicker(at: nextTick) }
+        }
+        ticker = (due, timer)
+    }
+
+    /// Brings the next tick forward if Raft's state has become less settled.
+    private func reviewTicker() {
+        guard let armed = ticker?.due, case let due = nextTick, due < armed else { return }
+        armTicker(at: due)
+    }
+
     private func tick() {
+        takeSyncNotice()
         handle(.tick)
         // A new leader holds its ACKs until the old leader's lease has expired.
         if cluster.mayConfirm != couldConfirm {
@@ -102,7 +127,12 @@ package final class Consensus: NodeComponent {
 
     // MARK: Input
 
-    func handle(_ event: RaftInput) { apply(replica.handle(event, now: clock.now)) }
+    func handle(_ event: RaftInput) {
+        apply(replica.handle(event, now: clock.now))
+        if event != .tick { reviewTicker() }
+    }
+
+    private func takeSyncNotice() { if let notice = syncNotices.take() { durable(notice) } }
 
     private func durable(_ notice: WALSyncNotice) {
         reportQueuedBytes()
@@ -130,6 +160,10 @@ package final class Consensus: NodeComponent {
             }
             apply(try replica.receive(message, from: peer, now: clock.now))
             if raft.role == .leader { pump(peer) }
+            switch message {
+            case .heartbeat, .heartbeatReply: tick()
+            case .append, .appendReply, .standby, .timeoutNow, .voteReply, .voteRequest: break
+            }
         } catch {
             logger.warning(
                 "ignored a message that this release cannot read; run the same release on all members",
@@ -215,12 +249,15 @@ package final class Consensus: NodeComponent {
             network.sendControl(PeerMessage.encode(raft: RaftMessageCodec.encode(outbound.message)), to: outbound.to)
         }
         for notice in output.notices { take(notice) }
+        if !output.notices.isEmpty { reviewTicker() }
+        // A follower's write is on the path of a commit, and its database's work is not.
+        if output.hasUnwritten { writeEntries() }
         // Acknowledge commits before sending to followers, because clients are waiting.
-        if let lsn = output.committed { committed(through: lsn) }
+        if output.committed != nil { committed(through: raft.committed) }
         for peer in output.pump { pump(peer) }
         armCommitPush()
-        if output.hasUnwritten { writeEntries() }
         writeMetadata()
+        if syncNotices.setAwaited(raft.awaitsOwnSync) { takeSyncNotice() }
     }
 
     private func writeEntries() {

@@ -1,3 +1,4 @@
+import Channels
 import NIOCore
 import TLS
 
@@ -50,6 +51,8 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
 
     let side: Side
     let limits: Limits
+    /// The first handler of the connection's pipeline.
+    let socketWriter = DirectSocketWriter()
     /// The handshake's hello message. On an accepted connection it is nil until received.
     private(set) var hello: PeerHello?
     private(set) var welcome: PeerHelloReply?
@@ -100,7 +103,7 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
     /// Whether the connection is established and its send queue is less than half full.
     var isWritable: Bool { isEstablished && (context?.channel.isWritable ?? false) }
 
-    var unsentBytes: Int { context?.channel.unsentBytes ?? 0 }
+    var unsentBytes: Int { socketWriter.hasBacklog ? context?.channel.unsentBytes ?? 0 : 0 }
 
     /// The free space in the connection's send queue, in bytes.
     var capacity: Int {

@@ -34,7 +34,7 @@ enum TCPConnector {
                 failed(ConnectFailure(reason: explain(error, address: address), isRefused: isRefusal(error)))
             case .success(let channel):
                 do {
-                    try channel.pipeline.syncOperations.addHandler(FlushReentrancyGuard())
+                    try channel.pipeline.syncOperations.addHandlers(connection.socketWriter, FlushReentrancyGuard())
                     try protect?(channel, connection)
                     try channel.pipeline.syncOperations.addHandler(connection)
                     try extend(channel)

@@ -38,7 +38,7 @@ final class PeerListener: PeerConnectionDelegate {
         let connection = PeerConnection(acceptedBy: self, limits: network.configuration.limits)
         try pass(connection, from: channel.remoteAddress?.ipAddress ?? "")
         do {
-            try channel.pipeline.syncOperations.addHandler(FlushReentrancyGuard())
+            try channel.pipeline.syncOperations.addHandlers(connection.socketWriter, FlushReentrancyGuard())
             try network.security?.protect(accepted: channel, for: connection, allowsEnrolment: network.allowsEnrolment)
             try channel.pipeline.syncOperations.addHandler(connection)
         } catch {

@@ -1,5 +1,6 @@
-import ClusterCore
 import Testing
+
+@testable import ClusterCore
 
 @Suite("Sending is pulled")
 struct SendingTests {
@@ -141,6 +142,81 @@ struct SendingTests {
         #expect(cluster[1].commitPushDue != nil)
         cluster.pass(10)
         #expect(cluster[2].committed == LSN(3), "with the next tick")
+    }
+
+    @Test("Under a steady load the next entries carry the commit index, until they fail to come")
+    func steadyCommits() throws {
+        var cluster = TestCluster(voters(3))
+        cluster.elect(1)
+        cluster.pass(100)
+        func lagAfterCommit() throws -> Bool {
+            try cluster.propose(at: 1)
+            return cluster[2].committed < cluster[1].committed
+        }
+        for _ in 0..<CommitPushSchedule.steadyCommits {
+            #expect(try !lagAfterCommit(), "the load is not steady yet")
+            cluster.pass(10)
+        }
+        #expect(try lagAfterCommit())
+        #expect(cluster[1].commitPushDue == cluster.now + .milliseconds(5))
+        cluster.pass(10)
+        #expect(cluster[2].committed == cluster[1].committed, "no entries came")
+        cluster.pass(10)
+        #expect(try !lagAfterCommit(), "its client may be waiting for a follower")
+    }
+
+    @Test("A push is put off for as long as appends carry the index, and no longer")
+    func deferredPush() {
+        var (schedule, now) = (CommitPushSchedule(), Instant.zero + .seconds(1))
+        var pushes = 0
+        for round in 0..<200 {
+            now = now + .milliseconds(3)
+            schedule.carried()
+            schedule.committed(now)
+            if schedule.takeIfDue(now), round > CommitPushSchedule.steadyCommits { pushes += 1 }
+        }
+        #expect(pushes == 0)
+        // Entries that were sent long ago are committed one by one, as on a WAN.
+        let due = schedule.due
+        for step in 1...4 { schedule.committed(now + .milliseconds(step)) }
+        #expect(schedule.due == due && due == now + .milliseconds(5))
+    }
+
+    @Test("A leader waits for its own sync only if that may commit something")
+    func awaitsOwnSync() throws {
+        var cluster = TestCluster(voters(3))
+        cluster.elect(1)
+        var leader = cluster[1]
+        let batch = try leader.propose(count: 1, bytes: 1)
+        #expect(!leader.awaitsOwnSync && cluster[2].awaitsOwnSync)
+        let reply = AppendReply(term: leader.term, verdict: .accepted(durable: batch.last, received: batch.last))
+        _ = leader.handle(.message(from: node(2), .appendReply(reply)), now: cluster.now)
+        #expect(leader.awaitsOwnSync)
+        #expect(leader.handle(.durable(batch.end), now: cluster.now).committed == batch.last)
+        #expect(!leader.awaitsOwnSync)
+
+        var alone = TestCluster(voters(1))
+        alone.elect(1)
+        #expect(alone[1].awaitsOwnSync)
+    }
+
+    @Test("Ticks are rare while the leader's lease holds, and frequent otherwise")
+    func nextTick() {
+        var cluster = TestCluster(voters(3))
+        let interval = Duration.milliseconds(20)
+        func next(_ number: UInt16) -> Instant { cluster[number].nextTick(cluster.now, interval: interval) }
+        #expect(next(2) == cluster.now + interval)
+        cluster.elect(1)
+        cluster.pass(2_000)
+        #expect(next(1) == cluster[1].nextDeadline, "the next heartbeat")
+        #expect(next(2) == cluster[2].leaderKnownUntil && next(2) > cluster.now + interval)
+
+        var follower = cluster[2]
+        _ = follower.handle(.processEnded(node(1)), now: cluster.now)
+        #expect(follower.nextTick(cluster.now, interval: interval) <= cluster.now + interval)
+        cluster.cutOff = [node(3)]
+        cluster.handle(.transferLeadership(to: node(3)), at: 1)
+        #expect(next(1) <= cluster.now + interval, "the transfer may time out")
     }
 
     @Test("A follower that restarted is fed on from where it is")
