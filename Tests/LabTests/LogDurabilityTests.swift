@@ -113,6 +113,26 @@ extension LabTests {
             }
         }
 
+        /// `mariadb-backup` gives up if its donor does not sync the redo log.
+        @Test func aBusyDatabaseIsCopiedAtTheFirstAttempt() throws {
+            try LabTests.withCluster("log-copy", nodes: 3, settings: Self.settings("log")) { cluster in
+                let session = try cluster.leader().client()
+                try session.query("CREATE TABLE t (n INT)")
+                try cluster.waitUntilSkippingSyncs()
+                let path = "/cluster/members/\(try cluster.followers()[0].id)/rebuild"
+                #expect(try cluster.leader().http("POST", path, body: "{}").status == 200)
+                var rows = 0
+                try Lab.eventually("the copy has ended", every: .milliseconds(20)) {
+                    try session.query("INSERT INTO t VALUES (0)")
+                    rows += 1
+                    return cluster.count(ofLogLines: Self.copied) + cluster.count(ofLogLines: "could not send") > 0
+                }
+                #expect(cluster.logLines(with: "could not send").isEmpty)
+                try cluster.waitUntilSkippingSyncs()
+                try expect(rows: rows, in: cluster)
+            }
+        }
+
         private func flushAllPages(of node: LabNode) throws {
             let session = try node.administrator()
             try session.query("SET GLOBAL innodb_max_dirty_pages_pct = 0")

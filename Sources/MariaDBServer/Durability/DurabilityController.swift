@@ -18,6 +18,8 @@ final class DurabilityController: UsesLocalDatabase, DurabilityBarrier {
     private lazy var job = jobs.makeJob("durability")
     /// What has kept the server from skipping syncs, and will until somebody acts.
     private var serverObstacle: String?
+    /// Whether the database is being copied. It skips no syncs meanwhile.
+    var isDonor = false
 
     init(_ database: LocalDatabase) {
         self.database = database
@@ -65,7 +67,7 @@ final class DurabilityController: UsesLocalDatabase, DurabilityBarrier {
     func reconcile(role: DurabilityMachine.Role?, applied: LSN) {
         let voters = cluster.others.filter(\.role.votes)
         let conditions = DurabilityMachine.Conditions(
-            role: isWanted && !cluster.isOnlyDatabase ? role : nil, applied: applied,
+            role: isWanted && !isDonor && !cluster.isOnlyDatabase ? role : nil, applied: applied,
             replicaCheckpoints: voters.compactMap { cluster.recentReport(of: $0.number)?.replicaCheckpoint })
         machine.update(conditions, now: clock.now)
         runSteps()

@@ -36,8 +36,14 @@ final class PhysicalCopyServer: UsesMariaDBSupervisor {
         sending.start { [self] in
             do {
                 let request = try await BlockingThread.run("copy") { try donor.request() }
+                // `mariadb-backup` reads only redo log that is synced, and blocks commits while it waits for that.
+                driver.durability.isDonor = true
+                defer { driver.durability.isDonor = false }
                 var prepared: PhysicalCopyDonor.MariabackupSettings
-                do { prepared = try await source(for: request) } catch {
+                do {
+                    try await driver.durability.requireFull()
+                    prepared = try await source(for: request)
+                } catch {
                     donor.refuse("\(error)")
                     throw error
                 }

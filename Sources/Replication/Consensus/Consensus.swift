@@ -39,7 +39,7 @@ package final class Consensus: NodeComponent {
     private let writesInline: Bool
     private let syncNotices = SyncNoticeMailbox()
     private let metadataQueue = DispatchQueue(label: "log-metadata")
-    /// ``ClusterView/mayConfirm`` as of the last tick.
+    /// ``ClusterView/mayConfirm`` as of the last tick or heartbeat.
     private var couldConfirm = false
 
     /// - Parameters:
@@ -110,6 +110,10 @@ package final class Consensus: NodeComponent {
     private func tick() {
         takeSyncNotice()
         handle(.tick)
+        reviewLease()
+    }
+
+    private func reviewLease() {
         // A new leader holds its ACKs until the old leader's lease has expired.
         if cluster.mayConfirm != couldConfirm {
             couldConfirm.toggle()
@@ -161,7 +165,7 @@ package final class Consensus: NodeComponent {
             apply(try replica.receive(message, from: peer, now: clock.now))
             if raft.role == .leader { pump(peer) }
             switch message {
-            case .heartbeat, .heartbeatReply: tick()
+            case .heartbeat, .heartbeatReply: reviewLease()
             case .append, .appendReply, .standby, .timeoutNow, .voteReply, .voteRequest: break
             }
         } catch {
