@@ -97,8 +97,8 @@ public struct Raft: Sendable {
         return electionDeadline
     }
 
-    /// When to tick next, for a caller that also ticks after each heartbeat and heartbeat reply. While the leader's
-    /// lease holds, little else is due. Otherwise elections, transfers and takeovers need a tick every `interval`.
+    /// When to tick next. While the leader's lease holds, only heartbeats are due. Otherwise elections, transfers and
+    /// takeovers need a tick every `interval`.
     public func nextTick(_ now: Instant, interval: Duration) -> Instant {
         var due = now + interval
         if let lease = leaderKnownUntil, now < lease {
