@@ -84,9 +84,9 @@ final class StandbyTableRepair {
                 throw SQLError(kind: .lost, message: "the connection was lost")
             }
             try session.query("COMMIT")
-            // No log could replay this commit after a power cut, and Galera nodes rarely sync their commits. (I20)
-            try RedoLogProbe.awaitSync(session)
         }
+        // No log could replay these commits after a power cut, and Galera nodes rarely sync their commits. (I20)
+        try await onEachNode { session throws(SQLError) in try RedoLogProbe.awaitSync(session) }
     }
 
     private func onEachNode(_ body: @escaping @Sendable (SQLSession) throws(SQLError) -> Void) async throws {
