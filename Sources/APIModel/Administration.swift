@@ -266,7 +266,7 @@ public struct QuorumRecoveryPlan: Sendable, Hashable, Codable {
     }
 }
 
-/// The optional body of `POST /bridge/reload`, `/orphans/{name}/apply` and `/orphans/{name}/discard`.
+/// The optional body of `POST /orphans/{name}/apply` and `/orphans/{name}/discard`.
 public struct DryRunRequest: Sendable, Hashable, Codable {
     /// Only reports what would happen.
     public var dryRun: Bool?

@@ -183,6 +183,8 @@ public struct SiteDataReloadStatus: Sendable, Hashable, Codable {
     public var state = State.none
     /// A human-readable description of the reload's current step.
     public var step = ""
+    /// What the reload would replace. Only a dry run has it.
+    public var preview: SiteReloadPreview?
     /// The bytes loaded into this site so far. `totalBytes` is the other site's estimate of its data size.
     public var copiedBytes: UInt64 = 0
     public var totalBytes: UInt64 = 0
@@ -196,7 +198,7 @@ public struct SiteDataReloadStatus: Sendable, Hashable, Codable {
     public var leftOut: [String] = []
 
     enum CodingKeys: String, CodingKey {
-        case state, step, failure, orphans
+        case state, step, preview, failure, orphans
         case copiedBytes = "copied_bytes"
         case totalBytes = "total_bytes"
         case receivedBytes = "received_bytes"

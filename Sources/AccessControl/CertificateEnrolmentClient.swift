@@ -76,7 +76,7 @@ package struct CertificateEnrolmentClient {
                 case .refused(let reason): throw AgentError("\(address) refuses: \(reason)")
                 case .tryLater(let reason): throw AgentError("\(address): \(reason)")
                 case .welcome, .done, .askLeader, .baseline, .checks, .accounts, .session, .recovery, .orphans,
-                    .formation, .addresses:
+                    .formation, .addresses, .summary:
                     throw AgentError("\(address) sent an unexpected answer")
                 }
             } catch let error as PeerNetworkError {

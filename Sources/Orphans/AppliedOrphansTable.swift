@@ -55,6 +55,7 @@ extension DecodedBinlogTransaction {
         guard problem == nil, changes.isEmpty, statements.count == 1 else { return false }
         let plain = statements[0].filter { $0 != "`" }
         return statements[0] == AppliedOrphansTable.schemaDefinition
+            || plain.hasPrefix("CREATE OR REPLACE TABLE mysql.wolfscale_")
             || ["mysql.wolfscale_", "wolfscale."].contains { plain.hasPrefix("CREATE TABLE IF NOT EXISTS \($0)") }
     }
 

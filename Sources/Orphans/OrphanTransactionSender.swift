@@ -128,7 +128,7 @@ package struct OrphanTransactionSender {
         case .refused(let reason) where reason.contains("does not know the request"): return nil
         case .refused(let reason), .tryLater(let reason): throw AgentError("\(leader) answers: \(reason)")
         case .welcome, .done, .askLeader, .certificate, .baseline, .checks, .accounts, .session, .recovery, .formation,
-            .addresses:
+            .addresses, .summary:
             throw AgentError("\(leader) sent an unexpected answer")
         }
     }

@@ -228,8 +228,10 @@ package protocol ServerRepairOperations: AnyObject, Sendable {
 @NodeLoop
 package protocol SiteRepairOperations: AnyObject, Sendable {
     func retryBridge(acceptingOrphans: Bool) async throws(AdministrationError) -> BridgeRetryResult
-    func reloadSite(_ request: DryRunRequest) async throws(AdministrationError) -> SiteDataReloadStatus
+    func reloadSite(_ request: SiteReloadRequest) async throws(AdministrationError) -> SiteDataReloadStatus
     var reloadStatus: SiteDataReloadStatus { get }
+    func adoptSite(_ request: SiteAdoptionRequest) async throws(AdministrationError) -> SiteAdoptionStatus
+    var adoptionStatus: SiteAdoptionStatus { get }
     /// The transaction at which the applier has stopped; otherwise nil.
     func conflict() async throws -> BridgeApplyConflict?
 

@@ -155,8 +155,11 @@ public enum AdminAPIOperation: Sendable {
     /// Resumes this node's bridge site after an administrator fixed the cause of a stop.
     case retryBridge(BridgeRetryRequest)
     /// Starts replacing the data of this node's bridge site with the other site's.
-    case reloadSite(DryRunRequest)
+    case reloadSite(SiteReloadRequest)
     case showSiteReload
+    /// Starts taking over from native replication at this node's bridge site.
+    case adoptSite(SiteAdoptionRequest)
+    case showSiteAdoption
     /// Returns the conflicting row that stopped the applier of this node's site.
     case showBridgeConflict
     /// Lists this node's exports of orphaned transactions, oldest first.

@@ -265,6 +265,13 @@ extension OpenAPIOperation {
             body: "BridgeRetry", needsBody: false, response: "BridgeRetryResult",
             errorCodes: [409, 413, 415, 503]),
         OpenAPIOperation(
+            method: "GET", path: "/bridge/adopt", access: .status,
+            summary: "The progress of this bridge site's adoption", response: "SiteAdoption", errorCodes: [409, 503]),
+        OpenAPIOperation(
+            method: "POST", path: "/bridge/adopt", access: .administer,
+            summary: "Take over from native replication at this node's bridge site",
+            body: "SiteAdoptionRequest", needsBody: false, response: "SiteAdoption", errorCodes: [409, 413, 415, 503]),
+        OpenAPIOperation(
             method: "GET", path: "/bridge/reload", access: .status,
             summary: "The progress of this bridge site's reload", response: "SiteReload",
             errorCodes: [409, 503]),

@@ -36,6 +36,7 @@ struct AdministrationRoutes {
         router.post("/certificate/renew", use: handler { .renewCertificate($0) })
         router.post("/backup", use: handler(for: .backUp))
         router.get("/bridge/conflict", use: handler(for: .showBridgeConflict))
+        router.post("/bridge/adopt", use: handler { .adoptSite($0) })
         router.post("/bridge/reload", use: handler { .reloadSite($0) })
         router.post("/bridge/retry", use: handler { .retryBridge($0) })
         addOrphans(to: router)
@@ -43,6 +44,7 @@ struct AdministrationRoutes {
 
     /// Registers the routes that only report a job's progress, and so need no admin role.
     func addStatus(to router: RouterGroup<APIRequestContext>) {
+        router.get("/bridge/adopt", use: handler(for: .showSiteAdoption))
         router.get("/bridge/reload", use: handler(for: .showSiteReload))
         router.get("/cluster/import", use: handler(for: .importData(ImportRequest(.status))))
     }

@@ -209,7 +209,7 @@ extension Node {
         case .accounts(let rows): return rows
         case .refused(let reason), .tryLater(let reason): throw AgentError(reason)
         case .welcome, .done, .askLeader, .certificate, .baseline, .checks, .session, .recovery, .orphans, .formation,
-            .addresses:
+            .addresses, .summary:
             throw AgentError("the leader has changed")
         }
     }

@@ -132,6 +132,7 @@ struct RaftLogInitializer: Sendable {
         // With an empty log, a new member's empty database could later replace the existing data.
         if hasDatabase { throw Self.databaseWithoutLog(directory) }
         if configuration.replication.mode == .async { try GaleraRestoreTarget.requireNoPartialData(configuration) }
+        try configuration.requirePreparedGaleraCluster()
         let held = try await attached?.heldTransactions()
         if let held {
             logger.notice(
@@ -146,12 +147,14 @@ struct RaftLogInitializer: Sendable {
 
     private func join(_ addresses: [String], _ log: LogIncarnationID) async throws -> PreparedLog {
         let isNew = configuration.node.role.hasDatabase && configuration.database.managed && !hasDatabase
-        let applicant = PeerRequest.JoinRequest(
+        let summary = try await BlockingThread.run("survey") { try configuration.summarizeGaleraCluster() }
+        var applicant = PeerRequest.JoinRequest(
             id: configuration.node.id, role: configuration.node.role, site: configuration.node.site,
             address: configuration.advertisedAddress(port: network.localPort), api: configuration.advertisedAPI,
             clusterName: configuration.cluster.name ?? "",
             galera: try await GaleraClusterIdentity.identify(configuration),
             log: log)
+        applicant.summary = summary
         let welcome = try await PeerRequestClient(network: network, logger: logger).join(
             applicant, through: addresses, clock: clock)
         let identity = MemberIdentity(

@@ -56,6 +56,8 @@ struct AdminAPIHandler: ClusterAdministration {
         case .retryBridge(let request):
             return try await site().retryBridge(acceptingOrphans: request.acceptOrphans == true)
         case .reloadSite(let request): return try await site().reloadSite(request)
+        case .adoptSite(let request): return try await site().adoptSite(request)
+        case .showSiteAdoption: return try site().adoptionStatus
         case .showSiteReload: return try site().reloadStatus
         case .showBridgeConflict: return try await bridgeConflict()
         case .listOrphanExports: return try await node.orphanService.list()
@@ -81,7 +83,7 @@ struct AdminAPIHandler: ClusterAdministration {
         case .refused(let reason): throw .refused(reason: reason)
         case .tryLater(let reason): throw .unavailable(reason: reason, retryAfterSeconds: 1)
         case .askLeader, .done, .certificate, .baseline, .checks, .accounts, .session, .recovery, .orphans, .formation,
-            .addresses:
+            .addresses, .summary:
             throw .unavailable(reason: "leadership changed meanwhile", retryAfterSeconds: 1)
         }
     }

@@ -246,7 +246,7 @@ extension Node {
     private func answerAdmitted(_ request: PeerRequest, from hello: PeerHello) async -> PeerAnswer {
         switch request {
         case .join, .readdress, .enrol, .formation: break
-        case .rebuild, .baseline, .checks, .accounts, .session, .site, .renew, .recover, .orphans, .locate:
+        case .rebuild, .baseline, .checks, .accounts, .session, .site, .renew, .recover, .orphans, .locate, .setup:
             if let objection = peerNetwork(network, authorize: hello) { return .refused(reason: objection) }
         }
         return await answer(request)
@@ -285,7 +285,7 @@ extension Node {
             }
         case .orphans(let id, let request): return await orphanService.answer(request, from: id)
         case .session(_, let question): return .session(await proxy?.find(question))
-        case .site: return await backend.answer(request) ?? .refused(reason: "there is no Galera cluster here")
+        case .site, .setup: return await backend.answer(request) ?? .refused(reason: "there is no Galera cluster here")
         }
     }
 }
@@ -299,7 +299,7 @@ extension PeerRequest {
             case .readdress(let member): member.id
             case .rebuild(let id, _), .baseline(let id, _), .checks(let id, _, _), .accounts(let id, _),
                 .session(let id, _), .site(let id, _), .renew(let id, _, _), .recover(let id, _), .orphans(let id, _),
-                .formation(let id), .locate(let id, _):
+                .formation(let id), .locate(let id, _), .setup(let id, _):
                 id
             case .enrol: ""
             }

@@ -1,15 +1,18 @@
 import APIModel
 import ArgumentParser
-import ClusterCore
-import Config
 import Foundation
-import Galera
 import Platform
 
 struct BridgeCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "bridge", abstract: "Administer this site of a bridge between Galera clusters.",
-        subcommands: [Prepare.self, Reload.self, Retry.self, Conflict.self])
+        subcommands: [
+            BridgeCheckCommand.self, BridgePrepareCommand.self, BridgeAdoptCommand.self, Reload.self, Retry.self,
+            Conflict.self,
+        ])
+
+    /// The limit for a request that surveys both sites.
+    static let surveyTimeout: Duration = .seconds(250)
 
     struct Conflict: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
@@ -46,76 +49,6 @@ struct BridgeCommand: AsyncParsableCommand {
         }
     }
 
-    struct Prepare: ParsableCommand {
-        static let configuration = CommandConfiguration(
-            commandName: "prepare", abstract: "Make a running Galera cluster ready for a bridge.",
-            discussion: """
-                Creates the agent's account on all nodes, and sets what can be set while they run. Prints an option file for them. Can be \
-                repeated.
-                """)
-
-        @OptionGroup var options: ConfigFileOption
-        @Option(help: "1 at one site, 2 at the other: the GTID domain of the cluster, if it has none yet.")
-        var number: UInt32 = 1
-        @Option(help: "An administrator's account on the Galera nodes.") var admin = "root"
-        @Option(help: "A file with that account's password; asked for if not given.") var adminPasswordFile: String?
-        @Option(help: "A host pattern for the agent's account, such as 10.%; repeatable. By default, this host only.")
-        var accountHost: [String] = []
-        @Option(help: "Write the option file here instead of printing it.") var output: String?
-
-        func validate() throws {
-            guard (1...1_000).contains(number) else { throw ValidationError("--number must be from 1 to 1000") }
-        }
-
-        func run() throws {
-            let configuration = try options.load()
-            guard !configuration.galera.endpoints.isEmpty else {
-                throw CLIError(
-                    "\(configuration.file ?? "the configuration") has no [[galera.endpoint]], so this node bridges no Galera cluster; list the nodes of this site"
-                )
-            }
-            try makePassword(configuration)
-            let administrator = try SQLLogin(user: admin, password: adminPassword(), encryptedAs: configuration)
-            var preparation = GaleraSitePreparation(
-                configuration: configuration, administrator: administrator, number: number, say: printError)
-            preparation.accountHosts = accountHost
-            let outcome = try preparation.run()
-            if let output {
-                try DurableFile.write(outcome.optionFile, to: output, mode: 0o644)
-                printError("wrote \(output)")
-            } else {
-                print(outcome.optionFile, terminator: "")
-            }
-            if outcome.restarts.isEmpty {
-                printError("the cluster is ready. Copy the option file to all nodes, for their next restart")
-            } else {
-                printError(
-                    "copy the option file to all nodes, and restart these, one after the other: "
-                        + outcome.restarts.joined(separator: ", ")
-                        + ". Then run this command again, and copy the file once more")
-            }
-        }
-
-        private func adminPassword() throws -> String {
-            if let path = adminPasswordFile {
-                return try String(contentsOfFile: path, encoding: .utf8).trimmingCharacters(in: .newlines)
-            }
-            guard isatty(STDIN_FILENO) == 1 else { return readLine() ?? "" }
-            return getpass("Password of \(admin) on the Galera nodes: ").map { String(cString: $0) } ?? ""
-        }
-
-        /// Generates a random password for the agent's account, if its password file does not exist.
-        private func makePassword(_ configuration: Configuration) throws {
-            guard let path = configuration.database.passwordFile, !FileManager.default.fileExists(atPath: path) else {
-                return
-            }
-            let password = (0..<24).map { _ in UInt8.random(in: 0...255) }.hex
-            try DurableFile.write(password + "\n", to: path, mode: 0o600, replacing: false)
-            DurableFile.giveToOwnerOfFolder(path)
-            printError("wrote \(path), the password of the agent's account")
-        }
-    }
-
     struct Reload: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "reload", abstract: "Replace this site's data by a copy of the other site's.",
@@ -125,19 +58,28 @@ struct BridgeCommand: AsyncParsableCommand {
                 """)
 
         @OptionGroup var options: ConfigFileOption
-        @Flag(help: "Only check whether the reload is possible.") var dryRun = false
+        @Option(
+            help: ArgumentHelp(
+                "This agent's name. Needed to replace data by an empty primary site's.", valueName: "node.id"))
+        var replace: String?
+        @Flag(help: "Only check whether the reload is possible, and show what it would replace.") var dryRun = false
         @Flag(help: "Do not wait until the copy is complete.") var noWait = false
         @Flag(help: "Do not ask for confirmation.") var yes = false
         @Flag(help: "Print the result as JSON, and nothing else.") var json = false
 
         func run() async throws {
             let api = try LocalAgentClient(options.load())
-            try await api.send(.post, "/bridge/reload", body: DryRunRequest(dryRun: true))
-            if dryRun { return print("this site can be loaded") }
+            let check: SiteDataReloadStatus = try await api.call(
+                .post, "/bridge/reload", body: SiteReloadRequest(dryRun: true, replace: replace), timeout: surveyTimeout
+            )
+            let preview = check.preview?.text ?? ""
+            if dryRun { return json ? try check.printAsJSON() : print(preview + "this site can be loaded") }
             if !yes {
-                try ConfirmationPrompt.ask("All databases of this site will be replaced by those of the other site.")
+                try ConfirmationPrompt.ask(
+                    preview + "All databases of this site will be replaced by those of the other site.")
             }
-            let body = try await api.send(.post, "/bridge/reload")
+            let body = try await api.send(
+                .post, "/bridge/reload", body: SiteReloadRequest(replace: replace), timeout: surveyTimeout)
             if noWait { return json ? body.printAsIs() : print("the copy has begun; see `wolfscale status`") }
             try await follow(api)
         }
@@ -161,5 +103,20 @@ struct BridgeCommand: AsyncParsableCommand {
                 try await Task.sleep(for: .seconds(1))
             }
         }
+    }
+}
+
+extension SiteReloadPreview {
+    fileprivate var text: String {
+        "to be dropped at this site:     \(replaced.text)\nto be loaded from the primary:  \(source.text)\n"
+            + replicas.map { "the replica \($0) of this site will drop and load the same\n" }.joined()
+    }
+}
+
+extension SiteReloadPreview.Contents {
+    var text: String {
+        guard tables > 0 else { return "no tables" }
+        return
+            "\(tables) \(tables == 1 ? "table" : "tables") in \(databases.joined(separator: ", ")), about \(PeerLinkStatusFormatter.size(bytes))"
     }
 }

@@ -103,6 +103,11 @@ enum DurationArgument {
 enum PeerAddressArgument {
     /// Whether `text` is `host:port` with a non-zero port.
     static func isValid(_ text: String) -> Bool { PeerAddress(text).map { $0.port != 0 } ?? false }
+
+    /// Parses the address of a MariaDB server, whose port is optional.
+    static func mariaDB(_ text: String) -> PeerAddress? {
+        [text, text + ":3306"].first(where: isValid).flatMap { PeerAddress($0) }
+    }
 }
 
 /// A path or bucket argument that must not be empty. An unset shell variable would otherwise select the wrong location.

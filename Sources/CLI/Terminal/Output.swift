@@ -14,6 +14,20 @@ enum ConfirmationPrompt {
     }
 }
 
+enum PasswordPrompt {
+    /// Reads a password from `file`, from standard input, or at the terminal.
+    static func read(of account: String, file: String?) throws(CLIError) -> String {
+        if let file {
+            guard let text = try? String(contentsOfFile: file, encoding: .utf8) else {
+                throw CLIError("cannot read the password of \(account) from \(file)")
+            }
+            return text.trimmingCharacters(in: .newlines)
+        }
+        guard isatty(STDIN_FILENO) == 1 else { return readLine() ?? "" }
+        return getpass("Password of \(account): ").map { String(cString: $0) } ?? ""
+    }
+}
+
 /// Prints the progress of a polled operation, skipping a line that repeats the previous one.
 struct ProgressPrinter {
     let isQuiet: Bool

@@ -89,6 +89,9 @@ public struct GaleraClusterIdentity: Sendable, Hashable, Codable {
     /// The GTID state of orphan transactions that an administrator has accepted. Only this cluster has them, and they
     /// are never replicated.
     public var accepted: String?
+    /// Set for a cluster that joined with data or replica channels, until it is adopted or reloaded. Meanwhile its agent
+    /// neither fences it nor applies anything there.
+    public var awaitsAdoption: Bool?
 
     public init(stateID: String, domain: UInt32, baseline: String, accepted: String? = nil) {
         self.stateID = stateID

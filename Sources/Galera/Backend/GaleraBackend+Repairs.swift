@@ -67,13 +67,30 @@ extension GaleraBackend: SiteRepairOperations {
         + "To export them and load the other site's data, run `wolfscale bridge reload`; if this site leads, first run "
         + "`wolfscale switchover --force` at the other one. To export them and keep them at this site only, add --accept-orphans"
 
-    package func reloadSite(_ request: DryRunRequest) async throws(AdministrationError) -> SiteDataReloadStatus {
+    package func reloadSite(_ request: SiteReloadRequest) async throws(AdministrationError) -> SiteDataReloadStatus {
         await cluster.awaitFirstReports()
         if reload.status.state == .running { return reload.status }
         if let obstacle = reload.obstacle { throw .refused(reason: obstacle) }
-        if request.dryRun == true { return reload.status }
-        reload.begin()
+        if let name = request.replace, name != identity.nodeID {
+            throw .refused(reason: "this is the site of \(identity.nodeID), not of \(name); nothing was changed")
+        }
+        let (isDryRun, mayErase) = (request.dryRun == true, request.replace != nil)
+        var status = reload.status
+        do {
+            try await clock.wait(upTo: Self.leaderTimeout) { site.endpoints.allSatisfy(\.isReachable) }
+            status.preview = try await SiteReloadClearance(for: site, mayErase: mayErase, withSizes: isDryRun).preview
+        } catch { throw .refused(reason: "\(error)") }
+        if adoption.isRunning { throw .refused(reason: "this site is being adopted; see `wolfscale status`") }
+        if isDryRun { return status }
+        if reload.status.state != .running { reload.begin(mayErase: mayErase) }
         return reload.status
+    }
+
+    package var adoptionStatus: SiteAdoptionStatus { adoption.status }
+
+    package func adoptSite(_ request: SiteAdoptionRequest) async throws(AdministrationError) -> SiteAdoptionStatus {
+        await cluster.awaitFirstReports()
+        do { return try await adoption.begin(request) } catch { throw .refused(reason: "\(error)") }
     }
 
     /// Resumes the capture at the current position if no node has the binlogs that continue the log. The gap is in the

@@ -21,6 +21,8 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
     let verification: CrossSiteDataCheck
     /// Loads the other site's data.
     let reload: SiteDataReload
+    let adoption: SiteAdoption
+    private lazy var setup: SiteSetupResponder = SiteSetupResponder(verification: verification)
     private lazy var backups: SiteBackupSource = SiteBackupSource(bridge)
     /// Sends this site's data to a site that reloads.
     private lazy var copies = SiteCopyServer(bridge) { [weak self] in try await self?.skipLostBinlogs() }
@@ -34,6 +36,7 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
         bridge = try BridgeActionExecutor(leadership, relayServer: relayServer)
         verification = CrossSiteDataCheck(bridge)
         reload = SiteDataReload(bridge)
+        adoption = SiteAdoption(reload)
         cluster.subscribe { [weak self] in self?.handle($0) }
     }
 
@@ -50,7 +53,8 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
     package func reconcile() {
         bridge.reconcile()
         verification.reconcile()
-        reload.runIfNeeded()
+        adoption.runIfNeeded()
+        if !adoption.isRunning { reload.runIfNeeded() }
         bridge.switchover.returnLentVote()
         // No other site needs the lost transactions, and the next base backup has them.
         if cluster.isOnlyDatabase, site.chosen?.candidate(for: bridge.neededBinlogs).missing != nil {
@@ -92,6 +96,7 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
 
     package func prepareToAdmit(_ applicant: PeerRequest.JoinRequest) async -> PeerAnswer? {
         if let reason = leaseObstacle(toRemoving: applicant.id) { return .tryLater(reason: reason) }
+        if let objection = await setup.objection(to: applicant) { return objection }
         return await bridge.replacement.prepareToAdmit(applicant)
     }
 
@@ -113,6 +118,9 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
         bridge.switchover.handle(event)
         guard case .report(let peer) = event, let report = cluster.reports[peer]?.content else { return }
         bridge.monitor.readReports()
+        if let topology = report.topology, let member = cluster.knownMembership[peer] {
+            site.rememberTopology(topology, of: member.id)
+        }
         guard peer == cluster.leader else { return }
         bridge.channel.primarySiteCommitted(through: report.applied)
         verification.adopt(report.verification)
@@ -122,6 +130,7 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
     package func fill(_ report: inout PeerStatusReport) {
         report.sql = writableNode?.description
         report.site = siteStatus
+        report.topology = site.topology
         report.captureWatermark = bridge.capture.watermark
         report.replicated =
             GTIDPosition(site.endpoints.flatMap { $0.observation?.slavePosition.gtids ?? [] }).description
@@ -130,6 +139,7 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
     }
 
     package func answer(_ request: PeerRequest) async -> PeerAnswer? {
+        if case .setup(_, let request) = request { return await setup.answer(request) }
         guard case .site(let id, let request) = request else { return nil }
         if case .repair = request, id != cluster.leaderMember?.id {
             return .refused(reason: "only the primary site can repair tables")
@@ -218,7 +228,9 @@ extension GaleraBackend {
     }
 
     package var warnings: [String] {
-        let nodes = site.unreachableMembers + bridge.monitor.fencingWarnings + bridge.monitor.errantWarnings
+        let nodes =
+            site.unreachableMembers + bridge.monitor.fencingWarnings + bridge.monitor.errantWarnings
+            + bridge.monitor.topologyWarnings
         let settings = bridge.events.warnings + site.settingFindings.map(\.message)
         return nodes + settings
             + [reload.warning, bridge.replacement.warning ?? bridge.switchover.voteWarning].compactMap { $0 }
@@ -230,7 +242,8 @@ extension GaleraBackend {
         if reload.status.state == .running {
             return MemberProblem(reason: problem.reason, action: "loading the other site's data")
         }
-        return MemberProblem(reason: problem.reason, action: problem.action, advice: problem.advice)
+        if let reason = reload.automaticLoadObstacle, !adoption.isRunning { return MemberProblem(reason: reason) }
+        return adoption.problem ?? MemberProblem(reason: problem.reason, action: problem.action, advice: problem.advice)
     }
 
     package var details: BackendSpecificStatus {

@@ -6,6 +6,7 @@ import NIOCore
 import NIOPosix
 import Orphans
 import Platform
+import Probes
 import Reconciler
 import ReplicatedLog
 import Replication
@@ -27,6 +28,7 @@ extension SiteOrphanExporter {
             try Self.load(folder, only: digests, domain: own)
         }
         if let obstacle { return obstacle }
+        if !transactions.isEmpty { try requireNoChannelToOtherSites() }
         // The site must still be diverged: after a concurrent reload, the undo would change the primary's rows.
         let endpoint = try divergedEndpoint()
         let runner = SQLRunner(endpoint.login, deadline: .seconds(3_600), name: "orphans")
@@ -34,6 +36,15 @@ extension SiteOrphanExporter {
         return try await runner.run { session throws(SQLError) in
             try OrphanTransactionUndo.undo(transactions, isDryRun: isDryRun, session)
         }
+    }
+
+    /// A native channel would repeat the undo at the other site. (I22)
+    private func requireNoChannelToOtherSites() throws(AdministrationError) {
+        guard let own = site.topology,
+            let channel = site.otherTopologies.flatMap({ $0.channels(from: own, by: [.direct, .relayed]) }).first
+        else { return }
+        throw .refused(
+            reason: "\(channel) would repeat this change at the other site. First, \(channel.advice(toIgnore: own))")
     }
 
     private nonisolated static func load(

@@ -140,6 +140,7 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
         // A notice that repeats with every retry is logged once.
         guard note != lastNotice else { return }
         lastNotice = note
+        if note.kind == .needsCopy, site.awaitsAdoption { return logger.notice("\(note.reason)") }
         switch note.kind {
         case .diverged, .needsCopy, .applierStopped: logger.critical("\(note.text)")
         case .captureLost, .channelLost, .drainFailed, .fenced, .noEndpoint:

@@ -134,17 +134,30 @@ final class SiteMonitor: GaleraSiteComponent {
     /// The last transaction of this cluster that some node has in its binary log.
     private var written: GTIDPosition {
         guard let domain = site.ownDomain else { return GTIDPosition() }
-        return GTIDPosition(site.endpoints.filter(\.isReachable).compactMap { $0.observation?.binlogPosition[domain] })
+        return GTIDPosition(
+            site.managedNodes.filter(\.isReachable).compactMap { $0.observation?.binlogPosition[domain] })
     }
 
     // MARK: Warnings
 
     /// Warns of GTID domains that only some nodes have. A domain that predates Galera is on all nodes, and is ignored.
     var errantWarnings: [String] {
-        let nodes = site.endpoints.filter(\.isReachable).compactMap { endpoint in
+        let nodes = site.managedNodes.filter(\.isReachable).compactMap { endpoint in
             endpoint.observation.map { (name: endpoint.name, held: $0.binlogState.position) }
         }
         return NodeLocalWriteDetector.warnings(nodes, clusters: site.domains, otherSite: otherSites.flatMap(\.held))
+    }
+
+    /// Warns of native channels between the sites, and of endpoints that now belong to another cluster.
+    var topologyWarnings: [String] {
+        let foreign = site.endpoints.filter { $0.origin == .configured && $0.observation.map(site.isForeign) == true }
+        let channels = site.state.isRunning ? site.channelsFromOtherSites : []
+        return foreign.map {
+            "\($0.name) belongs to another Galera cluster, so the agent leaves it alone; remove it from [[galera.endpoint]]"
+        }
+            + channels.map {
+                "\($0) connects the sites beside the bridge; `wolfscale bridge adopt` at the standby site removes it"
+            }
     }
 
     /// Warns of nodes that could take writes when they must not.
@@ -155,7 +168,7 @@ final class SiteMonitor: GaleraSiteComponent {
             }
             return "cannot renew the lease of \(endpoint.name): \(failure)"
         }
-        let writable = site.endpoints.map(\.name).filter(site.memory.startedWritable.contains)
+        let writable = site.managedNodes.map(\.name).filter(site.memory.startedWritable.contains)
         if !writable.isEmpty, !cluster.isOnlyDatabase {
             warnings.append(GaleraSettingChecks.startsWritable(writable.joined(separator: ", ")))
         }

@@ -1,3 +1,4 @@
+import ClusterCore
 import Config
 import DataTransfer
 import Logging
@@ -59,6 +60,7 @@ final class SiteCopyServer: UsesBridgeActionExecutor {
         guard request.offset == 0 else {
             throw ServerControlError.wrongState("the agent was restarted during the copy, which begins again")
         }
+        try await requireNoWayBack(from: id)
         try await prepare()
         let endpoint = try await leastBusyNode()
         // The receiver may have reconnected and repeated its request meanwhile. Two snapshots must never share an ID.
@@ -84,6 +86,17 @@ final class SiteCopyServer: UsesBridgeActionExecutor {
         return spool
     }
 
+    /// The receiver drops its databases when the copy begins. So none is sent while that could reach this site. (I22)
+    private func requireNoWayBack(from id: String) async throws {
+        guard let domain = cluster.membership[id: id]?.galera?.domain else {
+            throw ServerControlError.wrongState("\(id) serves no Galera cluster")
+        }
+        // An agent of an earlier release reports no topology.
+        let target = site.memory.otherSites?[id] ?? SiteTopology(domain: domain, nodes: [])
+        if let reason = SiteSafetyRules.obstacle(toWritingAt: target, protecting: try await site.summary().topology) {
+            throw ServerControlError.wrongState(reason)
+        }
+    }
 }
 
 extension UsesBridgeActionExecutor {

@@ -49,13 +49,7 @@ final class SiteDataReload: UsesBridgeActionExecutor {
 
     var status: SiteDataReloadStatus {
         var report = SiteDataReloadStatus()
-        switch job.state {
-        case .idle: report.state = .none
-        // Only a shutdown cancels a reload, and the next agent resumes it.
-        case .running, .cancelled: report.state = .running
-        case .finished: report.state = .finished
-        case .failed: report.state = .failed
-        }
+        report.state = .init(job.state)
         (report.step, report.failure, report.orphans) = (job.step, job.failure, exportDirectory)
         guard let progress = writer?.progress else { return report }
         (report.copiedBytes, report.receivedBytes) = (progress.writtenBytes, progress.receivedBytes)
@@ -93,8 +87,16 @@ final class SiteDataReload: UsesBridgeActionExecutor {
             startCheck.postpone(by: timeouts.startCheck)
             let isUnfinished = try await IncompleteReloadMarker.isUnfinished(at: endpoint)
             let mayBegin = isUnfinished ? true : try await Self.isEmpty(endpoint)
-            if mayBegin, !job.isRunning { begin() }
+            guard mayBegin else { return }
+            _ = try await SiteReloadClearance(for: site, mayErase: isUnfinished)
+            if !job.isRunning, case .needsCopy = site.state { begin(mayErase: isUnfinished) }
         }
+    }
+
+    /// Why an empty site is not being loaded; nil if nothing prevents that.
+    var automaticLoadObstacle: String? {
+        guard case .needsCopy = site.state, site.chosen != nil, obstacle == nil else { return nil }
+        return startCheck.failure.map { "this site cannot be loaded yet: \($0)" }
     }
 
     /// Why this site cannot be loaded now; nil when it can.
@@ -113,10 +115,13 @@ final class SiteDataReload: UsesBridgeActionExecutor {
         return nil
     }
 
-    func begin() {
+    /// - Parameter mayErase: Whether this site's data may be replaced although the primary site has none.
+    func begin(mayErase: Bool) {
         (writer, exportDirectory, job.step) = (nil, nil, "beginning")
         job.reset()
-        job.start(attemptsMax: Self.attemptsMax, load) { [self] error in
+        job.start(attemptsMax: Self.attemptsMax) { [self] in
+            try await load(mayErase: mayErase)
+        } onFailure: { [self] error in
             let attempt = job.consecutiveFailures
             logger.error("the other site's data could not be loaded: \(error)", metadata: ["attempt": "\(attempt)"])
             history.record("site.reload", "failed: \(error)")
@@ -125,7 +130,7 @@ final class SiteDataReload: UsesBridgeActionExecutor {
 
     // MARK: The steps of a reload
 
-    private func load() async throws {
+    private func load(mayErase: Bool) async throws {
         guard let other = cluster.sourceSite, obstacle == nil else {
             throw AgentError(obstacle ?? "there is no other site")
         }
@@ -135,8 +140,12 @@ final class SiteDataReload: UsesBridgeActionExecutor {
         job.step = "fencing this site"
         site.reconciler.handle(.reload(reason: "the data of \(other.id)'s site is being loaded"))
         let target = try await awaitCluster()
+        let clearance = try await SiteReloadClearance(for: site, mayErase: mayErase)
         try await target.fence()
         job.step = "looking for writes that only this site has"
+        if site.awaitsAdoption, let galera = site.galeraIdentity {
+            try await setGalera(galera.accepting(receivedBy: clearance.source), waits: true)
+        }
         if let orphans = try await exportOrphans(of: target, unless: exported) { exportDirectory = orphans.directory }
         // A node that has just started does not know the leader yet.
         try await clock.wait(upTo: timeouts.leader, pollingEvery: timeouts.poll) { cluster.leaderMember != nil }
@@ -146,7 +155,7 @@ final class SiteDataReload: UsesBridgeActionExecutor {
             try bridge.exporter.exportDivergedLog(unlessIn: held)
         }
         if cluster.isLeftBehind || cluster.divergedAt != nil { try await consensus.restartLog() }
-        try await target.begin(above: lastOwnSequence(target))
+        try await advanceSequences(of: target, clearance)
         try await setGalera(target.identity(accepting: nil), waits: true)
         let position = try await fetch(from: other, into: target)
         job.step = "waiting for the log"
@@ -174,9 +183,15 @@ final class SiteDataReload: UsesBridgeActionExecutor {
         }
     }
 
-    /// The log's last sequence number in this cluster's GTID domain. New transactions must come after it.
-    private func lastOwnSequence(_ target: SiteDataReloadTarget) async throws -> UInt64 {
-        try await site.position(through: cluster.last)[target.domain]?.sequence ?? 0
+    /// Marks the reload as begun, and moves each site's GTIDs past those that the other site has in its domain. They may
+    /// be from an unrelated history, and new transactions with lower numbers would be skipped as known.
+    private func advanceSequences(of target: SiteDataReloadTarget, _ clearance: SiteReloadClearance) async throws {
+        var known = clearance.source.position
+        if let held = clearance.target.position[clearance.source.topology.domain], !known.covers(held) {
+            try await site.askPrimary(.mark(above: held.sequence))
+        }
+        known.advance(to: try await site.position(through: cluster.last))
+        try await target.begin(above: known[target.domain]?.sequence ?? 0)
     }
 
     /// Waits for the automatic export of a diverged site's orphans; nil if the site has not diverged.
@@ -338,11 +353,20 @@ final class SiteDataReload: UsesBridgeActionExecutor {
     }
 
     private static func isEmpty(_ endpoint: MonitoredGaleraNode) async throws(SQLError) -> Bool {
-        try await endpoint.control.query(
-            """
-            SELECT COUNT(*) FROM information_schema.TABLES WHERE TABLE_SCHEMA NOT IN \
-            ('mysql', 'sys', 'information_schema', 'performance_schema')
-            """
-        ).scalar == "0"
+        try await endpoint.control.run { session throws(SQLError) in
+            try SiteContents.read(session, withSizes: false).isEmpty
+        }
+    }
+}
+
+extension SiteDataReloadStatus.State {
+    init(_ state: Job.State) {
+        switch state {
+        case .idle: self = .none
+        // Only a shutdown cancels these jobs.
+        case .running, .cancelled: self = .running
+        case .finished: self = .finished
+        case .failed: self = .failed
+        }
     }
 }

@@ -28,7 +28,9 @@ struct SiteDataReloadTarget {
         for endpoint in bridge.site.endpoints {
             do {
                 let observation = try await endpoint.observe(inSync: false)
-                if GaleraNodeAssessment(observation, expected: nil).verdict != .nonPrimary {
+                if GaleraNodeAssessment(observation, expected: nil).verdict != .nonPrimary,
+                    !bridge.site.isForeign(observation)
+                {
                     seen.append((endpoint, observation))
                 }
             } catch {
@@ -39,7 +41,9 @@ struct SiteDataReloadTarget {
             GaleraNodeAssessment($0.observation, expected: nil).verdict.isSynced
         }
         guard let best = usable.max(by: { $0.endpoint.weight < $1.endpoint.weight }) else {
-            throw ServerControlError.wrongState("no Galera node of this site is healthy")
+            throw ServerControlError.wrongState(
+                "no Galera node of this site is healthy and has wsrep_gtid_domain_id \(try bridge.site.requireDomain())"
+            )
         }
         let members = seen.filter { $0.observation.stateID == best.observation.stateID }
         guard members.count == seen.count else {

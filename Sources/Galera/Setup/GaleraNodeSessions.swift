@@ -39,15 +39,7 @@ struct GaleraNodeSessions {
         var session: SQLSession
         /// `wsrep_gcomm_uuid`; empty on a server without Galera.
         var id: String
-        /// The values of ``RequiredGaleraSetting/variables``; empty until ``readingSettings()``.
-        var settings: [String: String] = [:]
         var name: String { address.description }
-
-        func readingSettings() throws(SQLError) -> ConnectedNode {
-            var node = self
-            node.settings = try DatabaseProbe.variables(session, RequiredGaleraSetting.variables)
-            return node
-        }
     }
 
     private(set) var nodes: [ConnectedNode] = []

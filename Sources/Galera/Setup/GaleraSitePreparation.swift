@@ -1,26 +1,31 @@
 import ClusterCore
 import Config
-import Foundation
 import MariaDBClient
 import Platform
+import Probes
 
-/// Prepares a running Galera cluster for a bridge, as far as that needs no restart. It is safe to repeat.
-///
-/// The agent's account is created on each node separately and is not logged, so that it never reaches the other site.
+/// Runs `wolfscale bridge prepare`: carries out a ``PreparationPlan``, and creates the agent's account. It is safe to
+/// repeat, and records how to undo each change before it makes any.
 package struct GaleraSitePreparation {
     private let configuration: Configuration
     private let administrator: SQLLogin
-    /// The site's unique number, which becomes its GTID domain unless it has one.
-    private let number: UInt32
     private let say: (String) -> Void
+    /// The site's unique number, which becomes its GTID domain unless it has one.
+    package var number: UInt32?
+    /// Whether ``number`` also replaces a GTID domain that the cluster has.
+    package var renumbers: Bool = false
     /// The host patterns of the agent's account; empty for the addresses of this host.
     package var accountHosts: [String] = []
+    /// The features whose privileges the agent's account gets; empty if the administrator named none.
+    package var features: [BridgeFeature] = []
+    package var isDryRun: Bool = false
 
-    package init(configuration: Configuration, administrator: SQLLogin, number: UInt32, say: @escaping (String) -> Void)
-    {
+    /// How often the nodes' GTID counters are compared. Under load, commits arrive between the readings.
+    private static let counterReadingsMax: Int = 50
+
+    package init(configuration: Configuration, administrator: SQLLogin, say: @escaping (String) -> Void) {
         self.configuration = configuration
         self.administrator = administrator
-        self.number = number
         self.say = say
     }
 
@@ -31,39 +36,52 @@ package struct GaleraSitePreparation {
         package var restarts: [String]
     }
 
-    private typealias ConnectedNode = GaleraNodeSessions.ConnectedNode
-
     package func run() throws -> RemainingSetup {
         let agent = try SQLLogin(agentOf: configuration)
-        guard let password = agent.password, !password.isEmpty else {
-            throw CLIError("database.password_file is not set; the agent's account needs a password")
-        }
-        let nodes = try connect()
-        defer { for node in nodes { node.session.close() } }
-        try checkCluster(nodes)
-        let domain = try domain(nodes)
-        try refuseFilters(nodes)
-        let serverID = serverID(nodes, domain)
-        let hosts = accountHosts.isEmpty ? try agentHosts(nodes) : accountHosts
-        for (index, node) in nodes.enumerated() {
-            try makeAccount(agent.user, password, hosts: hosts, node)
-            try set(index, node, domain: domain, serverID: serverID)
-        }
-        // Aligning the GTIDs takes a write, so a standby site, which the agent has fenced, is skipped.
-        let isWritable = try nodes[0].session.query("SELECT \(SQLSession.isReadOnly)").scalar == "0"
-        if isWritable { try align(nodes[0], domain: domain) }
-        let restarts = nodes.filter { node in
-            RequiredGaleraSetting.unmet(node.settings).contains { !$0.isDynamic }
-        }.map(\.name)
-        // No agent runs yet that could make the restarted nodes writable again.
-        let fencing = restarts.isEmpty || !isWritable ? Self.readOnlyOption : Self.readOnlyReminder
-        return RemainingSetup(
-            optionFile: optionFile(nodes, domain: domain, serverID: serverID) + fencing, restarts: restarts)
+        let survey = try connect()
+        defer { survey.close() }
+        let earlier = try PreparationRecord.load(configuration)
+        let plan = try plan(survey.nodes, after: earlier)
+        let account = try GaleraAgentAccount(
+            agent, hosts: accountHosts, features: features, nodes: survey.sessions.nodes)
+        // Accounts come first: a password policy or a missing privilege then fails before any setting has changed.
+        let changes =
+            try survey.nodes.flatMap { node in try account.changes(on: survey[node]).map { (node, $0) } }
+            + survey.nodes.flatMap { node in plan.changes(on: node).map { (node, $0) } }
+        if !isDryRun, !changes.isEmpty { record(changes, of: plan, after: earlier) }
+        for (node, change) in changes { try apply(change.summary, change.statements, on: survey[node]) }
+        if try needsAlignment(plan, survey) { try align(plan, survey) }
+        for note in try plan.notes + survey.sessions.nodes.flatMap(account.notes) { say(note) }
+        return RemainingSetup(optionFile: plan.optionFile, restarts: plan.restarts)
     }
 
-    private func connect() throws -> [ConnectedNode] {
-        let survey = GaleraNodeSessions(from: configuration.galeraAddresses, login: administrator)
-        if let (address, error) = survey.failures.first {
+    /// Reverses the recorded changes, newest first. After a failure, the next call continues where this one stopped.
+    package func undo() throws {
+        let path = PreparationRecord.path(configuration)
+        guard var record = try PreparationRecord.load(configuration) else {
+            throw CLIError("there is nothing to undo: `wolfscale bridge prepare` has recorded no changes in \(path)")
+        }
+        let survey = try connect()
+        defer { survey.close() }
+        guard survey.nodes[0].seen.stateID == record.cluster else {
+            throw CLIError("\(path) belongs to another Galera cluster (\(record.cluster)); nothing was changed")
+        }
+        for (index, change) in record.changes.enumerated().reversed() {
+            guard let node = survey.sessions.nodes.first(where: { $0.name == change.node }) else { continue }
+            try apply("undo \"\(change.summary)\"", change.undo, on: node)
+            record.changes.remove(at: index)
+            if !isDryRun { try record.save(configuration) }
+        }
+        for node in Set(record.changes.map(\.node)).sorted() {
+            say("\(node) is not in the cluster. If it returns, run this command again")
+        }
+        if !isDryRun, record.changes.isEmpty { try DurableFile.remove(path) }
+    }
+
+    /// Surveys the cluster. Throws unless all of its nodes, and no others, can be read.
+    private func connect() throws(CLIError) -> GaleraSurvey {
+        let survey = GaleraSurvey(from: configuration.galeraAddresses, login: administrator)
+        if let (address, error) = survey.sessions.failures.first {
             throw CLIError(
                 """
                 cannot log in at \(address) as \(administrator.user): \(error.message)
@@ -73,188 +91,83 @@ package struct GaleraSitePreparation {
                 Then run this command with --admin wolfscale_setup, and drop that account afterwards
                 """)
         }
-        if let member = survey.unreachableMembers.first { throw CLIError(member) }
-        return try survey.nodes.map { try $0.readingSettings() }
-    }
-
-    private func refuseFilters(_ nodes: [ConnectedNode]) throws {
-        let found = try nodes.flatMap { try GaleraSettingChecks.filters(on: $0.name, $0.session) }
-        guard found.isEmpty else {
-            throw CLIError((found + ["Then run this command again"]).joined(separator: "\n"))
+        if let problem = survey.mixedClusters ?? survey.unreadable.first ?? survey.sessions.unreachableMembers.first {
+            throw CLIError(problem)
         }
+        return survey
     }
 
-    private func checkCluster(_ nodes: [ConnectedNode]) throws {
-        var clusters: Set<String> = []
-        for node in nodes {
-            let status = try node.session.query("SHOW GLOBAL STATUS LIKE 'wsrep_cluster_%'").rows
-            func value(_ name: String) -> String { status.first { $0[0] == name }.flatMap { $0[1] } ?? "" }
-            guard value("wsrep_cluster_status") == "Primary" else {
-                throw CLIError(
-                    "\(node.name) is not in the primary component of a Galera cluster; start the cluster first")
+    private func plan(_ nodes: [SurveyedNode], after earlier: PreparationRecord?) throws(CLIError) -> PreparationPlan {
+        var numbering = PreparationPlan.Numbering(number: number, replacesDomain: renumbers)
+        if configuration.hasLog {
+            guard !renumbers else {
+                throw CLIError("this site is part of a bridge, so its GTID domain cannot change; leave out --renumber")
             }
-            clusters.insert(value("wsrep_cluster_state_uuid"))
+            numbering.established = earlier?.domain ?? nodes.first(where: \.hasGTIDMode)?.seen.domain ?? number ?? 1
+        } else if earlier?.cluster == nodes[0].seen.stateID {
+            numbering.established = earlier?.domain
         }
-        guard clusters.count == 1 else {
-            throw CLIError("the nodes in [[galera.endpoint]] belong to \(clusters.count) different clusters")
-        }
-    }
-
-    /// Chooses the cluster's GTID domain. An existing one is kept, because the binlogs already use it.
-    private func domain(_ nodes: [ConnectedNode]) throws(CLIError) -> UInt32 {
-        let present = Set(nodes.compactMap { $0.settings["wsrep_gtid_domain_id"].flatMap { UInt32($0) } })
-            .subtracting([0])
-        guard present.count <= 1 else {
+        let plan = PreparationPlan(nodes, numbering)
+        guard plan.obstacles.isEmpty else {
             throw CLIError(
-                "wsrep_gtid_domain_id differs between the nodes (\(present.sorted())); make it the same")
+                (plan.obstacles + ["Nothing was changed. Then run this command again"]).joined(separator: "\n"))
         }
-        return present.first ?? number
+        return plan
     }
 
-    // MARK: On each node
-
-    /// The addresses by which the nodes see this host. A state transfer copies one node's accounts to another, so each node
-    /// gets all of them.
-    private func agentHosts(_ nodes: [ConnectedNode]) throws -> [String] {
-        let hosts = try nodes.compactMap { try $0.session.query("SELECT SUBSTRING_INDEX(USER(), '@', -1)").scalar }
-        return Set(hosts).sorted()
+    /// If `data_dir` is not writable, as in some containers, the output serves as the record.
+    private func record(
+        _ changes: [(SurveyedNode, NodeChange)], of plan: PreparationPlan, after earlier: PreparationRecord?
+    ) {
+        var record = PreparationRecord(cluster: plan.nodes[0].seen.stateID, domain: plan.domain)
+        if let earlier, earlier.cluster == record.cluster { record.changes = earlier.changes }
+        let entries = changes.map { PreparationRecord.Entry(node: $0.name, summary: $1.summary, undo: $1.undo) }
+        record.changes += entries.filter { !record.changes.contains($0) }
+        do { try record.save(configuration) } catch {
+            say("warning: --undo will not know these changes, so keep this output: \(error)")
+        }
     }
 
-    private func makeAccount(_ user: String, _ password: String, hosts: [String], _ node: ConnectedNode)
-        throws(SQLError)
+    private func apply(_ summary: String, _ statements: [String], on node: GaleraNodeSessions.ConnectedNode)
+        throws(CLIError)
     {
-        var login = node.login
-        (login.user, login.password) = (user, password)
-        if try isComplete(login, on: node) { return }
-        // The account is created in a separate session. On MariaDB 11.8, a session that turns wsrep_on back on can send
-        // write sets that the other nodes cannot read, and they leave the cluster.
-        let session = try SQLSession(node.login)
-        defer { session.close() }
-        let secret = try session.escape(password)
-        try session.query("SET SESSION wsrep_on = OFF, sql_log_bin = 0")
-        for host in hosts {
-            let account = "\(SQLSession.quoted(user))@\(SQLSession.quoted(host))"
-            try session.query("CREATE USER IF NOT EXISTS \(account) IDENTIFIED BY '\(secret)'")
-            try session.query("ALTER USER \(account) IDENTIFIED BY '\(secret)'")
-            try session.query("GRANT ALL PRIVILEGES ON *.* TO \(account) WITH GRANT OPTION")
+        say("\(node.name): \(isDryRun ? "would " : "")\(summary)")
+        guard !isDryRun else { return }
+        do { try node.runLocally(statements) } catch {
+            throw CLIError("cannot \(summary) on \(node.name): \(error). Fix the cause, and run this command again")
         }
-        say("\(node.name): made the account \(user) for \(hosts.joined(separator: ", "))")
-        let unlimited = try session.query(
-            "SELECT 1 FROM mysql.global_priv WHERE User = '\(try session.escape(user))' AND Host = '%'")
-        guard unlimited.scalar != nil, !hosts.contains("%") else { return }
-        // The account for any host is not dropped, because views, routines and other programs may depend on it.
-        say(
-            "\(node.name): the agent no longer needs \(user)@'%'. Unless something else uses it, run there: "
-                + "SET SESSION wsrep_on = OFF, sql_log_bin = 0; DROP USER \(SQLSession.quoted(user))@'%'")
     }
 
-    /// Whether the login reaches an account with all privileges that is limited to the wanted hosts.
-    private func isComplete(_ login: SQLConfiguration, on node: ConnectedNode) throws(SQLError) -> Bool {
-        let existing = try node.session.query(
-            "SELECT Host FROM mysql.global_priv WHERE User = '\(try node.session.escape(login.user))'")
-        guard Set(existing.rows.compactMap { $0.first ?? nil }).isSuperset(of: accountHosts),
-            let session = try? SQLSession(login)
-        else { return false }
-        defer { session.close() }
-        let isLimited = try session.query("SELECT CURRENT_USER()").scalar?.hasSuffix("@%") == false
-        return isLimited || accountHosts.contains("%") ? try GaleraSettingChecks.hasAllPrivileges(session) : false
-    }
+    // MARK: GTID sequence numbers
 
-    private func set(_ index: Int, _ node: ConnectedNode, domain: UInt32, serverID: String) throws(SQLError) {
-        var wanted = RequiredGaleraSetting.unmet(node.settings).filter { $0.isDynamic && $0.isRequired }
-            .map { ($0.name, $0.value) }
-        func want(_ name: String, _ value: String) {
-            if node.settings[name] != value { wanted.insert((name, value), at: 0) }
+    /// Whether the nodes may give one transaction different GTIDs, or have no GTID that stands for their data.
+    private func needsAlignment(_ plan: PreparationPlan, _ survey: GaleraSurvey) throws(SQLError) -> Bool {
+        // A write at a bridge's standby site would be an orphan.
+        let isFenced = plan.nodes.allSatisfy(\.seen.isReadOnly)
+        if isFenced, configuration.hasLog { return false }
+        if plan.changesGTIDs { return true }
+        let isStandby = isFenced && plan.nodes.contains { !$0.seen.slavePosition.isEmpty }
+        if !isStandby, plan.nodes.contains(where: { $0.seen.binlogPosition[plan.domain] == nil }) { return true }
+        let sessions = survey.sessions.nodes.map(\.session)
+        for _ in 0..<Self.counterReadingsMax {
+            // Reading the first node again shows that nothing was committed meanwhile.
+            let round = sessions.count > 1 ? sessions + sessions.prefix(1) : sessions
+            let counters = Set(
+                try round.map { session throws(SQLError) in try MarkerTransactionTable.lastSequence(session) })
+            if counters.count == 1, let counter = counters.first { return counter < lastLogged(plan) }
         }
-        want("gtid_domain_id", "\(RequiredGaleraSetting.localDomain(cluster: domain, node: index))")
-        want("server_id", serverID)
-        want("wsrep_gtid_domain_id", "\(domain)")
-        for (name, value) in wanted { try node.session.query("SET GLOBAL \(name) = \(value)") }
-        guard !wanted.isEmpty else { return }
-        say("\(node.name): set " + wanted.map { "\($0.0)=\($0.1)" }.joined(separator: ", "))
+        return true
     }
 
-    /// Chooses the site's `server_id`. One that all nodes share is kept, unless it is the default of 1, which the other
-    /// cluster may have too.
-    private func serverID(_ nodes: [ConnectedNode], _ domain: UInt32) -> String {
-        let present = Set(nodes.compactMap { $0.settings["server_id"] })
-        if present.count == 1, let common = present.first, common != "1" { return common }
-        return "\(domain &* 100 &+ 1)"
+    private func lastLogged(_ plan: PreparationPlan) -> UInt64 {
+        plan.nodes.compactMap { $0.seen.binlogState.position[plan.domain]?.sequence }.max() ?? 0
     }
 
-    /// Aligns the GTID sequence numbers of all nodes with a row write, whose number Galera replicates.
-    private func align(_ node: ConnectedNode, domain: UInt32) throws(SQLError) {
-        let state = try node.session.query("SELECT @@gtid_binlog_state").scalar.flatMap { GTIDState($0) }
-        // Galera's own counter also covers writes from before the node had a binlog.
-        let seen = try node.session.query("SELECT WSREP_LAST_SEEN_GTID()").scalar.flatMap { GTID($0) }
-        let last = max(state?.position[domain]?.sequence ?? 0, seen?.sequence ?? 0)
-        try node.session.query(MarkerTransactionTable.definition)
-        try node.session.query("SET SESSION wsrep_gtid_seq_no = \(last + Self.sequenceGap)")
-        try MarkerTransactionTable.write(node.session)
-    }
-
-    /// How far the GTID sequence jumps: further than unaligned nodes can have drifted apart.
-    private static let sequenceGap: UInt64 = 1_000_000
-
-    // MARK: The option file
-
-    /// The value for `log_bin`. Existing binary logs keep their base name.
-    private func logName(_ nodes: [ConnectedNode]) -> String {
-        let names = nodes.compactMap { node -> String? in
-            guard let name = node.settings["log_bin_basename"], !name.isEmpty else { return nil }
-            let folder = node.settings["datadir"] ?? ""
-            return name.hasPrefix(folder) ? String(name.dropFirst(folder.count)) : name
-        }
-        return names.first ?? "binlog"
-    }
-
-    private func optionFile(_ nodes: [ConnectedNode], domain: UInt32, serverID: String) -> String {
-        """
-        # /etc/mysql/mariadb.conf.d/99-wolfscale.cnf, the same on all nodes of this site
-        [mariadb]
-        log_bin = \(logName(nodes))
-        log_slave_updates = ON
-        binlog_format = ROW
-        log_bin_trust_function_creators = ON
-        server_id = \(serverID)
-        wsrep_gtid_mode = ON
-        wsrep_gtid_domain_id = \(domain)
-        skip_slave_start = ON
-        expire_logs_days = 7
-
-        """
-    }
-
-    private static let readOnlyOption = """
-        # A restarted node takes no writes until the agent of the primary site allows them.
-        read_only = ON
-
-        """
-
-    private static let readOnlyReminder = """
-        # After the restarts, run `wolfscale bridge prepare` again. It completes this file.
-
-        """
-}
-
-/// The table in which the agent writes when it needs a marker transaction. The other site can apply a marker whatever
-/// its own copy of the table holds.
-enum MarkerTransactionTable {
-    private static let table = "mysql.wolfscale_marks"
-    /// `IF NOT EXISTS` would not be logged where the table exists, and the other site may lack it.
-    static let definition =
-        "CREATE OR REPLACE TABLE \(table) (id TINYINT PRIMARY KEY, mark CHAR(36)) ENGINE=InnoDB"
-
-    /// Commits a transaction that leaves the table as it was.
-    static func write(_ session: SQLSession) throws(SQLError) {
-        try session.query("START TRANSACTION")
-        do throws(SQLError) {
-            try session.query("INSERT INTO \(table) VALUES (127, UUID())")
-            try session.query("DELETE FROM \(table) WHERE id = 127")
-        } catch {
-            if !session.isLost { try session.query("ROLLBACK") }
-            throw error
-        }
-        try session.query("COMMIT")
+    private func align(_ plan: PreparationPlan, _ survey: GaleraSurvey) throws {
+        say("\(isDryRun ? "would " : "")align the nodes' GTIDs, by a write to \(MarkerTransactionTable.table)")
+        guard !isDryRun else { return }
+        let counters = try survey.sessions.nodes.map { try MarkerTransactionTable.lastSequence($0.session) }
+        try MarkerTransactionTable.alignSequence(
+            above: counters.reduce(lastLogged(plan), max), survey.sessions.nodes[0].session)
     }
 }

@@ -28,6 +28,7 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
     private var lagTracker: ReplicationLagTracker
 
     private nonisolated static let unreachableNodeDeadline = Duration.milliseconds(300)
+    private static let firstSpareServerID: UInt32 = NativeReplication.agentServerIDs.upperBound
     private static let pollInterval = Duration.milliseconds(20)
 
     init(_ comparator: SiteGTIDHistoryCheck, relayServer: BinlogServer) throws {
@@ -111,14 +112,7 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
             _ = try log.start(for: start)
             return try log.state(through: committed)
         }
-        // A replica silently skips events with its own server_id, and still advances its position.
-        if let same = writers.gtids.first(where: { $0.server == seen.serverID && $0.domain != site.ownDomain }) {
-            throw ServerControlError.wrongState(
-                "\(endpoint.name) has server_id \(seen.serverID), and so has a server of the other site (\(same)). Its writes would be "
-                    + "skipped here. Choose a number that the other site does not use: run SET GLOBAL server_id = … on every node "
-                    + "of this site, and put it into their option files"
-            )
-        }
+        try await avoidServerIDCollision(at: endpoint, seen, writers: writers)
         if let partial = site.memory.partialTransaction {
             site.memory.isApplierStopped = true
             return .applierStopped(reason: partial)
@@ -129,6 +123,25 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
         startedAt = clock.now
         site.memory.isApplierStopped = nil
         return .done
+    }
+
+    /// A replica silently skips events with its own `server_id`, and still advances its position. So a node that has the
+    /// id of another site's server, or the default that any new server has, gets a free one before its channel starts.
+    private func avoidServerIDCollision(at endpoint: MonitoredGaleraNode, _ seen: GaleraObservation, writers: GTIDState)
+        async throws
+    {
+        let gtids = (writers.gtids + cluster.membership.galeraKnown.gtids).filter { $0.domain != site.ownDomain }
+        let colliding = Set(gtids.map(\.server) + site.otherTopologies.flatMap(\.serverIDs) + [1])
+        guard colliding.contains(seen.serverID) else { return }
+        let sites = site.otherTopologies + [site.topology].compactMap(\.self)
+        let taken = colliding.union(sites.flatMap { $0.replicas.map(\.serverID) + $0.channels.map(\.sourceServerID) })
+        var id = Self.firstSpareServerID + UInt32(identity.number.rawValue)
+        while taken.contains(id) { id += 1 }
+        try await endpoint.setServerID(id)
+        let text =
+            "changed the server_id of \(endpoint.name) from \(seen.serverID) to \(id), so that it skips no write of the other site"
+        logger.notice("\(text)")
+        history.record("galera", text)
     }
 
     private func changeMaster(at endpoint: MonitoredGaleraNode, from start: GTIDPosition, slavePosition: GTIDPosition)
@@ -209,6 +222,13 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
             return
         }
         if isLeftStopped { return }
+        if let reason = site.competingChannel {
+            return site.reconciler.handle(.channelLost(endpoint.id, reason: reason))
+        }
+        if site.otherTopologies.contains(where: { $0.serverIDs.contains(seen.serverID) }) {
+            return site.reconciler.handle(
+                .channelLost(endpoint.id, reason: "a node of the other site has the server_id of \(endpoint.name)"))
+        }
         guard let channel = seen.channel else {
             return site.reconciler.handle(.channelLost(endpoint.id, reason: "\(endpoint.name) has no channel any more"))
         }

@@ -15,6 +15,10 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
     /// An upper bound of what was sent to this site's replica channels before this agent started.
     private(set) var sentAtMost = GTIDPosition()
 
+    private static let notAdopted: String =
+        "this site joined with data or channels of its own. If it replicates the primary site, `wolfscale bridge adopt` takes it "
+        + "over without a copy. Otherwise `wolfscale bridge reload` replaces its data"
+
     init(_ site: GaleraSite) { self.site = site }
 
     func remember(_ seen: GaleraObservation) { highWaterMark.advance(to: seen.position.restricted(to: site.domains)) }
@@ -24,6 +28,11 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
         let seen = try await site.observe(endpoint, inSync: true)
         if try await IncompleteReloadMarker.isUnfinished(at: endpoint) {
             return .needsCopy(reason: IncompleteReloadMarker.unfinished)
+        }
+        if site.awaitsAdoption { return .needsCopy(reason: Self.notAdopted) }
+        if lsn == .zero {
+            if site.memory.otherSites == nil { await cluster.awaitFirstReports() }
+            if let reason = site.competingChannel { throw ServerControlError.wrongState(reason) }
         }
         remember(seen)
         let membership = cluster.membership
@@ -53,9 +62,10 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
                 }
             }
             // If this site was the last primary, its own writes are not orphans: they can still be captured.
-            if lsn > .zero,
-                try wasLastPrimary || Self.lastDomain(logged, log).map({ $0 == domain }) ?? true
-            {
+            // Nor does it lose its role over what a native channel has brought from a standby site. (I22)
+            if lsn > .zero, wasLastPrimary {
+                orphans = []
+            } else if lsn > .zero, try Self.lastDomain(logged, log).map({ $0 == domain }) ?? true {
                 orphans = orphans.filter { $0.domain != domain }
             }
             if !orphans.isEmpty { return .orphans(orphans.sorted { $0.sequence < $1.sequence }) }

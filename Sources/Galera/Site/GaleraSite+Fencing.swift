@@ -13,7 +13,7 @@ import Replication
 extension GaleraSite {
     /// The nodes that have answered before, without servers that have another site's GTID domain.
     var ownNodes: [MonitoredGaleraNode] {
-        endpoints.filter { $0.observation.map { $0.domain == expected?.domain } == true }
+        managedNodes.filter { $0.observation.map { $0.domain == expected?.domain } == true }
     }
     var ownReachableNodes: [MonitoredGaleraNode] { ownNodes.filter(\.isReachable) }
 
@@ -26,9 +26,7 @@ extension GaleraSite {
 
     /// The required value of `read_only` on a node; nil to leave it unchanged.
     private func wantsReadOnly(_ endpoint: MonitoredGaleraNode) -> Bool? {
-        guard let seen = endpoint.observation else { return nil }
-        // Another server may have taken over the address of a discovered node.
-        if endpoint.origin != .configured, seen.domain != expected?.domain { return nil }
+        guard let seen = endpoint.observation, !isForeign(seen), !awaitsAdoption else { return nil }
         if isQuarantined(endpoint) { return true }
         switch policy {
         case .untouched, .asFound: return nil
@@ -53,7 +51,7 @@ extension GaleraSite {
     /// Corrects a node's `read_only`, and removes a leftover replica channel. A node that returns may need both.
     func repair(_ endpoint: MonitoredGaleraNode, _ seen: GaleraObservation) {
         let wanted = wantsReadOnly(endpoint)
-        let isStrayChannel = seen.channel != nil && delegate?.channelHolder != endpoint.id
+        let isStrayChannel = seen.channel != nil && delegate?.channelHolder != endpoint.id && !isForeign(seen)
         let isWrong = wanted.map { $0 != seen.isReadOnly || $0 && seen.runsEvents } ?? false
         guard isWrong || isStrayChannel else { return }
         endpoint.repairing.startIfDue { [self] in
@@ -70,6 +68,11 @@ extension GaleraSite {
 
     /// Removes a node's replica channel, and records the ``PartialTransaction`` that it has left.
     func removeChannel(at endpoint: MonitoredGaleraNode, deadline: Duration = .seconds(10)) async throws {
+        let known =
+            if let seen = endpoint.observation { seen } else {
+                try await endpoint.observe(inSync: false, deadline: deadline)
+            }
+        if isForeign(known) { return }
         // The binlog of a former holder is also ahead by what the next one has applied.
         let mayBeHolder = !isSource && (delegate?.channelHolder ?? endpoint.id) == endpoint.id
         // If a statement fails on one node alone, Galera expels that node, and the others have all of it.

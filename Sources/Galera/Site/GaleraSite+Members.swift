@@ -24,6 +24,10 @@ struct PersistedSiteState: Codable, Sendable, Equatable {
     var bootstrapCandidate: BootstrapCandidate?
     /// The last era in which the site was made the primary. It had no orphans then.
     var promotedInEra: UInt64?
+    /// Each node's channels and replicas at its last probe, by `host:port`.
+    var nativeReplication: [String: NativeReplication]?
+    /// What the other sites' agents last reported, by `node.id`.
+    var otherSites: [String: SiteTopology]?
 }
 
 /// Which nodes belong to the site. Galera's membership decides; the configured endpoints are where discovery starts.
@@ -32,20 +36,37 @@ extension GaleraSite {
     private static let absenceMax = Duration.seconds(600)
     private static let candidateAbsenceMax = Duration.seconds(5)
 
+    /// The endpoints that the agent may change. (I22)
+    var managedNodes: [MonitoredGaleraNode] { endpoints.filter { $0.observation.map(isForeign) != true } }
+
+    /// Whether a node belongs to another cluster, as after a stretched cluster was split. A new UUID alone does not
+    /// show that: this site's own nodes get one from a bootstrap without `grastate.dat`.
+    func isForeign(_ seen: GaleraObservation) -> Bool {
+        let membership = cluster.knownMembership
+        guard let own = membership[identity.number]?.galera, seen.stateID != own.stateID else { return false }
+        return seen.domain != own.domain || membership.members.contains { $0.galera?.stateID == seen.stateID }
+            || seen.clusterName != chosen?.observation?.clusterName ?? seen.clusterName
+    }
+
     /// The newest membership that a node of this site's primary component reports.
     private var listing: (reporter: MonitoredGaleraNode, members: [GaleraMember])? {
-        let reporters = endpoints.filter { $0.isReachable && $0.observation?.isPrimaryComponent == true }
+        let reporters = managedNodes.filter { $0.isReachable && $0.observation?.isPrimaryComponent == true }
         let own = reporters.filter { $0.verdict != .mismatched }
         return (own.isEmpty ? reporters : own).filter { $0.observation?.members != nil }
             .max { $0.observation?.confID ?? 0 < $1.observation?.confID ?? 0 }
             .map { ($0, $0.observation?.members ?? []) }
     }
 
+    /// The members of the cluster that the agent cannot query.
+    var unreachedMembers: [GaleraMember] {
+        let reached = Set(endpoints.filter(\.isReachable).compactMap { $0.observation?.nodeID })
+        return listing?.members.filter { !$0.isArbitrator && !reached.contains($0.id) } ?? []
+    }
+
     /// A sentence for each member of the cluster that the agent cannot fence.
     var unreachableMembers: [String] {
-        guard let (reporter, members) = listing else { return [] }
-        let reached = Set(endpoints.filter(\.isReachable).compactMap { $0.observation?.nodeID })
-        return members.filter { !$0.isArbitrator && !reached.contains($0.id) }.map { member in
+        guard let reporter = listing?.reporter else { return [] }
+        return unreachedMembers.map { member in
             let address = member.sqlAddress(listedBy: reporter.address)
             let endpoint = polled.first { $0.observation?.nodeID == member.id || $0.address == address }
             return member.unreachableText(failure: endpoint?.tracker.assessment.reason)

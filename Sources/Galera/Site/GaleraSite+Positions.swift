@@ -160,6 +160,6 @@ extension GaleraClusterIdentity {
         if let found { return (found, domains) }
         throw AgentError(
             "no healthy Galera node to start from: \(reasons.joined(separator: "; ")). A bridge must reach its cluster once to "
-                + "record its UUID")
+                + "record its UUID. If the agent has no account there yet, run `wolfscale bridge prepare`")
     }
 }

@@ -55,7 +55,7 @@ final class GaleraSite: NodeComponent {
     private lazy var settingsCheck = jobs.makeJob("checking the Galera nodes' settings")
     private var isPolling = false
 
-    nonisolated static let channelName = "wolfscale"
+    nonisolated static let channelName = GaleraSurvey.bridgeChannel
     private static let eventsKey = "site_events"
     private static let memoryKey = "site_memory"
     /// The probe interval while no node is usable, so that the first to recover is found quickly.
@@ -82,11 +82,11 @@ final class GaleraSite: NodeComponent {
     /// Whether this is the primary site, whose writes are captured.
     var isSource: Bool { state.serving == .primary || state.serving == .draining }
 
-    /// The nodes that the agent manages.
+    /// The configured and the discovered nodes.
     var endpoints: [MonitoredGaleraNode] {
         allEndpoints.filter { $0.origin == .configured || $0.origin == .discovered }
     }
-    /// The managed nodes, and the newly listed members that have not answered yet.
+    /// The ``endpoints``, and the newly listed members that have not answered yet.
     var polled: [MonitoredGaleraNode] { allEndpoints.filter { $0.origin != .removed } }
 
     subscript(id: GaleraNodeID) -> MonitoredGaleraNode { allEndpoints[id.index] }
@@ -146,6 +146,7 @@ final class GaleraSite: NodeComponent {
             if startedReadOnly == false { memory.startedWritable.insert(endpoint.name) }
             endpoint.observation = seen
             endpoint.roundTripMS = (clock.now - begun) / .milliseconds(1)
+            rememberReplication(of: endpoint, seen)
             quarantineIfNeeded(endpoint, seen)
             var assessment = GaleraNodeAssessment(seen, expected: expected, newestConfID: highestConfID())
             if assessment.verdict.isUsable, isQuarantined(endpoint) {
@@ -201,7 +202,9 @@ final class GaleraSite: NodeComponent {
 
     /// Checks the nodes' settings in the background. Each finding is logged once, and stays in `/status` until it is fixed.
     func checkSettings() {
-        let checks = GaleraSettingChecks(configuration, ofRunningAgentAt: endpoints.map(\.address))
+        let checks = GaleraSettingChecks(
+            configuration, ofRunningAgentAt: managedNodes.map(\.address),
+            correcting: cluster.knownMembership[identity.number]?.galera)
         settingsCheck.startIfDue { [self] in
             let findings = try await threads.runIfActive { checks.run().filter { $0.result != .ok } }
             for finding in findings where !settingFindings.contains(finding) {

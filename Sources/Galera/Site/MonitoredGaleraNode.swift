@@ -78,8 +78,8 @@ final class MonitoredGaleraNode {
     /// Reads the node's state, whichever cluster it belongs to.
     ///
     /// - Parameter inSync: First waits until the node has applied everything that its cluster has certified.
-    func observe(inSync: Bool) async throws(SQLError) -> GaleraObservation {
-        try await control.run(deadline: Self.controlDeadline) { session throws(SQLError) in
+    func observe(inSync: Bool, deadline: Duration = controlDeadline) async throws(SQLError) -> GaleraObservation {
+        try await control.run(deadline: deadline) { session throws(SQLError) in
             inSync
                 ? try GaleraProbe.observeInSync(session, channel: GaleraSite.channelName)
                 : try GaleraProbe.observe(session, channel: GaleraSite.channelName)
@@ -95,6 +95,26 @@ final class MonitoredGaleraNode {
         }
         observation?.isReadOnly = true
         observation?.runsEvents = false
+    }
+
+    /// Changes `server_id` until the node restarts. The server allows that only without `wsrep_gtid_mode`, so the site
+    /// must be fenced. The compound statement restores the mode even if the agent is killed.
+    func setServerID(_ id: UInt32) async throws(SQLError) {
+        try await control.run(deadline: Self.controlDeadline) { session throws(SQLError) in
+            try session.between("SET SESSION sql_mode = 0", and: "SET SESSION sql_mode = DEFAULT") {
+                () throws(SQLError) in
+                try session.query(
+                    """
+                    BEGIN NOT ATOMIC
+                      DECLARE was_on BOOL DEFAULT @@GLOBAL.wsrep_gtid_mode;
+                      DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN SET GLOBAL wsrep_gtid_mode = was_on; RESIGNAL; END;
+                      SET GLOBAL wsrep_gtid_mode = OFF;
+                      SET GLOBAL server_id = \(id);
+                      SET GLOBAL wsrep_gtid_mode = was_on;
+                    END
+                    """)
+            }
+        }
     }
 
     /// Stops and deletes the bridge's replica channel. After this returns, the channel applies nothing.

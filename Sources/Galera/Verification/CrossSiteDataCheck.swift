@@ -23,6 +23,8 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
     let verifier: DataVerificationRunner
     /// Whether this comparison has logged the DDL statement of ``MarkerTransactionTable``.
     private var hasSentMarksTable = false
+    /// Whether a verification is due regardless of the schedule.
+    private var isRequested: Bool = false
 
     /// How long a pair of snapshots is used before it is renewed. A snapshot keeps InnoDB from purging old row versions.
     static let roundMax = Duration.seconds(20)
@@ -53,11 +55,14 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
     func reconcile() {
         guard case .sourcing(.running, _) = site.state else { return }
         verifier.failInheritedRun()
-        guard !cluster.isPaused, verifier.isDue(everyHours: intervalHours),
+        guard !cluster.isPaused, isRequested && !verifier.isRunning || verifier.isDue(everyHours: intervalHours),
             cluster.otherSites.allSatisfy({ cluster.recentReport(of: $0.number)?.database == .replica })
         else { return }
         start(DataVerificationRequest(), isScheduled: true)
     }
+
+    /// Runs a scheduled verification as soon as possible.
+    func scheduleNow() { isRequested = true }
 
     func begin(_ request: DataVerificationRequest) throws(AdministrationError) -> DataVerificationStatus {
         guard !cluster.otherSites.isEmpty else {
@@ -72,6 +77,7 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
     }
 
     private func start(_ request: DataVerificationRequest, isScheduled: Bool) {
+        if request.table == nil { isRequested = false }
         verifier.start { [self] in
             hasSentMarksTable = false
             for other in cluster.otherSites {
@@ -203,7 +209,7 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
         case .tryLater(let reason): throw AgentError("\(other.id) answers: \(reason)")
         case .refused(let reason): throw RequestRefused(description: "\(other.id) answers: \(reason)")
         case .welcome, .askLeader, .certificate, .baseline, .accounts, .session, .recovery, .orphans, .formation,
-            .addresses:
+            .addresses, .summary:
             throw AgentError(
                 "cannot read the answer of \(other.id). Install the same release of WolfScale on both sites")
         }

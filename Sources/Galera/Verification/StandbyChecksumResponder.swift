@@ -147,7 +147,7 @@ extension StandbyChecksumResponder {
     private func waitForStalledNodes() async throws {
         let pause: Int = pauseCount
         _ = try await clock.wait(upTo: Self.nodeOutageMax) {
-            site.endpoints.allSatisfy { $0.isReachable || clock.now >= $0.tracker.since + Self.nodeOutageMax }
+            site.managedNodes.allSatisfy { $0.isReachable || clock.now >= $0.tracker.since + Self.nodeOutageMax }
         }
         guard pause == pauseCount else { throw AgentError(Self.repairExpired) }
     }
@@ -157,10 +157,10 @@ extension StandbyChecksumResponder {
         // A repair would overwrite the site's own writes before they are exported. (I19)
         if let problem = bridge.monitor.problem, problem.isAlarm { return problem.reason }
         // A node that rejoins by IST would keep its wrong rows.
-        if let node = site.endpoints.first(where: { !$0.verdict.isSynced }) {
+        if let node = site.managedNodes.first(where: { !$0.verdict.isSynced }) {
             return "all Galera nodes must be Synced, but \(node.name) is \(node.verdict.rawValue)"
         }
-        if let repair, Set(repair.nodeNames) != Set(site.endpoints.map(\.name)) {
+        if let repair, Set(repair.nodeNames) != Set(site.managedNodes.map(\.name)) {
             return "the site's nodes have changed"
         }
         return site.unreachableMembers.first
@@ -175,7 +175,7 @@ extension StandbyChecksumResponder {
         expiry?.cancel()
         // The node that verifications read commits last, so that the next one finds an interrupted repair.
         let holder = bridge.channel.holder
-        let nodes = site.endpoints.filter { $0.id != holder } + site.endpoints.filter { $0.id == holder }
+        let nodes = site.managedNodes.filter { $0.id != holder } + site.managedNodes.filter { $0.id == holder }
         let started: StandbyTableRepair
         do { started = try await StandbyTableRepair(table, on: nodes) } catch {
             return .refused(reason: (error as? SQLError)?.message ?? "\(error)")

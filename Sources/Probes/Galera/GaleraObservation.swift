@@ -54,6 +54,9 @@ public struct GaleraObservation: Sendable, Hashable {
     /// `binlog_expire_logs_seconds`; 0 if binlogs never expire.
     public var binlogRetentionSeconds: UInt64 = 0
     public var resultSettings: ResultAffectingVariables?
+    /// `wsrep_cluster_name`
+    public var clusterName: String = ""
+    public var native: NativeReplication = NativeReplication()
 
     public enum BinlogStatus: Sendable, Hashable {
         case open

@@ -15,7 +15,9 @@ public enum GaleraProbe {
         @@wsrep_sst_donor_rejects_queries AS wsrep_sst_donor_rejects_queries, @@wsrep_node_name AS wsrep_node_name, \
         @@event_scheduler AS event_scheduler, @@GLOBAL.gtid_domain_id AS gtid_domain_id, \
         @@wsrep_max_ws_size AS wsrep_max_ws_size, @@wsrep_max_ws_rows AS wsrep_max_ws_rows, \
-        @@log_bin_basename IS NOT NULL AS has_binlog, @@binlog_expire_logs_seconds AS binlog_retention
+        @@log_bin_basename IS NOT NULL AS has_binlog, @@binlog_expire_logs_seconds AS binlog_retention, \
+        @@wsrep_cluster_name AS cluster_name, @@hostname AS hostname, @@port AS port, \
+        @@wsrep_node_address AS node_address, @@wsrep_node_incoming_address AS incoming_address
         """
 
     /// Reads the node's variables and wsrep status. This blocks, so call it on an `SQLRunner`'s thread.
@@ -26,9 +28,8 @@ public enum GaleraProbe {
         guard variables.flag("wsrep_on") else {
             throw SQLError(kind: .client, message: "this server is not a Galera node (wsrep_on is OFF)")
         }
-        let channel = try session.query("SHOW ALL SLAVES STATUS").dictionaries.first {
-            $0["Connection_name"] == channel
-        }
+        var channels = try session.query("SHOW ALL SLAVES STATUS").dictionaries
+        let channel = channels.firstIndex { $0["Connection_name"] == channel }.map { channels.remove(at: $0) }
         return GaleraObservation(
             isPrimaryComponent: status.text("wsrep_cluster_status") == "Primary",
             clusterStatus: status.text("wsrep_cluster_status"), localState: status.number("wsrep_local_state"),
@@ -55,15 +56,28 @@ public enum GaleraProbe {
             binlog: try DatabaseProbe.isBinlogOpen(session)
                 ? .open : variables.flag("has_binlog") ? .failed : .disabled,
             binlogRetentionSeconds: variables.number("binlog_retention"),
-            resultSettings: try ResultAffectingVariables.read(session))
+            resultSettings: try ResultAffectingVariables.read(session), clusterName: variables.text("cluster_name"),
+            native: try NativeReplication.read(
+                session, serverID: variables.number("server_id"), aliases: aliases(variables), channels: channels))
+    }
+
+    /// The addresses under which a node knows itself.
+    private static func aliases(_ variables: ServerVariableValues) -> [String] {
+        let hosts = ["hostname", "node_address", "incoming_address"].map { variables.text($0).prefix { $0 != ":" } }
+        return Set(hosts).subtracting(["", "AUTO"]).sorted().map { "\($0):\(variables.text("port"))" }
     }
 
     /// Waits until the node has applied everything that the cluster has certified so far, and then reads its state.
     public static func observeInSync(_ session: SQLSession, channel: String) throws(SQLError) -> GaleraObservation {
+        try awaitCertified(session)
+        return try observe(session, channel: channel)
+    }
+
+    /// Waits until the node has applied everything that the cluster has certified so far.
+    public static func awaitCertified(_ session: SQLSession) throws(SQLError) {
         try session.query("SET SESSION wsrep_sync_wait=1")
         try session.query("SELECT COUNT(*) FROM mysql.gtid_slave_pos")
         try session.query("SET SESSION wsrep_sync_wait=0")
-        return try observe(session, channel: channel)
     }
 
     /// Whether the node started with `read_only` on; nil if the setting was changed since.

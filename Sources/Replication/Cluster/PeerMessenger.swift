@@ -183,7 +183,7 @@ package struct PeerRequestClient {
                     reason = "\(address): \(why)"
                 case .success(.done), .success(.certificate), .success(.baseline), .success(.checks),
                     .success(.accounts), .success(.session), .success(.recovery), .success(.orphans),
-                    .success(.formation), .success(.addresses):
+                    .success(.formation), .success(.addresses), .success(.summary):
                     break
                 case .failure(let error):
                     reason = "\(address): \(error)"

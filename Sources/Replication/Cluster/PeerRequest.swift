@@ -4,6 +4,7 @@ import DataTransfer
 import Foundation
 import MariaDBClient
 import NIOCore
+import Probes
 import ReplicatedLog
 
 /// A request from one node to another. JSON on the wire.
@@ -35,6 +36,8 @@ package enum PeerRequest: Codable, Sendable {
     case session(id: String, KillTargetLookup)
     /// A step in the comparison of two Galera sites.
     case site(id: String, SiteComparisonRequest)
+    /// A step in the adoption or the reload of the sender's Galera site.
+    case setup(id: String, SiteSetupRequest)
 
     /// Forwards a forced recovery to a member whose log is more up to date.
     case recover(id: String, QuorumRecoveryRequest)
@@ -66,6 +69,8 @@ package enum PeerRequest: Codable, Sendable {
         package var galera: GaleraClusterIdentity?
         /// The id of the node's empty log; nil from an earlier release.
         package var log: LogIncarnationID?
+        /// A survey of the node's Galera cluster; nil from an earlier release.
+        package var summary: SiteSummary?
 
         package init(
             id: String, role: Role, site: String, address: String, api: String, clusterName: String,
@@ -99,6 +104,7 @@ package enum PeerAnswer: Codable, Sendable {
     case orphans(OrphanApplyRequest.Answer)
     case formation(ClusterFormation.Report)
     case addresses([NodeNumber: String])
+    case summary(SiteSummary)
 
     package struct IssuedCertificate: Codable, Sendable {
         /// The issued certificate. It and the CA's certificate are in PEM.
@@ -131,6 +137,17 @@ extension ByteBuffer {
     package func decodeJSON<T: Decodable>(_ type: T.Type) throws -> T {
         try JSONDecoder().decode(type, from: Data(readableBytesView))
     }
+}
+
+/// A request from a standby site to the primary site. Each is answered with a survey of the primary site.
+package enum SiteSetupRequest: Codable, Sendable {
+    case survey(withSizes: Bool)
+    /// Writes a marker transaction whose GTID sequence number is above this one.
+    case mark(above: UInt64)
+    /// Removes the native channels whose source is a node of this site.
+    case retireChannels(from: SiteTopology)
+    /// Compares the sites in the background.
+    case verify
 }
 
 /// A request from the primary site to a standby site while their rows and schemas are compared.

@@ -1,6 +1,7 @@
 import APIModel
 import ClusterCore
 import Foundation
+import Probes
 
 /// The status that each member sends to the others twice a second.
 ///
@@ -37,6 +38,8 @@ package struct PeerStatusReport: Codable, Sendable {
     /// Sent by the leader: the progress of members that are far behind, by member number.
     package var catchUps: [String: CatchUpProgress]?
     package var site: BridgeSiteStatus?
+    /// The native replication into and out of the sender's Galera cluster.
+    package var topology: SiteTopology?
     /// Whether the sender uses TLS for its Galera nodes.
     package var nodeTLS: Bool?
     /// The merged `gtid_slave_pos` of the sender's Galera nodes.

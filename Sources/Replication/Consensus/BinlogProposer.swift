@@ -221,7 +221,7 @@ package struct GTIDToLSNCache {
 /// MariaDB disconnects a replica when another connects with the same id, so the range is one that other programs are
 /// unlikely to use.
 package enum CaptureServerID {
-    private static let first: UInt32 = 3_905_000_000
-
-    package static func of(_ node: NodeNumber) -> UInt32 { first + UInt32(node.rawValue) }
+    package static func of(_ node: NodeNumber) -> UInt32 {
+        NativeReplication.agentServerIDs.lowerBound + UInt32(node.rawValue)
+    }
 }

@@ -4,6 +4,7 @@ import Config
 import Jobs
 import Logging
 import Platform
+import Probes
 import ReplicatedLog
 
 /// Admits, promotes and removes members on the leader, with one membership change in flight at a time.
@@ -33,7 +34,7 @@ package final class MembershipAdministration: NodeComponent {
             case .readdress(let member): return try await readdress(member)
             case .enrol: return .refused(reason: "this cluster has no certificates: join without a token")
             case .rebuild, .baseline, .checks, .accounts, .session, .site, .renew, .recover, .orphans, .formation,
-                .locate:
+                .locate, .setup:
                 return .refused(reason: "only members may ask for that")
             }
         } catch let error as ProposeError {
@@ -62,6 +63,7 @@ package final class MembershipAdministration: NodeComponent {
         var joining = Member(
             id: applicant.id, number: NodeNumber(1), role: applicant.role, site: applicant.site,
             address: applicant.address, api: applicant.api, galera: galera, log: applicant.log)
+        if joining.galera?.accepted != nil, applicant.summary?.isInUse == true { joining.galera?.awaitsAdoption = true }
         if let predecessor = membership.predecessor(of: applicant) {
             // A site's baseline, accepted orphans and vote do not depend on its agent's host or configuration file.
             joining.galera = predecessor.galera

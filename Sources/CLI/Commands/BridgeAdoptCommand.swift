@@ -1,0 +1,97 @@
+import APIModel
+import ArgumentParser
+import ClusterCore
+import Foundation
+import Platform
+import WANLink
+
+struct BridgeAdoptCommand: AsyncParsableCommand {
+    static let configuration: CommandConfiguration = CommandConfiguration(
+        commandName: "adopt", abstract: "Take over from native replication at this standby site, without a copy.",
+        discussion: """
+            Makes this site read-only, lets its native channel catch up, removes the native channels between the sites, \
+            and compares the sites. Writes continue at the primary site. Can be repeated. Exits with 1 if the sites differ.
+            """)
+
+    @OptionGroup var options: ConfigFileOption
+    @Option(help: "The name of the channel from the primary site, if the agent cannot tell.") var channel: String?
+    @Option(
+        help: ArgumentHelp(
+            "If the channel is gone: the server that it replicated from, and a replication account there.",
+            valueName: "user@host[:port]"))
+    var from: String?
+    @Option(help: "A file with the password for --from; asked for if not given.") var passwordFile: String?
+    @Flag(help: "Encrypt the connection to --from.") var tls: Bool = false
+    @Flag(help: "Only show which channels would be removed.") var dryRun: Bool = false
+    @Flag(help: "Do not ask for confirmation.") var yes: Bool = false
+    @Flag(help: "Print JSON: one line for the adoption, and one for the comparison.") var json: Bool = false
+
+    private static let path: String = "/bridge/adopt"
+
+    func validate() throws {
+        if from == nil, passwordFile != nil || tls { throw ValidationError("--password-file and --tls need --from") }
+    }
+
+    func run() async throws {
+        let api = try LocalAgentClient(options.load())
+        var request = SiteAdoptionRequest(dryRun: true, channel: channel, source: try source())
+        let plan: SiteAdoptionStatus = try await api.call(
+            .post, Self.path, body: request, timeout: BridgeCommand.surveyTimeout)
+        let effects =
+            ["This site becomes a read-only standby of the bridge, and keeps its data."]
+            + plan.channels.map { "This removes \($0)." }
+        if dryRun { return json ? try plan.printAsJSON() : print(effects.joined(separator: "\n")) }
+        if !yes { try ConfirmationPrompt.ask(effects.joined(separator: "\n")) }
+        request.dryRun = nil
+        try await api.send(.post, Self.path, body: request, timeout: BridgeCommand.surveyTimeout)
+        try await follow(api)
+        try await compare(api)
+    }
+
+    private func source() throws -> SiteAdoptionRequest.Source? {
+        guard let from else { return nil }
+        guard let match = from.wholeMatch(of: /(.+)@([^@]+)/),
+            let address = PeerAddressArgument.mariaDB(String(match.2))
+        else { throw ValidationError("--from must be USER@HOST or USER@HOST:PORT") }
+        return SiteAdoptionRequest.Source(
+            host: address.host, port: address.port, user: String(match.1),
+            password: try PasswordPrompt.read(of: from, file: passwordFile), tls: tls)
+    }
+
+    private func follow(_ api: LocalAgentClient) async throws {
+        var progress = ProgressPrinter(isQuiet: json)
+        var status: SiteAdoptionStatus = try await api.call(.get, Self.path)
+        while status.state == .running {
+            progress.show(status.step)
+            try await Task.sleep(for: .milliseconds(200))
+            status = try await api.call(.get, Self.path)
+        }
+        if json { try status.printAsJSON() }
+        for channel in status.channels { progress.show("removed \(channel)") }
+        guard status.state == .finished else {
+            throw CLIError(status.failure ?? "the agent was restarted; run this command again")
+        }
+        progress.show("the bridge feeds this site now")
+    }
+
+    /// A comparison needs a standby site that is at most a few seconds behind.
+    private func compare(_ api: LocalAgentClient) async throws {
+        var progress = ProgressPrinter(isQuiet: json)
+        let goal = try await api.status().log.committed
+        while case let status = try await api.status(), status.log.applied < goal {
+            guard ["replica", "recovering"].contains(status.database.state) else {
+                throw CLIError("this site is \(status.database.state); see `wolfscale status`")
+            }
+            progress.show("applying the backlog")
+            try await Task.sleep(for: .milliseconds(500))
+        }
+        do { try await VerifyCommand.parse(["--config", options.path()] + (json ? ["--json"] : [])).run() } catch let
+            code as ExitCode
+        {
+            if !json {
+                printError("Rows that only this site has are in no export. Save those that you need before a repair")
+            }
+            throw code
+        }
+    }
+}

@@ -1,0 +1,114 @@
+import ArgumentParser
+import ClusterCore
+import Config
+import Foundation
+import Galera
+import Platform
+
+/// The login with which a command reaches Galera nodes before the agent has an account there.
+struct GaleraAdministratorOptions: ParsableArguments {
+    @Option(help: "An administrator's account on the Galera nodes.") var admin: String = "root"
+    @Option(help: "A file with that account's password; asked for if not given.") var adminPasswordFile: String?
+
+    func login(_ configuration: Configuration) throws -> SQLLogin {
+        let password = try PasswordPrompt.read(of: "\(admin) on the Galera nodes", file: adminPasswordFile)
+        return try SQLLogin(user: admin, password: password, encryptedAs: configuration)
+    }
+}
+
+extension BridgeFeature: ExpressibleByArgument {}
+
+struct BridgePrepareCommand: ParsableCommand {
+    static let configuration: CommandConfiguration = CommandConfiguration(
+        commandName: "prepare", abstract: "Make a running Galera cluster ready for a bridge.",
+        discussion: """
+            Creates the agent's account on all nodes, and changes the settings that a bridge cannot work with. Prints an \
+            option file for the nodes. Records the old values in data_dir. Can be repeated.
+            """)
+
+    @OptionGroup var options: ConfigFileOption
+    @Option(help: "1 at one site, 2 at the other: the GTID domain of the cluster, if it has none yet. (default: 1)")
+    var number: UInt32?
+    @Flag(help: "Use --number even if the cluster has a GTID domain, because the other site has the same one.")
+    var renumber: Bool = false
+    @OptionGroup var administrator: GaleraAdministratorOptions
+    @Option(help: "A host pattern for the agent's account, such as 10.%; repeatable. By default, this host only.")
+    var accountHost: [String] = []
+    @Option(help: "Grant the agent's account the privileges of this feature, instead of all; repeatable.")
+    var feature: [BridgeFeature] = []
+    @Option(help: "Write the option file here instead of printing it.") var output: String?
+    @Flag(help: "Only show the changes. No file is written.") var dryRun: Bool = false
+    @Flag(help: "Reverse all changes that this command has made. The agent must be stopped.") var undo: Bool = false
+
+    static func validate(number: UInt32?) throws {
+        guard (1...1_000).contains(number ?? 1) else { throw ValidationError("--number must be from 1 to 1000") }
+    }
+
+    func validate() throws {
+        try Self.validate(number: number)
+        if renumber, number == nil { throw ValidationError("--renumber needs --number") }
+        if undo, number != nil || output != nil || !accountHost.isEmpty || !feature.isEmpty {
+            throw ValidationError("--undo takes no --number, --account-host, --feature or --output")
+        }
+    }
+
+    func run() throws {
+        var configuration = try options.load()
+        guard !configuration.galera.endpoints.isEmpty else {
+            throw CLIError(
+                "\(configuration.file ?? "the configuration") has no [[galera.endpoint]], so this node bridges no Galera "
+                    + "cluster; list the nodes of this site")
+        }
+        if undo { return try reverse(configuration) }
+        if let output, !dryRun, access(DurableFile.parent(of: output), W_OK) != 0 {
+            throw CLIError("cannot write \(output), so nothing was changed; correct --output")
+        }
+        try makePassword(&configuration)
+        let outcome = try preparation(configuration).run()
+        if let output, !dryRun {
+            try DurableFile.write(outcome.optionFile, to: output, mode: 0o644)
+            printError("wrote \(output)")
+        } else {
+            print(outcome.optionFile, terminator: "")
+        }
+        printError(nextStep(restarting: outcome.restarts.joined(separator: ", ")))
+    }
+
+    private func nextStep(restarting nodes: String) -> String {
+        if dryRun { return "nothing was changed. \(nodes.isEmpty ? "No node" : nodes) would need a restart" }
+        return nodes.isEmpty
+            ? "the cluster is ready. Once this site's agent runs, copy the option file to all nodes, for their next restart"
+            : "copy the option file to all nodes, and restart these, one after the other: \(nodes). Then run this command again"
+    }
+
+    private func preparation(_ configuration: Configuration) throws -> GaleraSitePreparation {
+        var preparation = GaleraSitePreparation(
+            configuration: configuration, administrator: try administrator.login(configuration), say: printError)
+        (preparation.number, preparation.renumbers, preparation.isDryRun) = (number, renumber, dryRun)
+        (preparation.accountHosts, preparation.features) = (accountHost, feature)
+        return preparation
+    }
+
+    private func reverse(_ configuration: Configuration) throws {
+        guard dryRun || AgentLockProbe.holder(dataDirectory: configuration.node.dataDirectory) == .free else {
+            throw CLIError(
+                "this site's agent is running, and needs these settings. First follow \"Remove a bridge\" in "
+                    + "/usr/share/doc/wolfscale/docs/bridge/maintain.md")
+        }
+        try preparation(configuration).undo()
+        printError(dryRun ? "nothing was changed" : "the changes are undone. Remove 99-wolfscale.cnf from all nodes")
+    }
+
+    /// Generates a random password for the agent's account, if its password file does not exist.
+    private func makePassword(_ configuration: inout Configuration) throws {
+        guard let path = configuration.database.passwordFile, !FileManager.default.fileExists(atPath: path) else {
+            return
+        }
+        // The prefix has all the classes of characters that `simple_password_check` requires by default.
+        let password = "Ws1-" + (0..<24).map { _ in UInt8.random(in: 0...255) }.hex
+        if dryRun { return (configuration.database.passwordFile, configuration.database.password) = (nil, password) }
+        try DurableFile.write(password + "\n", to: path, mode: 0o600, replacing: false)
+        DurableFile.giveToOwnerOfFolder(path)
+        printError("wrote \(path), the password of the agent's account")
+    }
+}

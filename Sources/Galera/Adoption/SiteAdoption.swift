@@ -1,0 +1,235 @@
+import APIModel
+import ClusterCore
+import Jobs
+import Logging
+import MariaDBClient
+import Platform
+import Probes
+import Reconciler
+import ReplicatedLog
+import Replication
+
+/// Runs `wolfscale bridge adopt`: takes over a standby site that already has the primary site's data. (Decision 53)
+///
+/// A site that joins with data is left as it is until this has run, or until it is reloaded. Each run starts from a new
+/// survey of both sites, so an interrupted one can be repeated.
+@NodeLoop
+final class SiteAdoption: UsesBridgeActionExecutor {
+    private let reload: SiteDataReload
+    private let job: Job
+    /// Checks whether the site can be adopted without a command.
+    private let startCheck: Job
+    private var removed: [NativeChannel] = []
+
+    private static let checkInterval: Duration = .seconds(5)
+    private static let pollInterval: Duration = .milliseconds(200)
+    /// The limit for the primary site to receive this site's last writes, and for each other wait without progress.
+    private static let stepTimeout: Duration = .seconds(30)
+
+    init(_ reload: SiteDataReload) {
+        self.reload = reload
+        job = reload.jobs.makeJob("site adoption", backoff: .fixed(Self.checkInterval))
+        startCheck = reload.jobs.makeJob("the check for an adoptable site", backoff: .fixed(Self.checkInterval))
+    }
+
+    var bridge: BridgeActionExecutor { reload.bridge }
+    var isRunning: Bool { job.isRunning }
+
+    var status: SiteAdoptionStatus {
+        SiteAdoptionStatus(
+            state: .init(job.state), step: job.step, failure: job.failure, channels: removed.map(\.description))
+    }
+
+    /// Why a site that awaits its adoption does not follow yet, and what to do; nil for any other site.
+    var problem: MemberProblem? {
+        guard site.awaitsAdoption, case .needsCopy(let reason) = site.state, site.chosen != nil else { return nil }
+        return isRunning
+            ? MemberProblem(reason: "this site is being adopted", action: job.step)
+            : MemberProblem(reason: startCheck.failure ?? job.failure ?? reason)
+    }
+
+    // MARK: Starting
+
+    /// Called periodically. Adopts a new site automatically if that needs no change to any channel.
+    func runIfNeeded() {
+        guard site.awaitsAdoption, job.isDue, site.chosen != nil, obstacle == nil, !cluster.isPaused else { return }
+        startCheck.startIfDue { [self] in
+            let plan = try await plan(SiteAdoptionRequest())
+            _ = try plan.catchUpChannel(isInLog: try await isInLog(plan))
+            if let channel = (plan.inbound + plan.outbound).first {
+                throw AgentError(
+                    "the bridge does not feed this site yet, because of \(channel). To take over without a copy, run "
+                        + "`wolfscale bridge adopt` at this site")
+            }
+            if !isRunning, obstacle == nil { start(SiteAdoptionRequest(), isAutomatic: true) }
+        }
+    }
+
+    /// Checks an administrator's request, and starts the adoption unless it is a dry run.
+    func begin(_ request: SiteAdoptionRequest) async throws -> SiteAdoptionStatus {
+        if isRunning { return status }
+        // An agent that has just joined has yet to receive the log, and to probe its nodes.
+        try await clock.wait(upTo: Self.checkInterval) { site.state != .waiting }
+        let plan = try await plan(request)
+        if request.source == nil || !plan.wasReplica { _ = try plan.catchUpChannel(isInLog: try await isInLog(plan)) }
+        if request.source != nil, let running = plan.inbound.first(where: \.isRunning) {
+            throw AgentError("--from would apply the same transactions as \(running). Stop that, or leave out --from")
+        }
+        if request.dryRun == true {
+            return SiteAdoptionStatus(channels: (plan.inbound + plan.outbound).map(\.description))
+        }
+        if !isRunning { start(request, isAutomatic: false) }
+        return status
+    }
+
+    private var obstacle: String? {
+        guard !cluster.isLeader || cluster.otherSites.isEmpty else {
+            return "this is the primary site. Run `wolfscale bridge adopt` at the standby site"
+        }
+        return reload.status.state == .running ? "this site is being reloaded" : reload.obstacle
+    }
+
+    private func start(_ request: SiteAdoptionRequest, isAutomatic: Bool) {
+        (removed, job.step) = ([], "surveying both sites")
+        job.reset()
+        job.start { [self] in
+            try await adopt(request)
+            if isAutomatic { try await site.askPrimary(.verify) }
+        } onFailure: { [self] error in
+            logger.error("this site is not adopted: \(error)")
+            history.record("site.adoption", "failed: \(error)")
+        }
+    }
+
+    /// The standby site is surveyed first, so that a running channel cannot make it seem ahead of the primary site.
+    private func plan(_ request: SiteAdoptionRequest) async throws -> SiteAdoptionPlan {
+        if let obstacle { throw AgentError(obstacle) }
+        let standby = try await site.summary()
+        let primary = try await site.askPrimary(.survey(withSizes: false))
+        return try SiteAdoptionPlan(standby: standby, primary: primary, request, isNew: site.awaitsAdoption)
+    }
+
+    /// Whether the log has, or will get, everything after the standby site's position.
+    private func isInLog(_ plan: SiteAdoptionPlan) async throws -> Bool {
+        let held = plan.standby.position
+        guard held.covers(cluster.membership.galeraBaseline.position) else { return false }
+        // The log may not have received the last transactions that a native channel has applied.
+        if held.covers(try await cluster.position(through: cluster.committed)) { return true }
+        let start = try await site.channelStart(after: held)
+        return try await readLog { if case .success = try $0.retainedStart(for: start) { true } else { false } }
+    }
+
+    // MARK: The steps
+
+    private func adopt(_ request: SiteAdoptionRequest) async throws {
+        var plan = try await plan(request)
+        if site.awaitsAdoption { try await fence() }
+        // The way back is closed first, so that nothing which this site applies from now on can return.
+        try await retireOutbound(plan)
+        if site.state.isRunning {
+            for channel in plan.inbound { try await retire(channel) }
+            return job.step = "this site follows the other one"
+        }
+        let catchUp = NativeCatchUp(site: site, plan: plan) { [job] in job.step = $0 }
+        if let source = request.source {
+            try await catchUp.run(from: source)
+        } else if let channel = try plan.catchUpChannel(isInLog: try await isInLog(plan)) {
+            try await catchUp.run(channel)
+        }
+        // The channels are kept until the bridge has shown that it can deliver.
+        plan = try await self.plan(request)
+        try await awaitLog(plan)
+        for channel in plan.inbound { try await retire(channel) }
+        plan = try await SiteAdoptionPlan(
+            standby: site.summary(), primary: site.askPrimary(.survey(withSizes: false)), SiteAdoptionRequest(),
+            isNew: false)
+        try await awaitLog(plan)
+        try await sharePosition(plan)
+        try await admit(plan)
+        try await awaitFollowing()
+    }
+
+    private func fence() async throws {
+        job.step = "making this site read-only"
+        let nodes = site.managedNodes.filter(\.isReachable)
+        try site.requireNone(await site.failures(at: nodes) { try await $0.fence() })
+    }
+
+    private func retire(_ channel: NativeChannel) async throws {
+        job.step = "removing the native channel"
+        try await site.retire(channel)
+        if channel.name != SiteAdoptionPlan.temporaryChannel { removed.append(channel) }
+    }
+
+    /// A running channel first delivers this site's last writes. A stopped one is never started, because that would
+    /// change the primary site's data. What it has not delivered is exported as orphans.
+    private func retireOutbound(_ plan: SiteAdoptionPlan) async throws {
+        guard !plan.outbound.isEmpty else { return }
+        job.step = "removing the native channel into the primary site"
+        let own = try await site.summary()
+        if plan.outbound.contains(where: \.isRunning), let last = own.logged.position[own.topology.domain] {
+            try await clock.wait(upTo: Self.stepTimeout, pollingEvery: Self.pollInterval) {
+                let received = try await site.askPrimary(.survey(withSizes: false)).position[last.domain]
+                return received.map { $0.sequence >= last.sequence } ?? true
+            }
+        }
+        try await site.askPrimary(.retireChannels(from: own.topology))
+        removed += plan.outbound
+    }
+
+    /// Waits until the log has what the native channel has applied. Until then, that would look like orphans.
+    private func awaitLog(_ plan: SiteAdoptionPlan) async throws {
+        job.step = "waiting for the log"
+        while let last = plan.received, try await !site.position(through: cluster.committed).covers(last) {
+            let committed = cluster.committed
+            guard try await clock.wait(upTo: Self.stepTimeout, until: { cluster.committed > committed }) else {
+                if try await site.position(through: committed).covers(last) { return }
+                throw AgentError("\(last) does not arrive over the bridge; see `wolfscale status` at the primary site")
+            }
+        }
+    }
+
+    /// Gives the position to the nodes that lack it, because the bridge may start its channel on any of them.
+    private func sharePosition(_ plan: SiteAdoptionPlan) async throws {
+        guard let last = plan.received else { return }
+        for node in site.managedNodes where node.verdict.isUsable {
+            let seen = try await site.observe(node, inSync: true)
+            if seen.position.covers(last) { continue }
+            let position = GTIDPosition(seen.slavePosition.gtids + [last])
+            try await node.control.query("SET GLOBAL gtid_slave_pos = '\(position)'", deadline: Self.stepTimeout)
+        }
+    }
+
+    /// Records in the membership that the site may follow, and which of its own writes are no orphans.
+    private func admit(_ plan: SiteAdoptionPlan) async throws {
+        guard var galera = site.galeraIdentity?.accepting(receivedBy: plan.primary), let node = site.chosen else {
+            throw AgentError("no Galera node of this site is usable")
+        }
+        // The primary site knows this GTID domain from an earlier cluster, and would skip lower sequence numbers.
+        if let known = plan.primary.position[galera.domain], !plan.standby.position.covers(known) {
+            try await node.control.run(deadline: Self.stepTimeout) { session throws(SQLError) in
+                try MarkerTransactionTable.alignSequence(above: known.sequence, session)
+            }
+            galera.accepted = try await site.summary().logged.restricted(to: [galera.domain]).description
+        }
+        galera.awaitsAdoption = nil
+        try await reload.setGalera(galera)
+        bridge.retry()
+        let text = "this site is adopted without a copy, at \(plan.standby.position)"
+        logger.notice("\(text)")
+        history.record("site.adoption", text)
+    }
+
+    private func awaitFollowing() async throws {
+        job.step = "starting the bridge's channel"
+        // A site whose export is empty rejoins automatically.
+        var hasOrphans: Bool { site.state.serving == .diverged && bridge.exporter.latest?.count ?? 0 > 0 }
+        try await clock.wait(upTo: Self.stepTimeout) { site.state.isRunning || hasOrphans }
+        if site.state.isRunning { return job.step = "this site follows the other one" }
+        throw AgentError(
+            hasOrphans
+                ? "this site has writes that the primary site never received. They are exported: run `wolfscale orphans "
+                    + "show`, then `wolfscale orphans apply` or `wolfscale orphans discard`, then `wolfscale verify`"
+                : "the site is \(site.state.name): \(site.named(site.state.trouble ?? "see `wolfscale status`"))")
+    }
+}

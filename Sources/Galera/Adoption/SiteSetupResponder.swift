@@ -1,0 +1,58 @@
+import ClusterCore
+import MariaDBClient
+import Platform
+import Probes
+import Replication
+
+/// The primary site's part in admitting, adopting and reloading another site.
+@NodeLoop
+struct SiteSetupResponder {
+    let verification: CrossSiteDataCheck
+
+    private var site: GaleraSite { verification.site }
+
+    /// The answer to a new site that must not join now; nil if it may. A former member is never refused, because it may
+    /// be a former primary site that has to be fenced.
+    func objection(to applicant: PeerRequest.JoinRequest) async -> PeerAnswer? {
+        let cluster = site.cluster
+        guard cluster.isLeader, let summary = applicant.summary, summary.isWritable, summary.isInUse,
+            !site.domains.contains(summary.topology.domain)
+        else { return nil }
+        do {
+            guard try await cluster.position(through: cluster.committed)[summary.topology.domain] == nil else {
+                return nil
+            }
+            let reason = SiteSafetyRules.obstacle(
+                toAdmitting: summary, to: try await site.summary(), of: site.identity.nodeID)
+            return reason.map { .refused(reason: $0) }
+        } catch { return .tryLater(reason: "\(error)") }
+    }
+
+    func answer(_ request: SiteSetupRequest) async -> PeerAnswer {
+        do {
+            switch request {
+            case .survey(let withSizes): return .summary(try await site.summary(withSizes: withSizes))
+            case .mark(let floor): try await mark(above: floor)
+            case .retireChannels(let other):
+                for channel in try await site.summary().topology.channels(from: other, by: [.direct]) {
+                    try await site.retire(channel)
+                }
+            case .verify: verification.scheduleNow()
+            }
+            return .summary(try await site.summary())
+        } catch { return .refused(reason: "\(error)") }
+    }
+
+    private func mark(above floor: UInt64) async throws {
+        guard case .sourcing(.running(let id), _) = site.state else {
+            throw AgentError("its site is \(site.state.name), and ships no writes; see `wolfscale status` there")
+        }
+        try await site[id].control.run(deadline: .seconds(60)) { session throws(SQLError) in
+            if try MarkerTransactionTable.lastSequence(session) < floor {
+                return try MarkerTransactionTable.alignSequence(above: floor, session)
+            }
+            try session.query(MarkerTransactionTable.definition)
+            try MarkerTransactionTable.write(session)
+        }
+    }
+}

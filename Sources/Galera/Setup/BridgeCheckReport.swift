@@ -1,0 +1,92 @@
+import ClusterCore
+import MariaDBClient
+import Platform
+import Probes
+import WANLink
+
+/// The result of `wolfscale bridge check`: a Galera cluster as it is, and what a bridge would change there.
+package struct BridgeCheckReport: Encodable {
+    package struct NodeEntry: Encodable {
+        package var address: String
+        package var name: String
+        package var state: String
+        package var readOnly: Bool
+        package var gtidPosition: String
+        package var settings: [String: String]
+        package var channels: [NativeChannel]
+        package var replicas: [AttachedReplica]
+        /// The `user@host` of each connection that reads the binlog: replicas, CDC tools, backups and agents.
+        package var binlogReaders: [String]
+        /// What `wolfscale bridge prepare` would change while the node runs.
+        package var changes: [String]
+        /// The settings that need a restart of the node.
+        package var restartFor: [String]
+    }
+
+    package var cluster: String
+    package var clusterID: String
+    package var nodes: [NodeEntry]
+    package var contents: SiteContents
+    /// The accounts that this site would keep if it were loaded with a copy of another.
+    package var serviceAccounts: [String]
+    package var findings: [DiagnosticCheck]
+    /// Whether `wolfscale bridge prepare` would write a transaction to align the nodes' GTIDs.
+    package var changesGtids: Bool
+
+    /// Surveys the cluster of the node at `address`. Changes nothing. Blocks.
+    ///
+    /// - Parameter number: The number that `wolfscale bridge prepare` would be given.
+    package init(from address: PeerAddress, login: SQLLogin, number: UInt32?) throws {
+        let survey = GaleraSurvey(from: [address], login: login)
+        defer { survey.close() }
+        if let error = survey.sessions.failures.first?.error {
+            throw CLIError(
+                "cannot log in at \(address) as \(login.user): \(error.message). Check the address and --admin")
+        }
+        guard let first = survey.nodes.first else { throw CLIError(survey.unreadable.joined(separator: "\n")) }
+        let session = survey[first].session
+        let plan = PreparationPlan(survey.nodes, PreparationPlan.Numbering(number: number))
+        try Self.requirePrivileges(session)
+        (cluster, clusterID, changesGtids) = (first.seen.clusterName, first.seen.stateID, plan.changesGTIDs)
+        nodes = try survey.nodes.map { try Self.entry($0, plan, survey[$0].session) }
+        contents = try SiteContents.read(session, withSizes: true)
+        serviceAccounts = try ServiceAccounts.find(session, configured: [])
+        let obstacles = survey.unreadable + survey.sessions.unreachableMembers + plan.obstacles
+        findings = obstacles.map { DiagnosticCheck("galera", .failed, $0) }
+        findings += plan.notes.map { DiagnosticCheck("galera", .warning, $0) }
+        findings += GaleraSettingChecks.channels(survey.nodes.topology)
+        findings += GaleraSettingChecks.majority(survey.sessions.memberCount)
+        findings += try GaleraSettingChecks.tables(session)
+        for node in survey.nodes {
+            findings += GaleraSettingChecks.otherEngines(node.name, mode: node.settings["wsrep_mode"] ?? "")
+            guard node.seen.binlog == .open else { continue }
+            findings += GaleraProductionChecks.settings(of: node.name, node.settings).filter { $0.result != .ok }
+        }
+    }
+
+    /// Without these privileges, the server would silently hide replicas, readers and tables.
+    private static func requirePrivileges(_ session: SQLSession) throws(CLIError) {
+        do {
+            try session.query("SHOW SLAVE HOSTS")
+            try session.query("SHOW MASTER STATUS")
+            try session.query("SHOW ENGINE INNODB STATUS")
+            try session.query("SELECT 1 FROM mysql.global_priv LIMIT 1")
+        } catch {
+            throw CLIError(
+                "the check would be incomplete: \(error.message). It needs SELECT, PROCESS, BINLOG MONITOR, "
+                    + "SLAVE MONITOR and REPLICATION MASTER ADMIN on *.*")
+        }
+    }
+
+    private static func entry(_ node: SurveyedNode, _ plan: PreparationPlan, _ session: SQLSession) throws -> NodeEntry
+    {
+        let readers = try session.query(
+            "SELECT CONCAT(USER, '@', HOST) FROM information_schema.PROCESSLIST WHERE COMMAND LIKE 'Binlog Dump%'")
+        let native = node.seen.native.named(node.name)
+        return NodeEntry(
+            address: node.name, name: node.seen.nodeName, state: node.seen.localStateComment,
+            readOnly: node.seen.isReadOnly, gtidPosition: node.seen.position.description, settings: node.settings,
+            channels: native.channels, replicas: native.replicas, binlogReaders: readers.rows.compactMap { $0[0] },
+            changes: plan.changes(on: node).map(\.summary), restartFor: plan.restartReasons(of: node))
+    }
+}

@@ -1,0 +1,120 @@
+import ClusterCore
+import Config
+import Foundation
+import MariaDBClient
+import Platform
+import Probes
+import WANLink
+
+/// What a ``GaleraSurvey`` has read from one node.
+struct SurveyedNode {
+    /// The node's `host:port`.
+    var name: String
+    /// The values of ``RequiredGaleraSetting/variables``.
+    var settings: [String: String]
+    var seen: GaleraObservation
+
+    var hasGTIDMode: Bool { settings["wsrep_gtid_mode"] == "ON" }
+}
+
+extension [SurveyedNode] {
+    var topology: SiteTopology {
+        SiteTopology(domain: first?.seen.domain ?? 0, nodes: map { $0.seen.native.named($0.name) })
+    }
+
+    /// The value of a variable, if all nodes have the same.
+    func common(_ variable: String) -> String? {
+        Set(map { $0.settings[variable] }).count == 1 ? first?.settings[variable] : nil
+    }
+}
+
+/// A read-only survey of a Galera cluster, which everything that sets a bridge up begins with. (I22) Blocks.
+struct GaleraSurvey {
+    /// The name of the bridge's replica channel. All other channels are native ones.
+    static let bridgeChannel: String = "wolfscale"
+
+    /// How long a joining cluster is watched for commits.
+    private static let writeWindowSeconds: TimeInterval = 2
+
+    let sessions: GaleraNodeSessions
+    private(set) var nodes: [SurveyedNode] = []
+    /// A sentence for each server that accepted the login, but could not be read.
+    private(set) var unreadable: [String] = []
+
+    init(from addresses: [PeerAddress], login: SQLLogin) {
+        sessions = GaleraNodeSessions(from: addresses, login: login, initStatements: GaleraProbe.initStatements)
+        for node in sessions.nodes {
+            do throws(SQLError) {
+                let seen = try GaleraProbe.observe(node.session, channel: Self.bridgeChannel)
+                let settings = try DatabaseProbe.variables(node.session, RequiredGaleraSetting.variables)
+                nodes.append(SurveyedNode(name: node.name, settings: settings, seen: seen))
+            } catch { unreadable.append("cannot check \(node.name): \(error)") }
+        }
+    }
+
+    func close() { sessions.close() }
+
+    /// The connection over which a node was surveyed.
+    subscript(node: SurveyedNode) -> GaleraNodeSessions.ConnectedNode {
+        guard let connection = sessions.nodes.first(where: { $0.name == node.name }) else {
+            preconditionFailure("\(node.name) is not part of this survey")
+        }
+        return connection
+    }
+
+    /// Explains that the nodes belong to several Galera clusters; nil if they form one.
+    var mixedClusters: String? {
+        let clusters = Dictionary(grouping: nodes.filter(\.seen.isPrimaryComponent), by: \.seen.stateID)
+        guard clusters.count > 1 else { return nil }
+        let groups = clusters.values.map { $0.map(\.name).joined(separator: ", ") }.sorted()
+        return "the nodes belong to \(clusters.count) different clusters (\(groups.joined(separator: "; "))); "
+            + "list only this site's nodes in [[galera.endpoint]]"
+    }
+
+    /// Summarises the cluster for a request to join.
+    fileprivate func summary() throws(SQLError) -> SiteSummary? {
+        guard let node = nodes.first(where: \.seen.isReady) else { return nil }
+        let session = self[node].session
+        var summary = SiteSummary(
+            nodes.topology, contents: try SiteContents.read(session, withSizes: false), nodes: nodes.map(\.seen))
+        guard summary.isWritable, !summary.contents.isEmpty else { return summary }
+        func lastWrite() throws(SQLError) -> GTID? {
+            try GaleraProbe.observeInSync(session, channel: Self.bridgeChannel).binlogPosition[node.seen.domain]
+        }
+        let before = try lastWrite()
+        Thread.sleep(forTimeInterval: Self.writeWindowSeconds)
+        summary.isTakingWrites = try lastWrite() != before
+        return summary
+    }
+
+    /// Throws unless the cluster's GTIDs can serve as the starting point of a bridge.
+    fileprivate func requirePrepared() throws(AgentError) {
+        if let mixedClusters { throw AgentError(mixedClusters) }
+        for node in nodes {
+            for name in ["log_bin", "log_slave_updates", "wsrep_gtid_mode"] where node.settings[name] != "ON" {
+                throw AgentError(
+                    "this Galera cluster is not ready for a bridge: \(name) is OFF on \(node.name). "
+                        + "Run `wolfscale bridge prepare` first")
+            }
+        }
+    }
+}
+
+extension Configuration {
+    /// Where the discovery of the Galera nodes starts.
+    var galeraAddresses: [PeerAddress] { galera.endpoints.map { PeerAddress(host: $0.host, port: $0.port) } }
+
+    /// Throws if this agent serves a Galera cluster that is not prepared for a bridge. Blocks.
+    package func requirePreparedGaleraCluster() throws { _ = try withPreparedCluster { _ in nil } }
+
+    /// Describes this agent's prepared Galera cluster for a request to join; nil if it serves none. Blocks.
+    package func summarizeGaleraCluster() throws -> SiteSummary? { try withPreparedCluster { try $0.summary() } }
+
+    private func withPreparedCluster(_ body: (GaleraSurvey) throws -> SiteSummary?) throws -> SiteSummary? {
+        guard replication.mode == .async, node.role.hasDatabase else { return nil }
+        let survey = GaleraSurvey(from: galeraAddresses, login: try SQLLogin(agentOf: self))
+        defer { survey.close() }
+        try survey.requirePrepared()
+        return try body(survey)
+    }
+}

@@ -1,0 +1,42 @@
+import ClusterCore
+import MariaDBClient
+import Probes
+
+/// The table in which the agent writes when it needs a marker transaction. The other site can apply a marker whatever
+/// its own copy of the table holds.
+enum MarkerTransactionTable {
+    static let table: String = "mysql.wolfscale_marks"
+    /// `IF NOT EXISTS` would not be logged where the table exists, and the other site may lack it.
+    static let definition =
+        "CREATE OR REPLACE TABLE \(table) (id TINYINT PRIMARY KEY, mark CHAR(36)) ENGINE=InnoDB"
+
+    /// Commits a transaction that leaves the table as it was.
+    static func write(_ session: SQLSession) throws(SQLError) {
+        try session.query("START TRANSACTION")
+        do throws(SQLError) {
+            try session.query("INSERT INTO \(table) VALUES (127, UUID())")
+            try session.query("DELETE FROM \(table) WHERE id = 127")
+        } catch {
+            if !session.isLost { try session.query("ROLLBACK") }
+            throw error
+        }
+        try session.query("COMMIT")
+    }
+
+    /// How far the GTID sequence jumps: further than nodes can have drifted apart, or clients can write meanwhile.
+    private static let sequenceGap: UInt64 = 1_000_000
+
+    /// Makes all nodes continue with the same GTID sequence number, above `floor` and above their present ones. Galera
+    /// replicates the number with a row write, but not with DDL.
+    static func alignSequence(above floor: UInt64, _ session: SQLSession) throws(SQLError) {
+        try session.query(definition)
+        try session.query("SET SESSION wsrep_gtid_seq_no = \(max(floor, try lastSequence(session)) + sequenceGap)")
+        try write(session)
+    }
+
+    /// The node's GTID counter, once it has applied everything certified. It also counts while there is no binlog.
+    static func lastSequence(_ session: SQLSession) throws(SQLError) -> UInt64 {
+        try GaleraProbe.awaitCertified(session)
+        return try session.query("SELECT WSREP_LAST_SEEN_GTID()").scalar.flatMap { GTID($0) }?.sequence ?? 0
+    }
+}

@@ -1,0 +1,30 @@
+import MariaDBClient
+
+/// One change that `wolfscale bridge prepare` makes on one Galera node. It is neither replicated nor logged.
+struct NodeChange {
+    /// What the change does, in the imperative.
+    var summary: String
+    var statements: [String]
+    /// The statements that reverse the change. They are stored, so they hold no password in clear text.
+    var undo: [String]
+}
+
+extension NodeChange {
+    init(setting name: String, from old: String, to new: String) {
+        self.init(
+            summary: "change \(name) from \(old) to \(new)", statements: ["SET GLOBAL \(name) = \(new)"],
+            undo: ["SET GLOBAL \(name) = \(old)"])
+    }
+}
+
+extension GaleraNodeSessions.ConnectedNode {
+    /// Runs statements on this node only.
+    func runLocally(_ statements: [String]) throws(SQLError) {
+        // On MariaDB 11.8, a session that turns wsrep_on back on can send write sets that the other nodes cannot read,
+        // and they leave the cluster. So this session is not reused.
+        let session = try SQLSession(login)
+        defer { session.close() }
+        try session.query("SET SESSION wsrep_on = OFF, sql_log_bin = 0")
+        for statement in statements { try session.query(statement) }
+    }
+}

@@ -1,0 +1,168 @@
+import ClusterCore
+import Probes
+
+/// The fewest changes to server settings that make a surveyed cluster ready for a bridge. It performs no I/O.
+///
+/// `server_id` is never changed: running nodes would keep logging under the old one, and circular replication relies
+/// on it. The agent resolves a collision when it starts its channel at a standby site.
+struct PreparationPlan {
+    /// What the administrator has said about the cluster's GTID domain.
+    struct Numbering {
+        var number: UInt32?
+        /// Whether ``number`` replaces a domain that the cluster already uses.
+        var replacesDomain: Bool = false
+        /// The domain that an earlier run chose, or that the bridge has recorded. Nodes lose it if they restart without
+        /// the option file.
+        var established: UInt32?
+    }
+
+    let nodes: [SurveyedNode]
+    /// The cluster's `wsrep_gtid_domain_id` after the changes.
+    let domain: UInt32
+    private let numbering: Numbering
+    private let localDomains: [String: UInt32]
+
+    /// The distance to the next candidate for a domain that is in use. It keeps clear of the other sites' numbers.
+    private static let domainStride: UInt32 = 100
+    private static let defaultRetentionSeconds: Int = 7 * 86_400
+
+    init(_ nodes: [SurveyedNode], _ numbering: Numbering) {
+        self.nodes = nodes
+        self.numbering = numbering
+        domain = Self.chooseDomain(nodes, numbering)
+        localDomains = RequiredGaleraSetting.localDomainChanges(nodes, cluster: domain)
+    }
+
+    private static func chooseDomain(_ nodes: [SurveyedNode], _ numbering: Numbering) -> UInt32 {
+        let used = Set(nodes.flatMap { $0.seen.position.gtids.map(\.domain) + [$0.seen.localDomain] })
+        // Without the GTID mode, each node has numbered a domain for itself. Galera's numbers could go backwards there.
+        let working = nodes.first { $0.seen.domain != 0 && ($0.hasGTIDMode || !used.contains($0.seen.domain)) }
+        if let kept = working?.seen.domain ?? numbering.established,
+            !numbering.replacesDomain || kept == numbering.number
+        {
+            return kept
+        }
+        var domain = numbering.number ?? 1
+        while used.contains(domain) { domain += domainStride }
+        return domain
+    }
+
+    /// Whether the cluster's transactions get other GTIDs from now on.
+    var changesGTIDs: Bool { nodes.contains { !$0.hasGTIDMode || $0.seen.domain != domain } }
+
+    /// The changes that a running node accepts. In this order, its writes move straight into the cluster's domain.
+    func changes(on node: SurveyedNode) -> [NodeChange] {
+        var wanted = [("wsrep_gtid_domain_id", "\(domain)")]
+        wanted += RequiredGaleraSetting.all.filter { $0.isRequired && $0.isDynamic }.map { ($0.name, $0.value) }
+        if let local = localDomains[node.name] { wanted.append(("gtid_domain_id", "\(local)")) }
+        return wanted.compactMap { name, value in
+            node.settings[name].flatMap { $0 == value ? nil : NodeChange(setting: name, from: $0, to: value) }
+        }
+    }
+
+    /// The settings that a node gets only by a restart with the ``optionFile``.
+    func restartReasons(of node: SurveyedNode) -> [String] {
+        RequiredGaleraSetting.unmet(node.settings).filter { !$0.isDynamic }.map(\.name)
+    }
+
+    var restarts: [String] { nodes.filter { !restartReasons(of: $0).isEmpty }.map(\.name) }
+
+    /// What the administrator should know although it needs no action here.
+    var notes: [String] {
+        var notes: [String] = []
+        if let number = numbering.number, number != domain {
+            notes.append(
+                !numbering.replacesDomain && (nodes[0].seen.domain == domain || numbering.established == domain)
+                    ? "--number \(number) is not used, because the cluster keeps its GTID domain \(domain). If the other "
+                        + "site has the same one, add --renumber"
+                    : "the GTID domain \(number) is already in use on these nodes, so the cluster gets \(domain)")
+        }
+        if changesGTIDs, !nodes.topology.replicas.isEmpty {
+            notes.append(
+                "replicas receive the cluster's writes in the GTID domain \(domain). One that has DO_DOMAIN_IDS must "
+                    + "list it beforehand")
+        }
+        let unlogged = nodes.filter { $0.settings["log_bin"] != "ON" }.map(\.name)
+        if binlogName == nil, !unlogged.isEmpty {
+            notes.append(
+                "the nodes name their binlogs differently, so the option file has no log_bin. Add it on "
+                    + unlogged.joined(separator: ", "))
+        }
+        return notes
+    }
+
+    // MARK: Obstacles
+
+    /// What an administrator must fix first, each with its remedy.
+    var obstacles: [String] {
+        var obstacles = nodes.filter { !$0.seen.isPrimaryComponent }.map {
+            "\($0.name) is not in the primary component of a Galera cluster; start the cluster first"
+        }
+        let domains = Set(nodes.filter(\.hasGTIDMode).map(\.seen.domain)).subtracting([0])
+        if domains.count > 1, !numbering.replacesDomain {
+            obstacles.append(
+                "wsrep_gtid_domain_id differs between the nodes (\(domains.sorted())); make it the same, or run "
+                    + "`wolfscale bridge prepare` with --number and --renumber")
+        }
+        return obstacles + nodes.flatMap(GaleraSettingChecks.filters) + (changesGTIDs ? replicationObstacles : [])
+    }
+
+    /// In GTID mode, all nodes log under one server id. Native replication skips transactions by that id: a replica
+    /// must not have it, and a channel in a ring must ignore it.
+    private var replicationObstacles: [String] {
+        var site = nodes.topology
+        site.domain = domain
+        let skipping = site.replicas.filter { site.loggedServerIDs.contains($0.serverID) }.map {
+            "the replica \($0.address) has server_id \($0.serverID), under which this cluster will log, so it would "
+                + "skip all writes; give it another server_id"
+        }
+        guard !site.replicas.isEmpty else { return skipping }
+        let looping = site.nodes.filter { site.loggedServerIDs != [$0.serverID] }.flatMap(\.channels)
+        return skipping
+            + looping.filter { !$0.ignores(site) }.map {
+                "if replication is circular, \($0) would apply this cluster's writes a second time once they have "
+                    + "other GTIDs. To prevent that, \($0.advice(toIgnore: site))"
+            }
+    }
+
+    // MARK: The option file
+
+    /// The value for `log_bin`; nil if the nodes have different names, which one file would override.
+    private var binlogName: String? {
+        let names = nodes.compactMap { node -> String? in
+            guard let name = node.settings["log_bin_basename"], !name.isEmpty else { return nil }
+            return String(name.trimmingPrefix(node.settings["datadir"] ?? ""))
+        }
+        return Set(names).count > 1 ? nil : names.first ?? "binlog"
+    }
+
+    /// The nodes' own retention. Only a cluster that has no binlogs yet gets a limit that nobody has chosen.
+    private var retentionSeconds: String? {
+        let present = nodes.common("binlog_expire_logs_seconds")
+        guard present == "0" else { return present }
+        return nodes.common("log_bin") == "OFF" ? "\(Self.defaultRetentionSeconds)" : nil
+    }
+
+    /// The nodes' own `server_id`, if the cluster also logs under it. A bootstrap then continues its GTIDs.
+    private var serverID: String? { nodes.topology.serverIDs.count == 1 ? nodes.common("server_id") : nil }
+
+    /// The file repeats values that all nodes share, because it may replace an earlier one from which they came.
+    var optionFile: String {
+        let required = RequiredGaleraSetting.all.filter { $0.isRequired && $0.name != "log_bin" }
+        let options: [(name: String, value: String?)] =
+            [("log_bin", binlogName), ("binlog_expire_logs_seconds", retentionSeconds), ("server_id", serverID)]
+            + required.map { ($0.name, $0.value) }
+            + [
+                ("wsrep_gtid_domain_id", "\(domain)"),
+                ("skip_slave_start", nodes.topology.channels.isEmpty ? "ON" : nil),
+            ]
+        var lines = ["# /etc/mysql/mariadb.conf.d/99-wolfscale.cnf, the same on all nodes of this site", "[mariadb]"]
+        lines += options.compactMap { name, value in value.map { "\(name) = \($0)" } }
+        // No agent runs yet that could make the restarted nodes writable again.
+        lines +=
+            restarts.isEmpty || nodes.allSatisfy(\.seen.isReadOnly)
+            ? ["# A restarted node takes no writes until the agent of the primary site allows them.", "read_only = ON"]
+            : ["# After the restarts, run `wolfscale bridge prepare` again. It completes this file."]
+        return lines.joined(separator: "\n") + "\n"
+    }
+}

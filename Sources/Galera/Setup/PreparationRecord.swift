@@ -1,0 +1,40 @@
+import Config
+import Foundation
+import Platform
+
+/// What `wolfscale bridge prepare` has changed over all its runs, so that `--undo` can reverse it.
+struct PreparationRecord: Codable, Equatable {
+    struct Entry: Codable, Equatable {
+        /// The `host:port` of the node.
+        var node: String
+        var summary: String
+        var undo: [String]
+    }
+
+    /// The `wsrep_cluster_state_uuid` of the prepared cluster.
+    var cluster: String
+    var domain: UInt32
+    /// The changes, oldest first. Each is recorded before it is made.
+    var changes: [Entry] = []
+
+    static func path(_ configuration: Configuration) -> String { configuration.node.dataDirectory + "/prepared.json" }
+
+    /// Returns nil if nothing is recorded.
+    static func load(_ configuration: Configuration) throws(CLIError) -> PreparationRecord? {
+        let path = path(configuration)
+        guard FileManager.default.fileExists(atPath: path) else { return nil }
+        do { return try JSONDecoder().decode(Self.self, from: Data(contentsOf: URL(filePath: path))) } catch {
+            throw CLIError("cannot read \(path), the record of earlier changes: \(error). Use sudo, or move it aside")
+        }
+    }
+
+    func save(_ configuration: Configuration) throws {
+        let encoder = JSONEncoder()
+        encoder.outputFormatting = [.prettyPrinted, .sortedKeys]
+        // The agent's user must be able to enter the parents that root creates.
+        try DurableFile.makeDirectory(DurableFile.parent(of: configuration.node.dataDirectory), mode: 0o755)
+        try DurableFile.makeDirectoryInheritingOwner(configuration.node.dataDirectory)
+        try DurableFile.write(Array(try encoder.encode(self)), to: Self.path(configuration))
+        DurableFile.giveToOwnerOfFolder(Self.path(configuration))
+    }
+}

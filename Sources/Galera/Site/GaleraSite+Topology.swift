@@ -1,0 +1,119 @@
+import ClusterCore
+import Logging
+import MariaDBClient
+import Platform
+import Probes
+import Replication
+
+/// The native replication around this site and the others. It is remembered across restarts, because a channel on an
+/// offline node, or to a site whose agent is unreachable, still exists.
+extension GaleraSite {
+    /// Reading the sizes of very many tables takes this long.
+    private static let surveyDeadline: Duration = .seconds(120)
+
+    /// Whether the site joined with data or channels of its own, and has been neither adopted nor reloaded since.
+    var awaitsAdoption: Bool { cluster.knownMembership[identity.number]?.galera?.awaitsAdoption == true }
+
+    /// This site's native replication, as of the latest probes; nil until the site is a member.
+    var topology: SiteTopology? {
+        guard let domain = ownDomain else { return nil }
+        var topology = SiteTopology(domain: domain, nodes: [], unsurveyed: unreachedMembers.map(\.name))
+        for endpoint in managedNodes {
+            guard var node = memory.nativeReplication?[endpoint.name] else {
+                topology.unsurveyed.append(endpoint.name)
+                continue
+            }
+            if !endpoint.isReachable, isOutside(endpoint) {
+                for index in node.channels.indices { node.channels[index].isRunning = false }
+            }
+            topology.nodes.append(node)
+        }
+        return topology
+    }
+
+    /// The other sites' native replication, as their agents last reported it.
+    var otherTopologies: [SiteTopology] { cluster.others.compactMap { memory.otherSites?[$0.id] } }
+
+    /// The native channels that are known to bring another site's transactions here.
+    var channelsFromOtherSites: [NativeChannel] {
+        otherTopologies.flatMap { topology?.channels(from: $0, by: [.direct, .relayed]) ?? [] }
+    }
+
+    /// Why the bridge must not apply at this site: a native channel does the same. Nil if there is none. (B1)
+    var competingChannel: String? {
+        channelsFromOtherSites.first(where: \.isRunning).map {
+            "\($0) also applies the other site's writes, so the bridge does not. Run `wolfscale bridge adopt` at this "
+                + "site, or \($0.removalAdvice)"
+        }
+    }
+
+    func rememberReplication(of endpoint: MonitoredGaleraNode, _ seen: GaleraObservation) {
+        var nodes = (memory.nativeReplication ?? [:]).filter { name, _ in polled.contains { $0.name == name } }
+        nodes[endpoint.name] = seen.native.named(endpoint.name)
+        memory.nativeReplication = nodes
+    }
+
+    func rememberTopology(_ topology: SiteTopology, of id: String) {
+        var sites = (memory.otherSites ?? [:]).filter { cluster.knownMembership[id: $0.key] != nil }
+        sites[id] = topology
+        memory.otherSites = sites
+    }
+
+    /// Surveys all reachable nodes now.
+    func summary(withSizes: Bool = false) async throws -> SiteSummary {
+        var observations: [GaleraObservation] = []
+        var reader: MonitoredGaleraNode?
+        for endpoint in managedNodes where endpoint.isReachable {
+            let seen = try await endpoint.observe(inSync: endpoint.verdict == .healthy)
+            rememberReplication(of: endpoint, seen)
+            guard seen.isReady else { continue }
+            observations.append(seen)
+            if reader == nil || endpoint === chosen { reader = endpoint }
+        }
+        guard let reader, let topology else {
+            throw ServerControlError.wrongState(
+                "no Galera node of \(identity.nodeID) is ready: \(named(choice.reason))")
+        }
+        // A long query on the control session would delay a fence.
+        let runner = SQLRunner(reader.login, deadline: Self.surveyDeadline, name: "survey")
+        defer { runner.close() }
+        let contents = try await runner.run { session throws(SQLError) in
+            try SiteContents.read(session, withSizes: withSizes)
+        }
+        return SiteSummary(topology, contents: contents, nodes: observations)
+    }
+
+    /// Sends a request to the primary site's agent, and returns its survey of that site afterwards.
+    @discardableResult
+    func askPrimary(_ request: SiteSetupRequest) async throws -> SiteSummary {
+        guard let primary = cluster.sourceSite else { throw AgentError("there is no other site") }
+        let message = PeerRequest.setup(id: identity.nodeID, request)
+        let answer = try await peers.client.ask(message, cluster.address(of: primary), within: Self.surveyDeadline)
+            .get()
+        if case .refused(let reason) = answer { throw AgentError("\(primary.id) answers: \(reason)") }
+        guard case .summary(let summary) = answer else { throw AgentError("\(primary.id) answers: \(answer)") }
+        rememberTopology(summary.topology, of: primary.id)
+        return summary
+    }
+
+    /// The node that has a native channel.
+    func node(with channel: NativeChannel) throws(AgentError) -> MonitoredGaleraNode {
+        if let node = managedNodes.first(where: { $0.name == channel.node && $0.isReachable }) { return node }
+        throw AgentError("\(channel.node) has a native channel from \(channel.source), but does not answer; start it")
+    }
+
+    /// Stops and deletes a native channel. Its source and position are logged first, so that it can be created again.
+    func retire(_ channel: NativeChannel) async throws {
+        let endpoint = try node(with: channel)
+        let runner = SQLRunner(endpoint.login, deadline: Self.surveyDeadline, name: "native-channel")
+        defer { runner.close() }
+        try await runner.query("STOP SLAVE \(channel.quotedName)")
+        let row = try await runner.query("SHOW SLAVE \(channel.quotedName) STATUS").dictionaries.first ?? [:]
+        let details = ["Master_User", "Using_Gtid", "Relay_Master_Log_File", "Exec_Master_Log_Pos"]
+        let text = "removing \(channel): " + details.map { "\($0)=\(row[$0] ?? "")" }.joined(separator: ", ")
+        logger.notice("\(text)")
+        history.record("site.adoption", text)
+        try await runner.query("RESET SLAVE \(channel.quotedName) ALL")
+        rememberReplication(of: endpoint, try await endpoint.observe(inSync: false))
+    }
+}
