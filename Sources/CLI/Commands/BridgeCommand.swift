@@ -95,6 +95,9 @@ struct BridgeCommand: AsyncParsableCommand {
                 case .finished:
                     if json { return body.printAsIs() }
                     for item in status.leftOut { print("not taken over: \(item)") }
+                    for account in status.serviceAccounts ?? [] {
+                        print("kept with this site's password and privileges: account \(account)")
+                    }
                     if let orphans = status.orphans { print("the writes that only this site had are in \(orphans)") }
                     return print("this site has the other site's data, and follows it")
                 case .running:

@@ -71,6 +71,7 @@ extension GaleraBackend: SiteRepairOperations {
         await cluster.awaitFirstReports()
         if reload.status.state == .running { return reload.status }
         if let obstacle = reload.obstacle { throw .refused(reason: obstacle) }
+        try await site.require(.receive)
         if let name = request.replace, name != identity.nodeID {
             throw .refused(reason: "this is the site of \(identity.nodeID), not of \(name); nothing was changed")
         }
@@ -128,6 +129,7 @@ extension GaleraBackend {
 
     package var isDiverged: Bool { state == .diverged }
     package var leaderReport: PeerStatusReport? { exporter.leaderReport }
+    package func orphanPrivilegeObstacle() async -> String? { await site.privilegeObstacle(to: .repair) }
 
     /// Compares a site whose applier has stopped with the log, and accepts what was written there since.
     private func acceptCorrection() async throws(AdministrationError) {
@@ -170,6 +172,7 @@ extension GaleraBackend {
             // If this site leads, the old primary is lost, and will replicate no orphans back.
             let applied = cluster.isLeader ? [] : await findApplied(export.folder)
             if !applied.isEmpty {
+                try await site.require(.repair)
                 // If the undo is impossible, an administrator has changed those rows, presumably to undo them.
                 _ = try await exporter.undoOrphans(of: export.folder, only: applied, isDryRun: false)
                 export = try await exporter.currentExport()
