@@ -46,6 +46,33 @@ import Testing
                 == .wait(.wrongAddress(peer: "c:1", advertised: "b:1")))
     }
 
+    private func site(_ address: String, hasTables: Bool?) -> ClusterFormation.Report {
+        report(address) { ($0.ownDomain, $0.siteHasTables) = (address.unicodeScalars.first?.value, hasTables) }
+    }
+
+    @Test(arguments: [false, true]) func theSiteWithDataOrElseTheFirstSiteCreatesABridge(hasTables: Bool) {
+        let (witness, b, c) = (report("a:1"), site("b:1", hasTables: false), site("c:1", hasTables: hasTables))
+        let waits: ClusterFormation.Decision = .wait(.createdBy(peer: hasTables ? "c:1" : "b:1"))
+        #expect(decision(witness, b, c) == waits)
+        #expect(decision(b, witness, c) == (hasTables ? waits : .bootstrap))
+        #expect(decision(c, witness, b) == (hasTables ? .bootstrap : waits))
+    }
+
+    @Test func twoSitesWithDataCreateNothing() {
+        #expect(
+            decision(site("a:1", hasTables: true), site("b:1", hasTables: true), report("c:1"))
+                == .wait(.severalSitesHaveData(peers: ["a:1", "b:1"])))
+    }
+
+    @Test func aSiteOfAnEarlierReleaseIsNeitherRivalledNorTakenForEmpty() {
+        let (old, witness) = (site("b:1", hasTables: nil), report("c:1"))
+        #expect(decision(site("a:1", hasTables: true), old, witness) == .bootstrap)
+        #expect(decision(site("a:1", hasTables: false), old, witness) == .wait(.unknownData(peer: "b:1")))
+        #expect(
+            decision(site("b:1", hasTables: true), site("a:1", hasTables: nil), witness)
+                == .wait(.notFirst(first: "a:1")))
+    }
+
     @Test func sitesThatHaveReplicatedNeedAPersonToChooseThePrimary() {
         func site(_ address: String, domain: UInt32, has domains: Set<UInt32>) -> ClusterFormation.Report {
             report(address) { ($0.ownDomain, $0.domains) = (domain, domains) }

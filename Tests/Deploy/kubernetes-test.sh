@@ -67,7 +67,6 @@ test_values() {
     check_refused "no effect on a cluster" "${bridge[@]}" --set mode=cluster
     check_refused "bridge.sites is empty" --set mode=bridge
     check_refused "a name and an address of its own" "${bridge[@]}" --set 'bridge.sites[1].name=frankfurt'
-    check_refused "cannot be a witness" "${bridge[@]}" --set 'bridge.sites[0].witness=true'
     check_refused "this release runs: frankfurt, paris" "${bridge[@]}" --set bridge.site=rome
     check_refused "needs settings.cluster.name" "${bridge[@]}" --set settings.cluster.name=
     check_refused "a bridge needs existingSecret" "${bridge[@]}" --set existingSecret=

@@ -58,7 +58,7 @@ final class FakeSite: DatabaseBackend, RoleActionExecutor, SwitchoverSiteView {
 
     func reconcile() {
         replacement.reconcile()
-        mover.returnLentVote()
+        mover.reconcileVotes()
     }
 
     func effectiveLeadership(_ view: LocalLeadershipState) -> LocalLeadershipState {

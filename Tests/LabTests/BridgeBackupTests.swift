@@ -94,9 +94,7 @@ import Testing
 
             // Site A still has the old history, and becomes the standby site of the restored cluster.
             try FileManager.default.removeItem(atPath: lab.agentA.dataDirectory)
-            for (agent, role) in [(lab.agentB, "voter"), (lab.agentA, "learner")] {
-                try Lab.run("sed", ["-i", "/^destination/d; s/^role = .*/role = \"\(role)\"/", agent.configuration])
-            }
+            for agent in lab.agents { try Lab.run("sed", ["-i", "/^destination/d", agent.configuration]) }
             try lab.agentB.start(.bootstrap)
             try lab.waitUntil(lab.agentB, is: "primary")
             try lab.agentA.start(.join(lab.agentB.address))

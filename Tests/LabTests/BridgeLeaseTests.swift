@@ -127,9 +127,8 @@ struct BridgeLeaseTests {
             #expect(throws: Never.self) { try insert(id, client) }
             return try !BridgeLab.isLeased(administrator)
         }
-        let status = try Lab.run(Lab.agent, ["status", "--config", lab.agentA.configuration]).output
-        #expect(status.contains("`wolfscale members role agent-b learner`"), "\(status)")
-        // The two agents still vote. The site keeps the writes that it takes while its agent is down.
+        try Lab.eventually("the standby site has no vote") { try lab.agentB.status().node.role == "learner" }
+        // The site keeps the writes that it takes while its agent is down.
         lab.agentA.endAgent(SIGKILL)
         try insert(id + 1, client)
         try lab.agentA.start(.again)
@@ -137,7 +136,7 @@ struct BridgeLeaseTests {
         try lab.waitUntilEqualPositions(from: lab.a)
         try lab.requireEqual()
 
-        // Once the standby site is a learner, the primary site does not depend on it.
+        // A role that agrees with the topology is accepted. The primary site does not depend on the standby.
         try Lab.run(Lab.agent, ["members", "role", "agent-b", "learner", "--config", lab.agentA.configuration])
         for agent in [lab.agentB, lab.agentA] { agent.endAgent(SIGKILL) }
         try lab.agentA.start(.again)

@@ -38,9 +38,8 @@ struct BridgeUpgradeTests {
             }
 
             try lab.addWitness(settings: Self.settings)
-            try writeUntilStatus(has: "`wolfscale members role agent-b voter`")
-            try Lab.run(Lab.agent, ["members", "role", "agent-b", "voter", "--config", lab.agentA.configuration])
             try writeUntilStatus(has: "Healthy: the bridge can lose 1 site")
+            try Lab.run(Lab.agent, ["members", "role", "agent-b", "voter", "--config", lab.agentA.configuration])
             try lab.waitUntilLeased(lab.a.nodes[0])
             try lab.waitUntilEqualPositions(from: lab.a)
 

@@ -205,6 +205,43 @@ extension LabTests {
             try carry(3, across: lab)
         }
 
+        /// The empty site is first in `cluster.peers`, and the site with the data is configured as a learner.
+        @Test func theSiteWithDataCreatesTheBridgeAndReturnsAfterItsDestruction() throws {
+            let lab: BridgeLab = try BridgeLab(name: "bridge-rebuilt", nodes: 1, timeouts: GaleraCluster.patient)
+            try BridgeTests.run(lab) {
+                let environment: [String: String] = try shared(lab.agents, in: lab.folder)
+                func insert(_ id: Int, at source: GaleraCluster, for target: GaleraCluster) throws {
+                    try source.nodes[0].client().query("INSERT INTO t VALUES (\(id))")
+                    try Lab.eventually("site \(target.name) has \(id) rows") {
+                        try target.nodes[0].client().query("SELECT COUNT(*) FROM t").scalar == "\(id)"
+                    }
+                }
+                try lab.startClusters()
+                try lab.b.nodes[0].administrator().query("CREATE TABLE \(LabNode.schema).t (id INT PRIMARY KEY)")
+                for agent in lab.agents { try agent.start(.again, environment: environment) }
+                try lab.waitUntil(lab.agentB, is: "primary", within: .seconds(60))
+                try lab.waitUntil(lab.agentA, is: "replica")
+                try insert(1, at: lab.b, for: lab.a)
+                let refusal = try lab.agentB.http("POST", "/cluster/members/agent-a/role", body: #"{"role":"voter"}"#)
+                #expect(String(decoding: refusal.body, as: UTF8.self).contains("without a witness"))
+
+                try wipe(lab.agentB)
+                for statement in ["SET GLOBAL wsrep_on = OFF", "DROP TABLE \(LabNode.schema).t", "RESET MASTER"] {
+                    try lab.b.nodes[0].administrator().query(statement)
+                }
+                try lab.b.startAnew()
+                try lab.agentB.start(.again, environment: environment)
+                _ = try Lab.eventually("site A takes over") {
+                    try Lab.run(Lab.agent, ["switchover", "--force", "--yes", "--config", lab.agentA.configuration])
+                }
+                try lab.waitUntil(lab.agentB, is: "replica")
+                try insert(2, at: lab.a, for: lab.b)
+                // This write would be skipped if the new cluster reused a GTID of the old one.
+                try lab.switchOver(to: lab.agentB, at: lab.agentA)
+                try insert(3, at: lab.b, for: lab.a)
+            }
+        }
+
         private func carry(_ number: Int, across lab: BridgeLab) throws {
             try lab.a.nodes[0].administrator().query("CREATE DATABASE crossed_\(number)")
             try Lab.eventually("write \(number) arrives") {

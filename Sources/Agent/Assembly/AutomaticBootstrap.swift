@@ -23,6 +23,7 @@ final class AutomaticBootstrap {
 
     private static let loggedReasonsMax = 100
     private static let pollInterval = Duration.milliseconds(500)
+    private static let surveyInterval: Duration = .seconds(2)
     private nonisolated static let pollTimeout = Duration.seconds(5)
 
     /// - Parameter report: The node's initial report to its peers.
@@ -38,7 +39,10 @@ final class AutomaticBootstrap {
     }
 
     /// Returns the result of `join` or `bootstrap`, whichever the formation decides on. There is no time limit.
+    ///
+    /// - Parameter survey: Makes a current report, with a new epoch.
     func run<Outcome: Sendable>(
+        survey: @escaping @Sendable () async throws -> ClusterFormation.Report,
         join: @escaping @Sendable ([String]) async throws -> Outcome,
         bootstrap: @escaping @Sendable () async throws -> Outcome
     ) async throws -> Outcome {
@@ -50,7 +54,7 @@ final class AutomaticBootstrap {
                 try await api?.run()
                 return nil
             }
-            group.addTask { try await self.form(join: join, bootstrap: bootstrap) }
+            group.addTask { try await self.form(survey: survey, join: join, bootstrap: bootstrap) }
             // The group waits for the API to close its port, which the node's own API needs next.
             defer { group.cancelAll() }
             for try await case let outcome? in group { return outcome }
@@ -59,14 +63,16 @@ final class AutomaticBootstrap {
     }
 
     private func form<Outcome: Sendable>(
+        survey: @Sendable () async throws -> ClusterFormation.Report,
         join: @Sendable ([String]) async throws -> Outcome, bootstrap: @Sendable () async throws -> Outcome
     ) async throws -> Outcome {
+        var surveyed: ClusterCore.Instant = clock.now
         while true {
             let answers = await poll(formation.others)
             switch formation.decide(answers) {
             case .confirm: continue
             case .bootstrap:
-                if configuration.node.role == .voter { return try await bootstrap() }
+                if configuration.node.role == .voter || isSite { return try await bootstrap() }
                 let role = configuration.node.role.rawValue
                 try await wait(
                     "this \(role) is first in cluster.peers, but only a voter can create a cluster. Put a voter first on all hosts, and restart their agents"
@@ -79,10 +85,19 @@ final class AutomaticBootstrap {
                     (report.epoch, report.isJoining) = (.random(in: 0 ... .max), false)
                     formation = ClusterFormation(report)
                 }
-            case .wait(let obstacle): try await wait(obstacle.description)
+            case .wait(let obstacle):
+                try await wait(obstacle.description)
+                // A Galera cluster stays writable while its agent waits.
+                guard isSite, clock.now - surveyed >= Self.surveyInterval else { continue }
+                do { formation.update(try await survey()) } catch {
+                    logger.debug("cannot read the Galera cluster", metadata: ["error": "\(error)"])
+                }
+                surveyed = clock.now
             }
         }
     }
+
+    private var isSite: Bool { formation.report.ownDomain != nil }
 
     private func wait(_ reason: String) async throws {
         if reason != status { SystemdNotifier.send("STATUS=waiting to form the cluster: \(reason)") }

@@ -70,6 +70,8 @@ struct RaftLogInitializer: Sendable {
             return try await AutomaticBootstrap(
                 formationReport(), configuration: configuration, network: network, clock: clock, logger: logger
             ).run {
+                try await formationReport()
+            } join: {
                 try await join($0, newLog)
             } bootstrap: {
                 PreparedLog(identity: try await bootstrap(newLog))
@@ -84,6 +86,7 @@ struct RaftLogInitializer: Sendable {
         report.holdsData = try await attached?.holdsData() ?? hasDatabase
         if let site = try await GaleraClusterIdentity.survey(configuration) {
             (report.ownDomain, report.domains) = (site.identity.domain, site.domains)
+            report.siteHasTables = try await configuration.galeraClusterHasTables()
         }
         return report
     }

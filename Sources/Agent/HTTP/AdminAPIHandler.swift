@@ -89,10 +89,24 @@ struct AdminAPIHandler: ClusterAdministration {
     private func removeMember(id: String) async throws(AdministrationError) -> MembershipChangeResult {
         try requireLeader()
         let member = try member(named: id)
-        try checkRemovable(member)
         if let reason = node.backend.obstacle(toRemoving: id) { throw .refused(reason: reason) }
+        let adjustsVotes: Bool = votePolicy != nil && node.backend.roleChangeObstacle == nil
+        if adjustsVotes, member.number != node.identity.number {
+            try await node.consensus.members.demoteOfflineVoters(beforeRemoving: member)
+        }
+        try checkRemovable(member)
         try await node.consensus.members.apply(node.cluster.membership.removing(member.number))
+        // The administrator may stop another agent next, which would fence a bridge that still has two voters.
+        if adjustsVotes {
+            _ = try? await node.clock.wait(upTo: .seconds(3)) {
+                node.cluster.membership.voters.count != 2 && node.cluster.membershipLSN <= node.cluster.committed
+            }
+        }
         return MembershipChangeResult(member: member, lsn: node.cluster.membershipLSN)
+    }
+
+    private var votePolicy: BridgeVotePolicy? {
+        BridgeVotePolicy(node.cluster.membership, leader: node.identity.number)
     }
 
     private func changeRole(id: String, to role: Role) async throws(AdministrationError) -> MembershipChangeResult {
@@ -110,8 +124,15 @@ struct AdminAPIHandler: ClusterAdministration {
         do throws(MemberRoleChangeRefusal) { changed = try member.changing(to: role) } catch {
             throw .refused(reason: error.reason)
         }
+        if role.votes, membership.isOfWrongKind(member) {
+            throw .refused(reason: "\(id) cannot vote: Galera sites and ordinary servers do not work in one cluster")
+        }
+        if let reason = votePolicy?.obstacle(toGiving: member, role) { throw .refused(reason: reason) }
         if !changed.role.votes { try checkRemovable(member) }
-        if changed != member { try await node.consensus.members.apply(membership.setting(changed)) }
+        // A bridge promotes its sites automatically.
+        if changed != member, votePolicy == nil || !role.votes {
+            try await node.consensus.members.apply(membership.setting(changed))
+        }
         return MembershipChangeResult(member: changed, lsn: node.cluster.membershipLSN)
     }
 

@@ -80,7 +80,7 @@ extension Node {
             warnings.append(
                 "a cluster of two has no automatic failover: both must run; add a third voter or a witness")
         }
-        warnings += credentials.warnings
+        warnings += consensus.members.warnings + credentials.warnings
         // A full disk gets a more detailed warning from flow control.
         if flow.obstacle == nil, let condition { warnings.append(condition.sentence) }
         if cluster.isPaused {

@@ -51,7 +51,7 @@ public struct LeaderSuccessionPolicy {
 
     /// The standby site of a bridge that could take writes soonest, or any other site if none is ready.
     public var nextSite: Member? {
-        let sites = membership.members.filter { $0.number != node && ($0.promoteTo ?? $0.role).hasDatabase }
+        let sites = membership.members.filter { $0.number != node && !$0.isWitness && !membership.isOfWrongKind($0) }
         return mostApplied(sites.filter(isRunningReplica)) ?? sites.first
     }
 

@@ -8,6 +8,10 @@
 /// answered, through a member that loses its disk before it answers. So two consecutive rounds must return the same
 /// reports. A peer changes its ``Report/epoch`` whenever it restarts or tries to join, so equal reports prove that
 /// between the two rounds no peer had a log, and no request to join was in flight.
+///
+/// A bridge is created by the only site with tables, or else by the first site. Tables come and go, so two sites can
+/// each find that it is their turn. A node therefore reports ``Report/isCreating`` before its second round, and yields
+/// to any peer that does. Of two such nodes, the later one sees the other's report.
 public struct ClusterFormation: Sendable {
     /// What a node without a log tells its peers.
     public struct Report: Sendable, Hashable, Codable {
@@ -24,6 +28,10 @@ public struct ClusterFormation: Sendable {
         public var ownDomain: UInt32?
         /// On a bridge, all domains in the GTID position of that cluster.
         public var domains: Set<UInt32> = []
+        /// Whether the node serves a Galera cluster that has tables; nil from an earlier release.
+        public var siteHasTables: Bool? = false
+        /// True while the node will create the cluster if its current round confirms the previous one.
+        public var isCreating: Bool?
 
         public init(address: String, peers: [String], epoch: UInt64) {
             self.address = address
@@ -58,6 +66,11 @@ public struct ClusterFormation: Sendable {
         /// One Galera cluster has replicated from another, so either may be the primary site.
         case replicatedBefore(peer: String)
         case notFirst(first: String)
+        /// Another peer creates the cluster.
+        case createdBy(peer: String)
+        case severalSitesHaveData(peers: [String])
+        /// A site's agent is of an earlier release, and does not report whether it has tables.
+        case unknownData(peer: String)
     }
 
     public private(set) var report: Report
@@ -66,6 +79,13 @@ public struct ClusterFormation: Sendable {
 
     public init(_ report: Report) { self.report = report }
 
+    /// Starts over with `current`, which has a new epoch, if the Galera cluster has changed. Call it between rounds.
+    public mutating func update(_ current: Report) {
+        var comparable: Report = current
+        (comparable.epoch, comparable.isCreating) = (report.epoch, report.isCreating)
+        if comparable != report { self = ClusterFormation(current) }
+    }
+
     /// The peers to poll in each round.
     public var others: [String] { report.peers.filter { $0 != report.address } }
 
@@ -73,6 +93,7 @@ public struct ClusterFormation: Sendable {
     public mutating func decide(_ answers: [Answer]) -> Decision {
         precondition(answers.count == others.count && !report.isJoining, "unexpected round \(answers) in \(self)")
         let previous = unconfirmed.take()
+        report.isCreating = nil
         let members = zip(others, answers).filter { $1 == .member }.map(\.0)
         if !members.isEmpty {
             report.isJoining = true
@@ -86,6 +107,7 @@ public struct ClusterFormation: Sendable {
             reports.append(other)
         }
         if let obstacle = obstacleToBootstrap(reports) { return .wait(obstacle) }
+        report.isCreating = true
         guard reports == previous else {
             unconfirmed = reports
             return .confirm
@@ -108,7 +130,24 @@ public struct ClusterFormation: Sendable {
         guard let first = report.peers.first, report.peers.contains(report.address) else {
             return .notListed(address: report.address)
         }
-        return first == report.address ? nil : .notFirst(first: first)
+        let sites: [Report] = report.peers.compactMap { peer in
+            reports.first { $0.address == peer && $0.ownDomain != nil }
+        }
+        // In an earlier release, the first peer creates the cluster whatever the others report.
+        guard let firstSite = sites.first, firstSite.address != first || firstSite.siteHasTables != nil else {
+            return first == report.address ? rival(in: reports) : .notFirst(first: first)
+        }
+        let holders: [String] = sites.filter { $0.siteHasTables == true }.map(\.address)
+        if Set(holders).count > 1 { return .severalSitesHaveData(peers: holders) }
+        if holders != [first], let unknown = sites.first(where: { $0.siteHasTables == nil }) {
+            return .unknownData(peer: unknown.address)
+        }
+        let creator: String = holders.first ?? firstSite.address
+        return creator == report.address ? rival(in: reports) : .createdBy(peer: creator)
+    }
+
+    private func rival(in reports: [Report]) -> Obstacle? {
+        reports.first { $0.isCreating == true }.map { .createdBy(peer: $0.address) }
     }
 }
 
@@ -133,6 +172,14 @@ extension ClusterFormation.Obstacle: CustomStringConvertible {
             "the Galera cluster of \(peer) has replicated from another site, so it is not clear which site is the "
                 + "primary. Run `wolfscale start --bootstrap` once, at the site that takes the writes"
         case .notFirst(let first): "\(first) is first in cluster.peers, so it creates the cluster"
+        case .createdBy(let peer): "\(peer) creates the bridge, and its site becomes the primary"
+        case .severalSitesHaveData(let peers):
+            "the Galera clusters of \(peers.joined(separator: " and ")) each have tables, so it is not clear which "
+                + "site is the primary. At the site that takes the writes, stop the agent and run "
+                + "`wolfscale start --bootstrap` once"
+        case .unknownData(let peer):
+            "\(peer) runs an earlier release, which does not report whether its site has data. Upgrade it, or run "
+                + "`wolfscale start --bootstrap` once at the site that takes the writes"
         }
     }
 }

@@ -21,6 +21,7 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
     let verification: CrossSiteDataCheck
     /// Loads the other site's data.
     let reload: SiteDataReload
+    private let rebuiltSite: RebuiltSiteLoader
     private lazy var backups: SiteBackupSource = SiteBackupSource(bridge)
     /// Sends this site's data to a site that reloads.
     private lazy var copies = SiteCopyServer(bridge) { [weak self] in try await self?.skipLostBinlogs() }
@@ -34,6 +35,7 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
         bridge = try BridgeActionExecutor(leadership, relayServer: relayServer)
         verification = CrossSiteDataCheck(bridge)
         reload = SiteDataReload(bridge)
+        rebuiltSite = RebuiltSiteLoader(reload)
         cluster.subscribe { [weak self] in self?.handle($0) }
     }
 
@@ -51,7 +53,8 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
         bridge.reconcile()
         verification.reconcile()
         reload.runIfNeeded()
-        bridge.switchover.returnLentVote()
+        rebuiltSite.reconcile()
+        bridge.switchover.reconcileVotes()
         // No other site needs the lost transactions, and the next base backup has them.
         if cluster.isOnlyDatabase, site.chosen?.candidate(for: bridge.neededBinlogs).missing != nil {
             skipping.startIfDue { try await self.skipLostBinlogs() }
@@ -221,7 +224,7 @@ extension GaleraBackend {
         let nodes = site.unreachableMembers + bridge.monitor.fencingWarnings + bridge.monitor.errantWarnings
         let settings = bridge.events.warnings + site.settingFindings.map(\.message)
         return nodes + settings
-            + [reload.warning, bridge.replacement.warning ?? bridge.switchover.voteWarning].compactMap { $0 }
+            + [reload.warning, rebuiltSite.warning, bridge.replacement.warning].compactMap { $0 }
     }
 
     package var problem: MemberProblem? {

@@ -66,7 +66,17 @@ final class SiteAgentReplacement: NodeComponent {
     ///
     /// - Returns: The answer to the applicant; nil to continue with the ordinary admission.
     func prepareToAdmit(_ applicant: PeerRequest.JoinRequest) async -> PeerAnswer? {
-        guard let old = cluster.membership.predecessor(of: applicant), old.log != applicant.log else { return nil }
+        let rebuilt: Member? = cluster.membership.site(rebuiltBy: applicant)
+        guard let old = rebuilt ?? cluster.membership.predecessor(of: applicant), old.log != applicant.log else {
+            return nil
+        }
+        if rebuilt != nil, cluster.report(of: old.number) == nil,
+            cluster.membership.voters == [old] || old.resumesAsPrimary == true
+        {
+            return .tryLater(
+                reason: "\(old.id) is the primary site, but its Galera cluster has a new UUID. If the old cluster is "
+                    + "lost, run `wolfscale switchover --force` on \(identity.nodeID)")
+        }
         guard cluster.isLeader else { return await becomeInterimLeader(for: applicant) }
         // A new leader counts every member as running for one election timeout, and would refuse the name as taken.
         guard !cluster.isSilent(old.number), cluster.recentReport(of: old.number) == nil else { return nil }

@@ -71,7 +71,8 @@ final class SiteSwitchover: NodeComponent {
         var request = request
         // A bridge has one agent at each site.
         if let site = request.site {
-            guard let member = cluster.membership.members.first(where: { $0.site == site }) else {
+            let members: [Member] = cluster.membership.members.filter { $0.site == site }
+            guard let member = members.first(where: { $0.galera != nil }) ?? members.first else {
                 throw .notFound(reason: "no member has node.site = \"\(site)\"")
             }
             request.to = member.id
@@ -110,7 +111,7 @@ final class SiteSwitchover: NodeComponent {
         guard let target = id.map({ membership[id: $0] }) ?? (leads ? cluster.succession.nextSite : own) else {
             throw id.map { .notFound(reason: "there is no member \($0)") } ?? .refused(reason: "there is no other site")
         }
-        guard target.role.hasDatabase else { throw .refused(reason: "\(target.id) has no Galera cluster") }
+        guard target.galera != nil else { throw .refused(reason: "\(target.id) has no Galera cluster") }
         let isOwn = target.number == identity.number
         if leads, isOwn {
             let other =
@@ -241,22 +242,6 @@ final class SiteSwitchover: NodeComponent {
 
     // MARK: Votes
 
-    /// Two voters give no automatic failover, and the loss of either one fences the primary site.
-    var voteWarning: String? {
-        let membership = cluster.membership
-        let isSettled = membership.members.allSatisfy { $0.voteIsLent != true && $0.promoteTo == nil }
-        guard membership.voters.count == 2, isSettled, let leader = cluster.leader,
-            let standby = membership.members.first(where: { $0.role.hasDatabase && $0.number != leader })
-        else { return nil }
-        guard membership.voters.contains(where: { $0.role == .witness }) else {
-            return
-                "two agents vote without a witness, so a link failure fences the primary site. Add a witness, or run "
-                + "`wolfscale members role \(standby.id) learner`"
-        }
-        return "\(standby.id) has no vote, so its site cannot take over automatically. Run "
-            + "`wolfscale members role \(standby.id) voter`"
-    }
-
     /// Releases the lease and transfers leadership. Without a witness, the target is lent a vote only at this point, so
     /// that losing it at any other time never stops the log.
     func handOver(to wanted: NodeNumber?) {
@@ -281,28 +266,21 @@ final class SiteSwitchover: NodeComponent {
         }
     }
 
-    /// Demotes the standby site to a learner again once a switchover has finished or failed. Call this periodically.
-    func returnLentVote() {
+    /// Takes the next step of the ``BridgeVotePolicy``, unless leadership is moving. Call this periodically.
+    func reconcileVotes() {
         guard !isHandingOver, !leadership.isSwitchingOver, cluster.leadsForOwnSite, cluster.noOpCommitted,
             cluster.transferTarget == nil,
-            var own = cluster.membership[identity.number],
-            var other = cluster.membership.voters.first(where: {
-                $0.number != identity.number && $0.role == .voter && ($0.voteIsLent == true || own.voteIsLent == true)
-            })
+            let next = BridgeVotePolicy(cluster.membership, leader: identity.number)?.nextStep(
+                answering: cluster.answeringMembers,
+                caughtUp: Set(cluster.others.filter { consensus.members.hasCaughtUp($0) }.map(\.number)),
+                isPrimary: state.serving == .primary)
         else { return }
-        own.voteIsLent = nil
-        other.role = .learner
-        other.promoteTo = nil
-        other.voteIsLent = nil
-        do {
-            _ = try consensus.propose(cluster.membership.setting(other).setting(own))
-            logger.notice("this site now decides alone which site is the primary", metadata: ["id": "\(other.id)"])
-        } catch { logger.debug("the other site keeps its vote for now", metadata: ["reason": "\(error)"]) }
+        consensus.members.proposeVotes(next)
     }
 }
 
 extension Consensus {
-    /// Transfers leadership to another site. A learner first gets a vote, until ``SiteSwitchover/returnLentVote()``.
+    /// Transfers leadership to another site. A learner first gets a vote, until ``SiteSwitchover/reconcileVotes()``.
     func lendVoteAndTransferLeadership(to target: NodeNumber) async throws {
         if var member = cluster.membership[target], member.role == .learner {
             member.role = .voter
@@ -320,15 +298,10 @@ extension Membership {
     ///
     /// - Parameter primary: The member whose site stays the primary, and only needs a new agent.
     func takenOver(by own: Member, onBehalfOf primary: Member? = nil) -> Membership {
-        let hasWitness = members.contains { ($0.promoteTo ?? $0.role) == .witness }
-        return Membership(
+        Membership(
             members.map { member in
-                var member = member
-                let isOwn = member.number == own.number
-                let role = member.promoteTo ?? member.role
-                member.role = isOwn ? .voter : .learner
-                member.promoteTo = isOwn || !hasWitness ? nil : role.hasDatabase ? .voter : role
-                member.voteIsLent = nil
+                var member: Member = member.withoutVote
+                if member.number == own.number { member.role = .voter }
                 member.resumesAsPrimary = member.number == primary?.number ? true : nil
                 return member
             })

@@ -116,9 +116,9 @@ package final class ClusterView: @NodeLoop ReadOnlyRaftState {
     /// The newest membership known here, which a peer may have sent ahead of the log.
     package var knownMembership: Membership { replica.membership }
     package var others: [Member] { membership.members.filter { $0.number != node } }
-    package var isOnlyDatabase: Bool { membership.members.count(where: \.role.hasDatabase) == 1 }
-    /// Whether any member serves a Galera cluster. This is true on a bridge's witness too.
-    package var isInBridge: Bool { membership.members.contains { $0.galera != nil } }
+    package var isOnlyDatabase: Bool { membership.members.count { !$0.isWitness } == 1 }
+    /// Whether the members serve Galera clusters. This is true on a bridge's witness too.
+    package var isInBridge: Bool { membership.isBridge }
     package func progress(of peer: NodeNumber) -> PeerProgress? { raft.progress(of: peer) }
     package func isSilent(_ peer: NodeNumber) -> Bool { raft.isSilent(peer, clock.now) }
     package func blocksTakeover(_ isAmong: (NodeNumber) -> Bool) -> Bool { raft.blocksTakeover(isAmong) }
@@ -191,7 +191,7 @@ package final class ClusterView: @NodeLoop ReadOnlyRaftState {
     }
 
     /// The other members that have a database. In a bridge, each of them is a site.
-    package var otherSites: [Member] { others.filter { ($0.promoteTo ?? $0.role).hasDatabase } }
+    package var otherSites: [Member] { others.filter { !$0.isWitness && !membership.isOfWrongKind($0) } }
 }
 
 /// A cached lookup of when the leader appended the first transaction after an LSN.

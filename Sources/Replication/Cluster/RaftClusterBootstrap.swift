@@ -35,7 +35,7 @@ package struct RaftClusterBootstrap {
     /// - Parameter data: Nil when the database is empty.
     package func make(in directory: String, log: LogIncarnationID, holding data: InitialData?) throws -> MemberIdentity
     {
-        guard configuration.node.role == .voter else {
+        guard configuration.node.role == .voter || galera != nil else {
             throw AgentError("the first node of a cluster must be a voter, not a \(configuration.node.role.rawValue)")
         }
         let identity = MemberIdentity(

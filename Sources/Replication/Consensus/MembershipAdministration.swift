@@ -49,10 +49,11 @@ package final class MembershipAdministration: NodeComponent {
                     "this cluster is called \(identity.clusterName), not \(applicant.clusterName); correct cluster.name or the address"
             )
         }
-        if let reason = membership.galeraObstacle(to: applicant) { return .refused(reason: reason) }
+        if let reason = membership.kindObstacle(to: applicant) { return .refused(reason: reason) }
         let texts = [applicant.id, applicant.site, applicant.address, applicant.api]
         if let reason = Self.obstacle(to: texts, applicant.galera) { return .refused(reason: reason) }
         let logged = try consensus.log.state(through: cluster.committed).position
+        if let reason = membership.galeraObstacle(to: applicant, logged: logged) { return .refused(reason: reason) }
         let galera = applicant.galera.map {
             // A new site's earlier writes, such as its accounts, stay local. A former primary may hold confirmed writes
             // that were never shipped, which must be detected as orphans.
@@ -62,10 +63,12 @@ package final class MembershipAdministration: NodeComponent {
         var joining = Member(
             id: applicant.id, number: NodeNumber(1), role: applicant.role, site: applicant.site,
             address: applicant.address, api: applicant.api, galera: galera, log: applicant.log)
-        if let predecessor = membership.predecessor(of: applicant) {
-            // A site's baseline, accepted orphans and vote do not depend on its agent's host or configuration file.
+        // ``BridgeVotePolicy`` decides which sites vote.
+        if membership.isBridge, !joining.isWitness { joining.role = .learner }
+        if let predecessor = membership.predecessor(of: applicant) ?? membership.site(rebuiltBy: applicant) {
+            // A site's baseline and accepted orphans outlive its agent's host. A rebuilt site keeps the old UUID too,
+            // which stops it from replicating until it is reloaded.
             joining.galera = predecessor.galera
-            joining.role = predecessor.voteIsLent == true ? .learner : predecessor.promoteTo ?? predecessor.role
             joining.resumesAsPrimary = predecessor.resumesAsPrimary
         }
         switch consensus.replica.admission(of: joining, now: clock.now) {
@@ -138,6 +141,16 @@ package final class MembershipAdministration: NodeComponent {
         }
     }
 
+    /// Takes the votes of a bridge's offline members, as far as the others would have no majority without `member`.
+    package func demoteOfflineVoters(beforeRemoving member: Member) async throws(AdministrationError) {
+        while cluster.membership.obstacle(toRemoving: member, answering: cluster.answeringMembers) != nil {
+            let answering: Set<NodeNumber> = cluster.answeringMembers
+            let offline: [Member] = cluster.membership.voters.filter { !answering.contains($0.number) }
+            guard let next = cluster.membership.demotingOne(of: offline, answering: answering) else { return }
+            try await apply(next)
+        }
+    }
+
     func committed(through lsn: LSN) {
         while let first = pending.first, first.lsn <= lsn {
             pending.removeFirst()
@@ -150,11 +163,15 @@ package final class MembershipAdministration: NodeComponent {
         pending.removeAll()
     }
 
-    /// Promotes one learner that has caught up to its designated role. Called periodically.
+    /// Promotes one learner that has caught up to its designated role, except on a bridge. Called periodically.
     package func promoteLearners() {
-        guard cluster.isLeader, cluster.noOpCommitted else { return }
         let membership = cluster.membership
-        for member in membership.members {
+        guard cluster.isLeader, cluster.noOpCommitted, !membership.isBridge else { return }
+        let sites: [Member] = cluster.others.filter { $0.galera != nil && $0 != $0.withoutVote }
+        if let next = membership.demotingOne(of: sites, answering: cluster.answeringMembers) {
+            return proposeVotes(next)
+        }
+        for member in membership.members where member.galera == nil {
             // In a cluster with a primary site, ``VoterMigrationPlanner`` decides which databases vote.
             guard let role = member.promoteTo, membership.primarySite == nil || role == .witness, hasCaughtUp(member)
             else { continue }
@@ -168,6 +185,30 @@ package final class MembershipAdministration: NodeComponent {
                 logger.debug("a member waits to be promoted", metadata: ["id": "\(member.id)", "reason": "\(error)"])
             }
             return
+        }
+    }
+
+    /// Proposes a change of votes that the caller derives again on its next tick, so a failure is only logged.
+    package func proposeVotes(_ membership: Membership) {
+        do {
+            _ = try consensus.propose(membership)
+            let voters: String = membership.voters.map(\.id).joined(separator: ", ")
+            logger.notice("adjusted the votes to the topology", metadata: ["voters": "\(voters)"])
+        } catch { logger.debug("the votes are adjusted later", metadata: ["reason": "\(error)"]) }
+    }
+
+    /// Names the members of the wrong kind, and a witness that waits for a standby site.
+    package var warnings: [String] {
+        let membership: Membership = cluster.membership
+        return membership.members.compactMap { member in
+            if member.isWitness, !member.role.votes, membership.isBridge, membership.voters.count == 1 {
+                return "failover is not automatic until \(member.id) and a standby site's agent are both online and "
+                    + "have caught up"
+            }
+            guard membership.isOfWrongKind(member), member.log != nil else { return nil }
+            let kind: String =
+                membership.isBridge ? "an ordinary server in a Galera bridge" : "a Galera site in an ordinary cluster"
+            return "\(member.id) is \(kind), which is not supported. Run `wolfscale members remove \(member.id)`"
         }
     }
 
@@ -208,22 +249,48 @@ extension Membership {
         return known.stateID == applicant.galera?.stateID && known.domain == applicant.galera?.domain ? member : nil
     }
 
-    /// Why a bridge cannot admit a node: its Galera cluster or GTID domain is already in use. Nil if it can.
-    func galeraObstacle(to applicant: PeerRequest.JoinRequest) -> String? {
-        guard let galera = applicant.galera, predecessor(of: applicant) == nil else { return nil }
-        for member in members {
-            guard let other = member.galera else { continue }
-            if other.stateID == galera.stateID {
-                return
-                    "\(member.id) stands beside the same Galera cluster (\(galera.stateID)); correct [[galera.endpoint]]. "
-                    + "To replace that agent, use its node.id"
-            }
-            if other.domain == galera.domain {
-                return
-                    "the Galera cluster of \(member.id) has wsrep_gtid_domain_id \(galera.domain) too; each cluster needs one of "
-                    + "its own: SET GLOBAL wsrep_gtid_domain_id=\(galera.domain + 1) on every node, and in its configuration"
-            }
+    /// The site whose Galera cluster `applicant` has rebuilt: it has the same name and GTID domain, but another UUID.
+    package func site(rebuiltBy applicant: PeerRequest.JoinRequest) -> Member? {
+        guard let member = self[id: applicant.id], let known = member.galera else { return nil }
+        return known.stateID != applicant.galera?.stateID && known.domain == applicant.galera?.domain ? member : nil
+    }
+
+    /// Why `applicant` is the wrong kind of member for this cluster; nil if it fits.
+    func kindObstacle(to applicant: PeerRequest.JoinRequest) -> String? {
+        guard isBridge else {
+            guard applicant.galera != nil else { return nil }
+            return "\(applicant.id) serves a Galera cluster, but this is a cluster of ordinary servers. Join an agent "
+                + "of a bridge, or create a bridge with `wolfscale start --bootstrap`"
         }
-        return nil
+        guard applicant.galera == nil else { return nil }
+        // `POST /cluster/members` announces a member without a log. Its kind is checked when its agent joins.
+        if applicant.role.hasDatabase, applicant.log != nil {
+            return "\(applicant.id) has an ordinary server, but this is a bridge between Galera clusters. For a site, "
+                + "set replication.mode = \"async\" and [[galera.endpoint]]. For a witness, set node.role = \"witness\""
+        }
+        guard self[id: applicant.id]?.galera != nil else { return nil }
+        return "\(applicant.id) is the name of a site of this bridge; give this node another node.id"
+    }
+
+    /// Why a bridge cannot admit a node: its Galera cluster or GTID domain is already in use. Nil if it can.
+    ///
+    /// - Parameter logged: The log's position, which also has the domains of former sites.
+    func galeraObstacle(to applicant: PeerRequest.JoinRequest, logged: GTIDPosition) -> String? {
+        guard let galera = applicant.galera, predecessor(of: applicant) == nil else { return nil }
+        if let member = members.first(where: { $0.galera?.stateID == galera.stateID }), let known = member.galera {
+            return member.id == applicant.id
+                ? "wsrep_gtid_domain_id was \(known.domain) at this site, and is \(galera.domain) now; set it as it was"
+                : "\(member.id) stands beside the same Galera cluster (\(galera.stateID)); correct [[galera.endpoint]]. "
+                    + "To replace that agent, use its node.id"
+        }
+        guard let member = members.first(where: { $0.galera?.domain == galera.domain && $0.id != applicant.id }) else {
+            return nil
+        }
+        let used: Set<UInt32> = Set(members.compactMap(\.galera?.domain) + logged.gtids.map(\.domain))
+        var free: UInt32 = 2
+        while used.contains(free) { free += 1 }
+        return "the Galera cluster of \(member.id) has wsrep_gtid_domain_id \(galera.domain) too, and each site needs "
+            + "its own. At the joining site, run `wolfscale bridge prepare --number \(free) --renumber`, and join "
+            + "again. If this cluster replaces that site, use its node.id instead"
     }
 }

@@ -12,6 +12,8 @@ enum FormationSabotage: String, CaseIterable, Sendable {
     case reusesEpoch
     /// Does not report a database that has lost its log.
     case hidesData
+    /// Does not report that it is about to create a bridge.
+    case hidesCreating
 }
 
 /// Hosts that run ``ClusterFormation`` while messages are delayed or lost, agents crash and disks are wiped.
@@ -50,6 +52,8 @@ final class FormationWorld {
     private let sabotage: FormationSabotage?
     private var hosts: [Host]
     private let peers: [String]
+    /// On a bridge, the index of the first site; a host before it is a witness. Nil for an ordinary cluster.
+    private let firstSite: Int?
     private var events = EventQueue<Event>()
     private var time: UInt64 = 0
     private var hasFaults = true
@@ -61,6 +65,7 @@ final class FormationWorld {
         let count = [2, 3, 3, 5][Int(chance.below(4))]
         hosts = Array(repeating: Host(), count: count)
         peers = (0..<count).map { "host-\($0)" }
+        firstSite = seed % 3 == 2 ? Int(chance.below(2)) : nil
     }
 
     func run(steps: Int) throws {
@@ -86,7 +91,13 @@ final class FormationWorld {
 
     private func handle(_ event: Event) throws {
         switch event {
-        case .poll(let host, let exchange): if hosts[host].exchange == exchange { try poll(from: host) }
+        case .poll(let host, let exchange):
+            guard hosts[host].exchange == exchange else { return }
+            if firstSite != nil, chance.below(4) == 0 {
+                let current: ClusterFormation.Report = survey(host)
+                hosts[host].formation?.update(current)
+            }
+            try poll(from: host)
         case .pollArrives(let host, let caller, let exchange):
             send(.answer(answer(of: host), to: caller, from: host, exchange: exchange))
         case .answer(let answer, let host, let peer, let exchange):
@@ -111,11 +122,20 @@ final class FormationWorld {
         hosts[host].isRunning = true
         hosts[host].exchange += 1
         guard hosts[host].cluster == nil else { return }
+        hosts[host].formation = ClusterFormation(survey(host))
+        schedule(.poll(host: host, exchange: hosts[host].exchange), after: 1)
+    }
+
+    /// A host's current report. While there are faults, applications create and drop tables at every site.
+    private func survey(_ host: Int) -> ClusterFormation.Report {
         var report = ClusterFormation.Report(
             address: peers[host], peers: peers, epoch: sabotage == .reusesEpoch ? 0 : chance.next())
         report.holdsData = hosts[host].hasDatabase && sabotage != .hidesData
-        hosts[host].formation = ClusterFormation(report)
-        schedule(.poll(host: host, exchange: hosts[host].exchange), after: 1)
+        if let firstSite, host >= firstSite {
+            report.ownDomain = UInt32(host + 1)
+            report.siteHasTables = hasFaults ? chance.below(4) == 0 : host == hosts.count - 1
+        }
+        return report
     }
 
     private func poll(from host: Int) throws {
@@ -133,6 +153,7 @@ final class FormationWorld {
         }
         guard var report = hosts[host].formation?.report else { return .member }
         if sabotage == .hidesJoining { report.isJoining = false }
+        if sabotage == .hidesCreating { report.isCreating = nil }
         return .nonMember(report)
     }
 

@@ -13,7 +13,7 @@ x-container: &container
 
 x-settings: &settings               # the same at both sites
   WOLFSCALE_REPLICATION_MODE: async
-  WOLFSCALE_CLUSTER_PEERS: bridge-a:7654,bridge-b:7654    # the first one's site is the first primary site
+  WOLFSCALE_CLUSTER_PEERS: bridge-a:7654,bridge-b:7654    # of two empty sites, the first becomes the primary
   WOLFSCALE_CLUSTER_SECRET_FILE: /run/secrets/cluster-secret
   WOLFSCALE_DATABASE_USER: bridge
   WOLFSCALE_DATABASE_PASSWORD_FILE: /run/secrets/bridge-password
@@ -81,7 +81,6 @@ services:
     environment: &site-a
       <<: *settings
       WOLFSCALE_NODE_SITE: a
-      WOLFSCALE_NODE_ROLE: voter
       WOLFSCALE_GALERA_ENDPOINTS: galera-a1,galera-a2,galera-a3
       WOLFSCALE_RELAY_ADVERTISE_ADDRESS: bridge-a:7656
     depends_on:
@@ -131,7 +130,6 @@ services:
     environment: &site-b
       <<: *settings
       WOLFSCALE_NODE_SITE: b
-      WOLFSCALE_NODE_ROLE: learner
       WOLFSCALE_GALERA_ENDPOINTS: galera-b1,galera-b2,galera-b3
       WOLFSCALE_RELAY_ADVERTISE_ADDRESS: bridge-b:7656
     depends_on:

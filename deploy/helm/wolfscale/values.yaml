@@ -43,7 +43,7 @@ settings:
     tunnel: true
 
 bridge:
-  # All agents of the bridge, in the same order at every site. The first is the first primary site.
+  # All agents of the bridge, in the same order at every site. The site with data becomes the primary.
   # The address is where the other sites reach that agent.
   sites: []
   # - {name: frankfurt, address: "bridge-a.example.com:7654"}

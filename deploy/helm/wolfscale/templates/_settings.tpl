@@ -34,18 +34,15 @@ cluster.peers:
   - {{ $name }}-{{ . }}.{{ $name }}-peers.{{ include "wolfscale.domain" $ }}:{{ $ports.peer }}
   {{- end }}
 {{- else }}
-{{- /* Without a witness, only the primary site votes. The role counts only when a site first joins. */}}
-{{- $votes := eq (int $site.number) 1 }}
 replication.mode: async
 cluster.peers:
   {{- range .Values.bridge.sites }}
-  {{- $votes = or $votes .witness }}
   - {{ .address | quote }}
   {{- end }}
 node.id: {{ $site.name | quote }}
 node.site: {{ $site.name | quote }}
 node.advertise_address: {{ $site.address | quote }}
-node.role: {{ if $site.witness }}witness{{ else if $votes }}voter{{ else }}learner{{ end }}
+node.role: {{ if $site.witness }}witness{{ else }}voter{{ end }}
 {{- end }}
 
 {{- if eq $kind "bridge" }}

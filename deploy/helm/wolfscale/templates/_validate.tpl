@@ -45,8 +45,6 @@
   {{- fail "bridge.sites is empty; list the name and address of every site's agent" }}
 {{- else if or (ne (len $names) (len (uniq $names))) (ne (len $addresses) (len (uniq $addresses))) }}
   {{- fail "each entry of bridge.sites needs a name and an address of its own" }}
-{{- else if (first $bridge.sites).witness }}
-  {{- fail "the first entry of bridge.sites is the primary site, so it cannot be a witness" }}
 {{- else if not (has $bridge.site $names) }}
   {{- fail (printf "bridge.site is %q; set it to the site that this release runs: %s" $bridge.site (join ", " $names)) }}
 {{- else if not (dig "cluster" "name" "" .Values.settings) }}

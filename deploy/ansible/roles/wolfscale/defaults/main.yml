@@ -4,10 +4,7 @@ wolfscale_mode: cluster
 wolfscale_hosts: "{{ groups['wolfscale'] }}"
 wolfscale_address: "{{ inventory_hostname }}"
 wolfscale_port: 7654
-# Without a witness, only the primary site of a bridge votes.
-wolfscale_role: >-
-  {{ 'learner' if wolfscale_mode == 'bridge' and inventory_hostname != wolfscale_hosts[0] and not _wolfscale_has_witness
-     else 'voter' }}
+wolfscale_role: voter
 wolfscale_settings: {}
 wolfscale_host_settings: {}
 wolfscale_files: {}

@@ -26,7 +26,7 @@ argument_specs:
         default: cluster
       wolfscale_hosts:
         description:
-          - The inventory names of all members. The first creates the cluster, or is the first primary site.
+          - The inventory names of all members. The first creates the cluster; on a bridge, the site with data does.
           - By default, the group wolfscale.
         type: list
         elements: str
@@ -42,7 +42,7 @@ argument_specs:
       wolfscale_role:
         description:
           - The role with which this host joins. Set it in the inventory.
-          - By default voter, but learner at the standby sites of a bridge without a witness.
+          - By default voter. On a bridge, only a witness needs it.
         type: str
         choices: [voter, learner, witness]
       wolfscale_settings:

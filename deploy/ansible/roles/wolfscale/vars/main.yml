@@ -6,8 +6,6 @@ _wolfscale_retries: "{{ wolfscale_timeout_seconds | int // 2 }}"
 _wolfscale_has_galera: "{{ wolfscale_mode == 'bridge' and wolfscale_role != 'witness' }}"
 
 # Other hosts are known from the inventory alone, so that --limit does not change the result.
-_wolfscale_has_witness: >-
-  {{ 'witness' in wolfscale_hosts | map('extract', hostvars) | map(attribute='wolfscale_role', default='') }}
 _wolfscale_peers: >-
   {% for host in wolfscale_hosts %}
   {{ hostvars[host].wolfscale_address | default(host) }}:{{ hostvars[host].wolfscale_port | default(7654) }}

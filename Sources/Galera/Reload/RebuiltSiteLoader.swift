@@ -1,0 +1,76 @@
+import APIModel
+import ClusterCore
+import Config
+import Jobs
+import MariaDBClient
+import Platform
+import Probes
+import Replication
+import WANLink
+
+/// Loads an empty Galera cluster whose agent has just joined in the place of a destroyed site.
+///
+/// The membership keeps the old cluster's record until the reload replaces it. So the new cluster's GTIDs, which have
+/// restarted, are never compared with the log, and the reload continues the old sequence.
+@NodeLoop
+final class RebuiltSiteLoader: UsesBridgeActionExecutor {
+    let bridge: BridgeActionExecutor
+    private let reload: SiteDataReload
+    private let check: Job
+    /// Only a join shows that a cluster with another UUID is meant to be this site.
+    private var hasJustJoined: Bool
+    private(set) var warning: String?
+
+    private static let checkInterval: Duration = .seconds(2)
+
+    init(_ reload: SiteDataReload) {
+        self.reload = reload
+        bridge = reload.bridge
+        check = reload.bridge.jobs.makeJob("the check for a rebuilt site", backoff: .fixed(Self.checkInterval))
+        hasJustJoined = reload.bridge.cluster.last == .zero
+    }
+
+    func reconcile() {
+        // The old cluster's last GTID is known only once the log has arrived, up to this agent's admission.
+        guard hasJustJoined, let expected = site.expected, cluster.membershipLSN <= cluster.committed else { return }
+        let isKnown: Bool = site.endpoints.contains { $0.observation?.stateID == expected.stateID }
+        if isKnown || reload.status.state != .none { (hasJustJoined, warning) = (false, nil) }
+        guard hasJustJoined, site.endpoints.contains(where: { $0.verdict == .mismatched }), reload.obstacle == nil,
+            !cluster.isPaused
+        else { return }
+        check.startIfDue { [self] in
+            check.postpone(by: Self.checkInterval)
+            guard try await SiteDataReloadTarget.find(bridge).isNew else { return }
+            if try await configuration.galeraClusterHasTables() {
+                warning =
+                    "this site's Galera cluster was rebuilt and has tables, so it is not loaded automatically. To "
+                    + "replace them with the primary site's data, run `wolfscale bridge reload` here"
+            } else if reload.status.state == .none {
+                reload.begin()
+            }
+        }
+    }
+}
+
+extension Configuration {
+    /// Whether any configured Galera node has a table outside the system schemas. Throws if none answers.
+    package func galeraClusterHasTables() async throws -> Bool {
+        let login: SQLLogin = try SQLLogin(agentOf: self)
+        let query: String = """
+            SELECT 1 FROM information_schema.TABLES WHERE TABLE_SCHEMA NOT IN \
+            ('mysql', 'sys', 'information_schema', 'performance_schema') LIMIT 1
+            """
+        var failures: [String] = []
+        for endpoint in galera.endpoints {
+            let address: PeerAddress = PeerAddress(host: endpoint.host, port: endpoint.port)
+            let runner: SQLRunner = SQLRunner(
+                login.configuration(at: address, initStatements: GaleraProbe.initStatements), name: "tables")
+            defer { runner.close() }
+            do {
+                if try await runner.query(query).scalar != nil { return true }
+            } catch { failures.append("\(address): \(error)") }
+        }
+        if failures.count < galera.endpoints.count { return false }
+        throw AgentError("cannot list the tables of the Galera cluster: \(failures.joined(separator: "; "))")
+    }
+}
