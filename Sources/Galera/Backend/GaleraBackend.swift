@@ -23,6 +23,7 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
     let reload: SiteDataReload
     let adoption: SiteAdoption
     private lazy var setup: SiteSetupResponder = SiteSetupResponder(verification: verification)
+    private let rebuiltSite: RebuiltSiteLoader
     private lazy var backups: SiteBackupSource = SiteBackupSource(bridge)
     /// Sends this site's data to a site that reloads.
     private lazy var copies = SiteCopyServer(bridge) { [weak self] in try await self?.skipLostBinlogs() }
@@ -37,6 +38,7 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
         verification = CrossSiteDataCheck(bridge)
         reload = SiteDataReload(bridge)
         adoption = SiteAdoption(reload)
+        rebuiltSite = RebuiltSiteLoader(reload)
         cluster.subscribe { [weak self] in self?.handle($0) }
     }
 
@@ -55,7 +57,8 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
         verification.reconcile()
         adoption.runIfNeeded()
         if !adoption.isRunning { reload.runIfNeeded() }
-        bridge.switchover.returnLentVote()
+        rebuiltSite.reconcile()
+        bridge.switchover.reconcileVotes()
         // No other site needs the lost transactions, and the next base backup has them.
         if cluster.isOnlyDatabase, site.chosen?.candidate(for: bridge.neededBinlogs).missing != nil {
             skipping.startIfDue { try await self.skipLostBinlogs() }
@@ -233,7 +236,7 @@ extension GaleraBackend {
             + bridge.monitor.topologyWarnings
         let settings = bridge.events.warnings + site.settingFindings.map(\.message)
         return nodes + settings
-            + [reload.warning, bridge.replacement.warning ?? bridge.switchover.voteWarning].compactMap { $0 }
+            + [reload.warning, rebuiltSite.warning, bridge.replacement.warning].compactMap { $0 }
     }
 
     package var problem: MemberProblem? {

@@ -20,7 +20,7 @@ extension MonitoredGaleraNode {
 extension GaleraSite {
     /// Why the agent's account cannot use the feature at this site; nil if it can. Skips nodes that do not answer.
     func privilegeObstacle(to feature: BridgeFeature) async -> String? {
-        for node in endpoints where node.isReachable {
+        for node in managedNodes where node.isReachable {
             do { try await node.require(feature) } catch {
                 if error is MissingPrivilegesError { return "\(error)" }
             }
