@@ -53,7 +53,7 @@ struct BridgePrepareCommand: ParsableCommand {
     }
 
     func run() throws {
-        var configuration = try options.load()
+        let configuration = try options.load()
         guard !configuration.galera.endpoints.isEmpty else {
             throw CLIError(
                 "\(configuration.file ?? "the configuration") has no [[galera.endpoint]], so this node bridges no Galera "
@@ -63,8 +63,9 @@ struct BridgePrepareCommand: ParsableCommand {
         if let output, !dryRun, access(DurableFile.parent(of: output), W_OK) != 0 {
             throw CLIError("cannot write \(output), so nothing was changed; correct --output")
         }
-        try makePassword(&configuration)
-        let outcome = try preparation(configuration).run()
+        let password = try agentPassword(configuration)
+        let agent = try SQLLogin(user: configuration.database.user, password: password, encryptedAs: configuration)
+        let outcome = try preparation(configuration).run(for: agent)
         if let output, !dryRun {
             try DurableFile.write(outcome.optionFile, to: output, mode: 0o644)
             printError("wrote \(output)")
@@ -99,16 +100,17 @@ struct BridgePrepareCommand: ParsableCommand {
         printError(dryRun ? "nothing was changed" : "the changes are undone. Remove 99-wolfscale.cnf from all nodes")
     }
 
-    /// Generates a random password for the agent's account, if its password file does not exist.
-    private func makePassword(_ configuration: inout Configuration) throws {
+    /// The password of the agent's account. If its file does not exist, a random one is written there.
+    private func agentPassword(_ configuration: Configuration) throws -> String? {
         guard let path = configuration.database.passwordFile, !FileManager.default.fileExists(atPath: path) else {
-            return
+            return try configuration.databasePassword()
         }
         // The prefix has all the classes of characters that `simple_password_check` requires by default.
         let password = "Ws1-" + (0..<24).map { _ in UInt8.random(in: 0...255) }.hex
-        if dryRun { return (configuration.database.passwordFile, configuration.database.password) = (nil, password) }
+        if dryRun { return password }
         try DurableFile.write(password + "\n", to: path, mode: 0o600, replacing: false)
         DurableFile.giveToOwnerOfFolder(path)
         printError("wrote \(path), the password of the agent's account")
+        return password
     }
 }

@@ -3,6 +3,7 @@ import ClusterCore
 import Jobs
 import Logging
 import MariaDBClient
+import Orphans
 import Platform
 import Probes
 import Reconciler

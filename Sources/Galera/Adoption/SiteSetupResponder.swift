@@ -2,6 +2,7 @@ import ClusterCore
 import MariaDBClient
 import Platform
 import Probes
+import ReplicatedLog
 import Replication
 
 /// The primary site's part in admitting, adopting and reloading another site.

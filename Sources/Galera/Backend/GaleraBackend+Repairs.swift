@@ -7,6 +7,7 @@ import Orphans
 import Platform
 import Probes
 import Reconciler
+import ReplicatedLog
 import Replication
 
 /// The administrator's commands for a site that cannot recover automatically.

@@ -2,6 +2,7 @@ import APIModel
 import ClusterCore
 import Platform
 import Probes
+import ReplicatedLog
 import Replication
 
 /// Proof, from a fresh survey of both sites, that a reload harms nothing but the data that it replaces. (I22) The

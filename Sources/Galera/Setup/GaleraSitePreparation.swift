@@ -36,8 +36,7 @@ package struct GaleraSitePreparation {
         package var restarts: [String]
     }
 
-    package func run() throws -> RemainingSetup {
-        let agent = try SQLLogin(agentOf: configuration)
+    package func run(for agent: SQLLogin) throws -> RemainingSetup {
         let survey = try connect()
         defer { survey.close() }
         let earlier = try PreparationRecord.load(configuration)

@@ -1,3 +1,4 @@
+import ClusterCore
 import Probes
 
 /// Decides whether a step at one site of a bridge could harm data that is in use. (I22) Each rule returns why the step

@@ -2,6 +2,7 @@ import ClusterCore
 import Logging
 import Platform
 import Probes
+import ReplicatedLog
 import Replication
 
 /// What an agent has learned about its site, and keeps across restarts.

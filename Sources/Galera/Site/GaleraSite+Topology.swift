@@ -3,6 +3,7 @@ import Logging
 import MariaDBClient
 import Platform
 import Probes
+import ReplicatedLog
 import Replication
 
 /// The native replication around this site and the others. It is remembered across restarts, because a channel on an

@@ -8,6 +8,7 @@ import NIOPosix
 import Platform
 import Probes
 import Reconciler
+import ReplicatedLog
 import Replication
 import WANLink
 
