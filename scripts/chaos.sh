@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
 # Faults at random on a cluster under load; nothing acknowledged may be missing, nothing refused may be there.
-#   scripts/chaos.sh [bridge | backup] [--faults N] [--seed S] [--acts] [--json] [--only a,b] [--through-proxy [--pool N]] [--tls] [--no-build]
+#   scripts/chaos.sh [bridge | install | backup] [--faults N] [--seed S] [--acts] [--json] [--only a,b] [--through-proxy [--pool N]] [--tls] [--no-build]
 #   bridge            two Galera clusters and the bridge between them; --witness adds automatic failover.
 #                     The standby site is kept behind, so that faults hit batches; --no-backlog lets it keep up
 #                     --restores N also makes backups, and restores N random moments
+#   install           no faults: adds a bridge to somebody else's clusters under load. --seeds N runs N seeds from --seed on
 #   backup            backups to MinIO, and restores to random moments
 #   --power           power cuts and hung disks, on loop devices; needs root. --durability log lets the databases skip syncs
 #   --starved         no faults, but a busy machine, long statements and locks; nothing may fail over
@@ -18,7 +19,7 @@ set -euo pipefail
 arguments=()
 wants_build=yes
 what=chaos
-case "${1:-}" in bridge | backup) what=chaos-$1; shift ;; esac
+case "${1:-}" in bridge | install | backup) what=chaos-$1; shift ;; esac
 [ "$what" != chaos-backup ] || need_minio || die "this needs MinIO: install micromamba, or set WOLFSCALE_MINIO to the program"
 series=
 run=()

@@ -33,16 +33,26 @@ struct BridgeChaos: ParsableCommand {
             "proxy": ["enabled = true", "tunnel = true"],
             "cluster": ["election_timeout_min_ms = 4000", "election_timeout_max_ms = 6000"],
         ]
-        let lab = try BridgeLab(
-            name: "chaos-bridge", nodes: nodes, witness: witness, settings: settings, serverOptions: ["read_only=ON"],
+        var scenario: InstallationScenario = InstallationScenario(seed: seed)
+        (scenario.a.nodes, scenario.b.nodes) = (nodes, nodes)
+        // An ordinary replica does not survive the faults of its source node.
+        (scenario.replicas, scenario.mistakes) = ([], [])
+        progress("\(scenario)")
+        let installation: InstallationLab = try InstallationLab(
+            name: "chaos-bridge", scenario: scenario, witness: witness, settings: settings,
+            timeouts: GaleraCluster.quick,
             wan: Line(delay: .milliseconds(10)))
+        let lab: BridgeLab = installation.bridge
         progress("folder \(lab.folder)")
         var failed = true
         defer {
-            lab.remove(keep: keep || failed)
+            installation.remove(keep: keep || failed)
             if let backups, !keep, !failed { try? FileManager.default.removeItem(atPath: backups) }
         }
-        try lab.start()
+        do { try installation.startBridge() } catch {
+            progress(installation.diagnostics)
+            throw error
+        }
         try BridgeWorkload.prepare(lab.a)
         // An early failover would otherwise lose counters that the workload relies on.
         try lab.waitUntilEqualPositions(from: lab.a)

@@ -10,7 +10,7 @@ struct LabCommand: ParsableCommand {
             Chaos.self, CommitBenchmark.self, FailoverBenchmark.self, ProxyBenchmark.self, WANBenchmark.self,
             WANCommand.self, BridgeChaos.self, BridgeLocal.self, BridgeBenchmark.self, CopyBenchmark.self,
             BackupChaos.self, SiteCopyBenchmark.self, RestoreBenchmark.self, SitesBenchmark.self,
-            RecordFormat.self, PowerChaos.self, StarvedHost.self, SiteBackupBenchmark.self,
+            RecordFormat.self, PowerChaos.self, StarvedHost.self, SiteBackupBenchmark.self, InstallationChaos.self,
         ])
 }
 

@@ -14,11 +14,11 @@ extension BridgeLab {
                 try Lab.eventually(
                     "every node holds what \(source.name) wrote", within: limit, every: .milliseconds(100)
                 ) {
-                    let wanted = Self.domains(try source.position(try source.anyNode()))
+                    let wanted = domains(try source.position(try source.anyNode()))
                     var lag: LabError?
                     var sum = 0
                     for node in clusters.flatMap(\.nodes) where node.isRunning {
-                        let held = Self.domains(try (node.name.hasPrefix("a") ? a : b).position(node))
+                        let held = domains(try (node.name.hasPrefix("a") ? a : b).position(node))
                         sum += held.values.reduce(0, +)
                         // A state transfer drops the other site's domain from a node's binary log until that site writes again.
                         for (domain, sequence) in wanted
@@ -36,13 +36,15 @@ extension BridgeLab {
     }
 
     /// Domain → sequence, without the nodes' own domains.
-    private static func domains(_ position: String) -> [Int: Int] {
+    private func domains(_ position: String) -> [Int: Int] {
         var domains: [Int: Int] = [:]
         for gtid in position.split(separator: ",") {
             let parts = gtid.split(separator: "-").compactMap { Int($0.trimmingCharacters(in: .whitespaces)) }
             if parts.count == 3, parts[0] < 100 { domains[parts[0]] = parts[2] }
         }
-        return domains
+        guard a.existing != nil else { return domains }
+        // Before a cluster had `wsrep_gtid_mode`, each node numbered the transactions differently.
+        return domains.filter { clusters.map(\.domain).contains($0.key) }
     }
 
     /// Compares every table of the application's schema row by row on all running nodes.

@@ -16,26 +16,29 @@ public final class BridgeLab: @unchecked Sendable {
     public var agents: [LabNode] { [agentA, agentB] + moreSites.map(\.agent) + (witness.map { [$0] } ?? []) }
     public var clusters: [GaleraCluster] { [a, b] + moreSites.map(\.cluster) }
     private var moreSites: [(agent: LabNode, cluster: GaleraCluster)] = []
+    private let configuresRoles: Bool
 
     /// - Parameters:
     ///   - settings: for the agents' configuration, section → lines.
     ///   - timeouts: of the clusters' group communication.
     ///   - peerPorts: of the two agents; free ones if nil.
     ///   - program: that the two agents run.
+    ///   - scenario: replaces `nodes` and the settings of both clusters. ``InstallationLab`` starts such a lab.
     ///   - place: of each cluster's nodes, counted from 0.
     public init(
         name: String, nodes: Int = 3, witness wantsWitness: Bool = false, settings: [String: [String]] = [:],
         serverOptions: [String] = [], timeouts: String = GaleraCluster.quick, wan line: Line? = nil,
-        peerPorts: (a: Int, b: Int)? = nil, program: String = Lab.agent,
+        peerPorts: (a: Int, b: Int)? = nil, program: String = Lab.agent, scenario: InstallationScenario? = nil,
         place: (Int) -> GaleraNode.Place = { _ in .loopback }
     ) throws {
         folder = try Lab.makeFolder(name)
+        configuresRoles = scenario?.configuresRoles ?? true
         a = try GaleraCluster(
-            name: "a", number: 1, folder: folder, nodes: nodes, options: serverOptions, timeouts: timeouts, place: place
-        )
+            name: "a", number: 1, folder: folder, nodes: scenario?.a.nodes ?? nodes, options: serverOptions,
+            timeouts: timeouts, existing: scenario?.a, place: place)
         b = try GaleraCluster(
-            name: "b", number: 2, folder: folder, nodes: nodes, options: serverOptions, timeouts: timeouts, place: place
-        )
+            name: "b", number: 2, folder: folder, nodes: scenario?.b.nodes ?? nodes, options: serverOptions,
+            timeouts: timeouts, existing: scenario?.b, place: place)
         agentA = try LabNode(id: "agent-a", folder: folder + "/agent-a", peerPort: peerPorts?.a)
         agentB = try LabNode(id: "agent-b", folder: folder + "/agent-b", peerPort: peerPorts?.b)
         (agentA.agent, agentB.agent) = (program, program)
@@ -53,7 +56,8 @@ public final class BridgeLab: @unchecked Sendable {
     private func configure(
         _ agent: LabNode, _ role: String, _ cluster: GaleraCluster?, _ settings: [String: [String]]
     ) throws {
-        var node = ["role = \"\(role)\"", "site = \"\(cluster?.name ?? "w")\""]
+        var node = ["site = \"\(cluster?.name ?? "w")\""]
+        if configuresRoles || cluster == nil { node.insert("role = \"\(role)\"", at: 0) }
         if let line = [agentA, agentB].firstIndex(where: { $0 === agent }).flatMap({
             $0 < lines.count ? lines[$0] : nil
         }) {
@@ -72,6 +76,11 @@ public final class BridgeLab: @unchecked Sendable {
         try agent.writeConfiguration(base.merging(settings) { Self.override($0, with: $1) })
         guard let cluster else { return }
         var text = try String(contentsOfFile: agent.configuration, encoding: .utf8)
+        if cluster.existing != nil {
+            // `bridge prepare` generates the password.
+            text.replace(
+                "password = \"\(GaleraTemplate.password)\"", with: "password_file = \"\(agent.folder)/password\"")
+        }
         for node in cluster.nodes {
             text += "\n[[galera.endpoint]]\nhost = \"\(node.place.host)\"\nport = \(node.port)\n"
         }
@@ -96,6 +105,10 @@ public final class BridgeLab: @unchecked Sendable {
         try waitUntil(agentA, is: "primary")
         try agentB.start(.join(joinAddress))
         try waitUntil(agentB, is: "replica")
+        try startWitness()
+    }
+
+    func startWitness() throws {
         if let witness {
             try witness.start(.join(joinAddress))
             try Lab.eventually("three members vote") {

@@ -7,9 +7,10 @@ import Synchronization
 public final class GaleraCluster: @unchecked Sendable {
     public let name: String
     public let folder: String
-    /// `wsrep_gtid_domain_id`, and the `server_id` of its nodes; unlike those of every other cluster.
-    public let domain: Int
-    public let serverID: Int
+    /// Its `wsrep_gtid_domain_id` in the bridge; unlike that of every other cluster.
+    public internal(set) var domain: Int
+    /// Its owner's settings; nil for a cluster that is ready for a bridge from the start.
+    let existing: ExistingCluster?
     /// Clients read the list while nodes are added and removed.
     private let members = Mutex<[GaleraNode]>([])
     public var nodes: [GaleraNode] { members.withLock { $0 } }
@@ -33,16 +34,19 @@ public final class GaleraCluster: @unchecked Sendable {
     ///   - place: Of each node, counted from 0.
     public init(
         name: String, number: Int, folder: String, nodes count: Int = 3, options: [String] = [],
-        timeouts: String = GaleraCluster.quick, place: (Int) -> GaleraNode.Place = { _ in .loopback }
+        timeouts: String = GaleraCluster.quick, existing: ExistingCluster? = nil,
+        place: (Int) -> GaleraNode.Place = { _ in .loopback }
     ) throws {
         self.name = name
         self.folder = folder
         self.timeouts = timeouts
         domain = number
-        serverID = Self.serverID(number)
+        self.existing = existing
         self.options = options
         let made = try (1...count).map { number in
-            try GaleraNode(name: "\(name)\(number)", folder: "\(folder)/\(name)\(number)", place: place(number - 1))
+            try GaleraNode(
+                name: "\(name)\(number)", folder: "\(folder)/\(name)\(number)", place: place(number - 1),
+                isBare: existing != nil)
         }
         members.withLock { $0 = made }
         for node in made { try prepare(node) }
@@ -50,9 +54,47 @@ public final class GaleraCluster: @unchecked Sendable {
 
     private func prepare(_ node: GaleraNode) throws {
         lastNumber += 1
-        let template = try GaleraTemplate.path(domain)
-        try node.prepare(cluster: self, gtidDomain: domain * 100 + lastNumber, template: template, options: options)
+        if let existing {
+            try FileManager.default.createDirectory(atPath: optionFolder, withIntermediateDirectories: true)
+            let own: [String] =
+                existing.options(site: name, node: lastNumber) + options + ["!includedir \(optionFolder)"]
+            return try node.prepare(template: GaleraTemplate.bare(), options: node.clusterOptions(self) + own)
+        }
+        let bridged: [String] = [
+            "server_id=\(Self.serverID(domain))", "gtid_domain_id=\(domain * 100 + lastNumber)", "log_bin=binlog",
+            "log_slave_updates=ON", "log_bin_trust_function_creators=ON", "skip_slave_start=ON", "wsrep_gtid_mode=ON",
+            "wsrep_gtid_domain_id=\(domain)",
+        ]
+        try node.prepare(template: GaleraTemplate.path(domain), options: node.clusterOptions(self) + bridged + options)
         try setSafeToBootstrap(node, lastNumber == 1)
+    }
+
+    /// Every node of an ``existing`` cluster includes this folder, as it would `/etc/mysql/mariadb.conf.d`.
+    public var optionFolder: String { "\(folder)/\(name).conf.d" }
+
+    /// Bootstraps an ``existing`` cluster. The other nodes start from a copy of the first, which saves state transfers.
+    func create() throws {
+        let first: GaleraNode = nodes[0]
+        try bring(first) { try first.start(joining: []) }
+        try existing?.createServiceAccounts(on: first, site: name)
+        guard nodes.count > 1 else { return }
+        try first.stop()
+        for node in nodes.dropFirst() {
+            try FileManager.default.removeItem(atPath: node.data)
+            try Lab.run("cp", ["-a", "--reflink=auto", first.data, node.data])
+            for file in try FileManager.default.contentsOfDirectory(atPath: node.data)
+            where file.contains("-bin.") || file == "galera.cache" {
+                try FileManager.default.removeItem(atPath: "\(node.data)/\(file)")
+            }
+            try setSafeToBootstrap(node, false)
+        }
+        try start()
+    }
+
+    /// One step of a rolling restart.
+    public func stopAndRestart(_ node: GaleraNode) throws {
+        try node.stop()
+        if nodes.count == 1 { try start() } else { try restart(node) }
     }
 
     /// Adds a node that no agent's configuration lists. It is not started.
@@ -60,7 +102,7 @@ public final class GaleraCluster: @unchecked Sendable {
     /// - Parameter nodeName: Its `wsrep_node_name`; a new one if nil.
     public func addNode(named nodeName: String? = nil) throws -> GaleraNode {
         let name = "\(name)\(lastNumber + 1)"
-        let node = try GaleraNode(name: nodeName ?? name, folder: "\(folder)/\(name)")
+        let node = try GaleraNode(name: nodeName ?? name, folder: "\(folder)/\(name)", isBare: existing != nil)
         members.withLock { $0.append(node) }
         try prepare(node)
         return node

@@ -3,7 +3,7 @@ import Glibc
 import MariaDBClient
 import Synchronization
 
-/// One Galera node, in a folder of its own.
+/// One Galera node, in a folder of its own. Without ``clusterOptions(_:)`` it is an ordinary server.
 public final class GaleraNode: Sendable {
     static let provider = "/usr/lib/galera/libgalera_smm.so"
 
@@ -27,6 +27,8 @@ public final class GaleraNode: Sendable {
     public let port: Int
     /// Of the group communication; the next two ports are for state transfers.
     let groupPort: Int
+    /// The lab's administrator.
+    public let login: (user: String, password: String)
     private let process = Mutex<GuardedProcess?>(nil)
 
     public var data: String { folder + "/data" }
@@ -36,7 +38,9 @@ public final class GaleraNode: Sendable {
     public var address: String { "\(place.host):\(port)" }
     var groupAddress: String { "\(place.host):\(groupPort)" }
 
-    init(name: String, folder: String, place: Place = .loopback) throws {
+    /// - Parameter isBare: Whether its data comes from ``GaleraTemplate/bare()``.
+    init(name: String, folder: String, place: Place = .loopback, isBare: Bool) throws {
+        login = isBare ? GaleraTemplate.administrator : (GaleraTemplate.user, GaleraTemplate.password)
         self.name = name
         self.folder = folder
         self.place = place
@@ -45,27 +49,26 @@ public final class GaleraNode: Sendable {
         try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
     }
 
-    /// - Parameter options: more lines for the option file.
-    func prepare(cluster: GaleraCluster, gtidDomain: Int, template: String?, options: [String]) throws {
-        if let template {
-            try Lab.run("cp", ["-a", "--reflink=auto", template, data])
-        } else {
-            try FileManager.default.createDirectory(atPath: data, withIntermediateDirectories: true)
-        }
-        let lines = [
-            "[mariadbd]", "datadir=\(data)", "socket=\(socket)", "pid_file=\(folder)/pid", "port=\(port)",
-            "bind_address=\(place.host)", "log_error=\(log)", "server_id=\(cluster.serverID)",
-            "gtid_domain_id=\(gtidDomain)", "log_bin=binlog", "log_slave_updates=ON",
-            "log_bin_trust_function_creators=ON", "binlog_format=ROW",
-            "skip_slave_start=ON", "wsrep_on=ON", "wsrep_provider=\(Self.provider)",
+    /// The lines of the option file that make it a member of `cluster`.
+    func clusterOptions(_ cluster: GaleraCluster) -> [String] {
+        [
+            "binlog_format=ROW", "wsrep_on=ON", "wsrep_provider=\(Self.provider)",
             "wsrep_cluster_name=\(cluster.name)",
             "wsrep_cluster_address=gcomm://" + cluster.nodes.map(\.groupAddress).joined(separator: ","),
             "wsrep_node_name=\(name)", "wsrep_node_address=\(place.host)", "wsrep_node_incoming_address=\(address)",
-            "wsrep_gtid_mode=ON", "wsrep_gtid_domain_id=\(cluster.domain)",
             "wsrep_slave_threads=2", "wsrep_sst_method=mariabackup", "wsrep_sst_auth=root:",
             "wsrep_sst_receive_address=\(place.host):\(groupPort + 2)",
             "wsrep_provider_options=\"base_port=\(groupPort);ist.recv_addr=\(place.host):\(groupPort + 1);"
                 + "gmcast.listen_addr=tcp://\(groupAddress);gcache.size=64M;" + cluster.timeouts + "\"",
+        ]
+    }
+
+    /// - Parameter options: more lines for the option file.
+    func prepare(template: String, options: [String]) throws {
+        try Lab.run("cp", ["-a", "--reflink=auto", template, data])
+        let lines = [
+            "[mariadbd]", "datadir=\(data)", "socket=\(socket)", "pid_file=\(folder)/pid", "port=\(port)",
+            "bind_address=\(place.host)", "log_error=\(log)",
             "innodb_buffer_pool_size=32M", "innodb_log_file_size=16M", "innodb_autoinc_lock_mode=2",
             "innodb_flush_log_at_trx_commit=2", "sync_binlog=0", "performance_schema=OFF", "skip_name_resolve",
             "max_connections=200", "key_buffer_size=1M", "aria_pagecache_buffer_size=1M", "tmpdir=\(folder)",
@@ -139,8 +142,25 @@ public final class GaleraNode: Sendable {
     ) throws -> SQLSession {
         try SQLSession(
             SQLConfiguration(
-                address: .tcp(host: place.host, port: port), user: GaleraTemplate.user,
-                password: GaleraTemplate.password, connectTimeout: connectTimeout, readTimeout: readTimeout))
+                address: .tcp(host: place.host, port: port), user: login.user,
+                password: login.password, connectTimeout: connectTimeout, readTimeout: readTimeout))
+    }
+
+    /// Runs statements in a new session of the administrator, and returns the last result.
+    @discardableResult
+    public func execute(_ first: String, _ more: String...) throws -> SQLResult {
+        let session: SQLSession = try administrator()
+        defer { session.close() }
+        return try more.reduce(session.query(first)) { try session.query($1) }
+    }
+
+    /// Runs `mariadb` or another client program as the administrator, and returns its output.
+    @discardableResult
+    public func runClient(_ program: String, _ arguments: [String]) throws -> String {
+        let connection: [String] = [
+            "--no-defaults", "--skip-ssl", "-h\(place.host)", "-P\(port)", "-u\(login.user)", "-p\(login.password)",
+        ]
+        return try Lab.run(program, connection + arguments, within: .seconds(180)).output
     }
 
     /// As an application.

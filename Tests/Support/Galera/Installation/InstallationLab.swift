@@ -1,0 +1,179 @@
+import Foundation
+import MariaDBClient
+
+/// Somebody else's clusters, to which an operator adds a bridge while an application writes.
+///
+/// After ``startBridge()``, ``bridge`` is a running ``BridgeLab``. A test of single steps calls ``startProduction()``
+/// instead, and then uses ``dba``.
+public final class InstallationLab {
+    public let scenario: InstallationScenario
+    public let bridge: BridgeLab
+    public let native: NativeTopology
+    public let load: ProductionLoad = ProductionLoad()
+    public let dba: BridgeOperator
+    /// The binlogs of site A before the installation, by node.
+    private var binlogs: [String: [String]] = [:]
+    private var originalTableID: String?
+
+    public init(
+        name: String, scenario: InstallationScenario, witness: Bool = false, settings: [String: [String]] = [:],
+        timeouts: String = GaleraCluster.patient, wan line: Line? = nil
+    ) throws {
+        self.scenario = scenario
+        // As in topologies/galera-bridge.
+        let defaults: [String: [String]] = [
+            "cluster": [
+                "election_timeout_min_ms = 5000", "election_timeout_max_ms = 10000", "heartbeat_interval_ms = 500",
+            ],
+            "galera": ["probe_interval_ms = 500"],
+        ]
+        bridge = try BridgeLab(
+            name: name, witness: witness, settings: defaults.merging(settings) { $1 }, timeouts: timeouts, wan: line,
+            scenario: scenario)
+        native = NativeTopology(lab: bridge)
+        dba = try BridgeOperator(lab: bridge, scenario: scenario, native: native, load: load)
+    }
+
+    /// Starts the servers, their channels and the application, and proves that native replication works.
+    public func startProduction() throws {
+        for cluster in bridge.clusters { try cluster.create() }
+        try native.start(scenario)
+        try ProductionLoad.createSchema(on: native.source)
+        for node in bridge.a.nodes { try load.requireConfirmedWrites(on: node) }
+        if scenario.a.hasBinlog { for node in bridge.a.nodes { try ageBinlogs(of: node) } }
+        try load.start(at: bridge.a)
+        try native.requireAllRunning()
+        switch scenario.standby {
+        case .empty: break
+        case .unrelatedData:
+            try native.target.execute(
+                "CREATE DATABASE trial", "CREATE TABLE trial.notes (id INT PRIMARY KEY)",
+                "INSERT INTO trial.notes VALUES (1), (2)")
+        case .replicated(_, _, let state):
+            for node in bridge.b.nodes + native.servers + bridge.a.nodes { try load.requireConfirmedWrites(on: node) }
+            originalTableID = try standbyTableID()
+            if state != .running { try native.target.execute("STOP SLAVE") }
+            if state == .removed { try native.target.execute("RESET SLAVE ALL") }
+        }
+    }
+
+    /// Starts production, installs the bridge, stops the application, and checks the result.
+    public func startBridge() throws {
+        try startProduction()
+        try dba.install()
+        try load.waitForWrites()
+        try stopLoadAndCheck()
+        try bridge.startWitness()
+    }
+
+    /// Makes site B the primary while the application writes, and moves the application there.
+    public func switchOver() throws {
+        try dba.waitUntilHealthy()
+        try load.withAnnouncedOutage(resumingAt: bridge.b) { try dba.run(["switchover"], at: .a) }
+    }
+
+    /// Restarts a node of site A, so that the option file takes effect.
+    public func restartNodeAtA() throws {
+        dba.record("restart \(native.source.name)")
+        try bridge.a.stopAndRestart(native.source)
+        try dba.waitUntilHealthy()
+    }
+
+    // MARK: Checks
+
+    /// Throws if anything was harmed, if site B was reloaded needlessly, or if any two servers differ.
+    public func stopLoadAndCheck() throws {
+        load.stop()
+        try load.requireNoFailure()
+        for replica in native.replicas { try NativeTopology.requireRunningChannel(on: replica) }
+        let servers: [GaleraNode] = bridge.a.nodes + bridge.b.nodes + native.replicas
+        for server in servers { try load.requireConfirmedWrites(on: server) }
+        for node in bridge.a.nodes {
+            guard let before = binlogs[node.name] else { continue }
+            let lost: [String] = Set(before).subtracting(try Self.binlogs(of: node)).sorted()
+            let oldestDate: Date? =
+                try? FileManager.default.attributesOfItem(atPath: "\(node.data)/\(before[0])")[.modificationDate]
+                as? Date
+            // RESET MASTER reuses the names.
+            guard lost.isEmpty, let oldestDate, oldestDate < Date() - 3_600 else {
+                throw LabError("\(node.name) has lost binlogs of \(before)")
+            }
+        }
+        if scenario.expectsAdoption, try standbyTableID() != originalTableID {
+            throw LabError("site B was reloaded, although it could be adopted")
+        }
+        let expected: [Substring] = try Self.dump(servers[0])
+        for server in servers.dropFirst() {
+            let found: [Substring] = try Self.dump(server)
+            guard found != expected else { continue }
+            let lines: [Substring] = Set(found).symmetricDifference(expected).sorted()
+            throw LabError("the dumps of \(servers[0].name) and \(server.name) differ: \(lines.prefix(6))")
+        }
+        for cluster in bridge.clusters {
+            for node in cluster.nodes { try cluster.existing?.requireServiceAccounts(on: node, site: cluster.name) }
+        }
+    }
+
+    /// Rotates the binlog, and dates the closed files half a day before their expiry.
+    private func ageBinlogs(of node: GaleraNode) throws {
+        try node.execute("FLUSH LOCAL BINARY LOGS")
+        let files: [String] = try Self.binlogs(of: node)
+        let days: Double = scenario.a.retentionDays == 0 ? 400 : Double(scenario.a.retentionDays) - 0.5
+        for file in files.dropLast() {
+            try FileManager.default.setAttributes(
+                [.modificationDate: Date() - days * 86_400], ofItemAtPath: "\(node.data)/\(file)")
+        }
+        binlogs[node.name] = files
+    }
+
+    private static func binlogs(of node: GaleraNode) throws -> [String] {
+        try node.execute("SHOW BINARY LOGS").rows.compactMap { $0[0] }
+    }
+
+    /// A reload creates the table again, under another id.
+    private func standbyTableID() throws -> String? {
+        try native.target.execute(
+            "SELECT TABLE_ID FROM information_schema.INNODB_SYS_TABLES WHERE NAME = 'shop/orders'"
+        ).scalar
+    }
+
+    /// The lines of a dump of all user databases. They are sorted, because rows without a key have no order.
+    private static func dump(_ node: GaleraNode) throws -> [Substring] {
+        let system: [String] = ["mysql", "sys", "information_schema", "performance_schema"]
+        let databases: [String] = try node.execute("SHOW DATABASES").rows.compactMap { $0[0] }.filter {
+            !system.contains($0)
+        }
+        let options: [String] = ["--skip-comments", "--single-transaction", "--skip-extended-insert", "--databases"]
+        return try node.runClient("mariadb-dump", options + databases).split(separator: "\n").sorted()
+    }
+
+    // MARK: The end
+
+    /// The transcript, each agent's status, each server's positions and channels, and the end of every log.
+    public var diagnostics: String {
+        var parts: [String] = dba.transcript
+        for site in [BridgeOperator.Site.a, .b] {
+            parts += ["--- \(dba.agent(site).id)", (try? dba.status(site)) ?? "", bridge.tail(dba.agent(site))]
+        }
+        for node in bridge.a.nodes + bridge.b.nodes + native.servers {
+            let query: String =
+                "SELECT CONCAT('binlog state ', @@gtid_binlog_state, '; slave position ', @@gtid_slave_pos)"
+            parts.append("--- \(node.name) at \(node.address): \((try? node.execute(query).scalar) ?? "offline")")
+            for channel in (try? node.execute("SHOW ALL SLAVES STATUS").dictionaries) ?? [] {
+                let keys: [String] = [
+                    "Connection_name", "Master_Port", "Slave_IO_Running", "Slave_SQL_Running", "Last_IO_Error",
+                    "Last_SQL_Error",
+                ]
+                parts.append(keys.map { "\($0)=\(channel[$0] ?? "")" }.joined(separator: " "))
+            }
+            parts.append(node.tail())
+        }
+        return parts.joined(separator: "\n")
+    }
+
+    public func remove(keep: Bool = false) {
+        load.stop()
+        for server in native.servers { server.kill() }
+        bridge.remove(keep: keep)
+    }
+}
