@@ -43,7 +43,7 @@ beside_build+='|theNewPrimarySiteStaysOpen|withAWitnessTheOtherSite)'
 # These take a minute or more, so they start before the others.
 longest='/(AdoptionEquivalenceTests|KeyRotationTests|ProductionAdviceTests|ImportTests|LongLogTests|PrivilegedClientTests|SelfHealingTests|ServerOptionsTests|VerificationTests)/|Bridge'
 # The latest commit in Tests/Fixtures. The rolling upgrades start from it.
-previous_release=653148e
+previous_release=152e3e66
 upgrades=agentsOfAnEarlierRelease
 # What --mariadb runs without a filter.
 server_tests='^(Lab|Proxy)Tests\.'

@@ -8,9 +8,10 @@ extension LabTests {
     /// Data that earlier versions stored opens whole. `Tests/Fixtures/README.md` says how to add a version.
     @Suite(.needs(.recordedServer)) struct StoredFormatTests {
         private static let fixtures = URL(filePath: #filePath).deletingLastPathComponent().path + "/../Fixtures"
-        private static let formats = ["8163b80", "091b4ec", "653148e"]
+        private static let formats = ["8163b80", "091b4ec", "653148e", "152e3e66"]
         /// The first format is older than backups.
         private static let formatsWithBackups = Array(formats.dropFirst())
+        private static let formatsWithGaleraBackups: [String] = Array(formats.dropFirst(3))
 
         @Test(arguments: formats) func aDataDirectoryOpensWhole(format: String) throws {
             try LabTests.withCluster("format", nodes: 0) { cluster in
@@ -47,6 +48,28 @@ extension LabTests {
                     try node.start(.again)
                     try cluster.waitUntilWritable()
                     try requireRows(toMiddle ? middle.rows : stored.rows, at: node)
+                }
+            }
+        }
+
+        @Test(arguments: formatsWithGaleraBackups) func aGaleraBackupRestoresExactly(format: String) throws {
+            let lab: BridgeLab = try BridgeLab(name: "format", nodes: 1, timeouts: GaleraCluster.patient)
+            try BridgeTests.run(lab) {
+                let (recorded, key): (String, String) = (lab.folder + "/recorded", lab.folder + "/key")
+                try FileManager.default.createDirectory(atPath: recorded, withIntermediateDirectories: false)
+                let stored: StoredFormat.GaleraBackup = try #require(
+                    try Self.unpack(format, into: recorded).galeraBackup)
+                try StoredFormat.backupKey.write(toFile: key, atomically: true, encoding: .utf8)
+                try lab.startClusters()
+                let restore: [String] = ["restore", "--from", recorded + "/galera-backup", "--key-file", key]
+                try Lab.run(Lab.agent, restore + ["--config", lab.agentA.configuration])
+                try Lab.run(
+                    Lab.agent, restore + ["--config", lab.agentB.configuration, "--to-gtid", stored.middle.gtid])
+                for (node, rows) in [(lab.a.nodes[0], stored.rows), (lab.b.nodes[0], stored.middle.rows)] {
+                    let login: SQLConfiguration = SQLConfiguration(
+                        address: .tcp(host: node.place.host, port: node.port), user: "reporter",
+                        password: "reporter-secret", database: LabNode.schema, connectTimeout: .seconds(30))
+                    try requireRows(rows, in: SQLSession(login), at: node.name)
                 }
             }
         }
@@ -92,9 +115,12 @@ extension LabTests {
         }
 
         private func requireRows(_ count: Int, at node: LabNode) throws {
-            let found = try node.client().query("SELECT COUNT(*), MAX(id), SUM(BINARY note = MD5(id)) FROM journal")
-                .rows
-            #expect(found == [["\(count)", "\(count)", "\(count)"]], "\(node.id)")
+            try requireRows(count, in: node.client(), at: node.id)
+        }
+
+        private func requireRows(_ count: Int, in session: SQLSession, at name: String) throws {
+            let found = try session.query("SELECT COUNT(*), MAX(id), SUM(BINARY note = MD5(id)) FROM journal").rows
+            #expect(found == [["\(count)", "\(count)", "\(count)"]], "\(name)")
         }
     }
 }

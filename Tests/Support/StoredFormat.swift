@@ -13,6 +13,14 @@ public struct StoredFormat: Codable, Sendable {
     public var backup: Backup?
     /// Rows of `shop.appends` at the primary site. The second half is in the log, and has not reached the standby site.
     public var bridgeRows: Int
+    /// Nil if that version had no backups of a Galera cluster.
+    public var galeraBackup: GaleraBackup?
+
+    /// A copy of `shop.journal` and the account `reporter`, followed by a log with transactions of both sites.
+    public struct GaleraBackup: Codable, Sendable {
+        public var rows: Int
+        public var middle: Backup
+    }
 
     /// A copy, followed by several pieces of the log.
     public struct Backup: Codable, Sendable {
@@ -26,7 +34,7 @@ public struct StoredFormat: Codable, Sendable {
     /// The agents of a bridge find each other at the addresses in their logs, so these cannot be chosen freely. No other test uses them.
     public static let bridgePorts = (a: 32_101, b: 32_102)
 
-    /// Unpacks an archive into `folder`: `cluster`, `backup`, `agent-a`, `agent-b`, `a1` and `b1`.
+    /// Unpacks an archive into `folder`: `cluster`, `backup`, `galera-backup`, `agent-a`, `agent-b`, `a1` and `b1`.
     public static func unpack(_ archive: String, into folder: String) throws -> StoredFormat {
         try Lab.run("tar", ["-xJf", archive, "-C", folder, "--no-same-owner"])
         return try JSONDecoder().decode(Self.self, from: Data(contentsOf: URL(filePath: folder + "/contents.json")))
@@ -38,6 +46,7 @@ public struct StoredFormat: Codable, Sendable {
         defer { try? FileManager.default.removeItem(atPath: folder) }
         var contents = try recordCluster(agent: agent, in: folder)
         contents.bridgeRows = try recordBridge(agent: agent, in: folder)
+        contents.galeraBackup = try recordGaleraBackup(agent: agent, to: folder + "/galera-backup")
         try JSONEncoder().encode(contents).write(to: URL(filePath: folder + "/contents.json"))
         let omitted = ["*.err", "*.pid", "*.sock", "ibtmp1", "galera.cache"].map { "--exclude=" + $0 }
         try Lab.run("tar", ["-cJf", archive, "-C", folder, "--sort=name"] + omitted + ["."])
@@ -117,6 +126,51 @@ public struct StoredFormat: Codable, Sendable {
             try FileManager.default.moveItem(atPath: node.data, toPath: "\(folder)/\(node.name)")
         }
         return 40
+    }
+
+    private static func recordGaleraBackup(agent: String, to store: String) throws -> GaleraBackup {
+        let key: String = store + ".key"
+        try FileManager.default.createDirectory(atPath: store, withIntermediateDirectories: true)
+        try backupKey.write(toFile: key, atomically: true, encoding: .utf8)
+        defer { try? FileManager.default.removeItem(atPath: key) }
+        let settings: [String] = [
+            "destination = \"\(store)\"", "log_interval_seconds = 1", "encryption_key_file = \"\(key)\"",
+        ]
+        let lab: BridgeLab = try BridgeLab(name: "format", nodes: 1, settings: ["backup": settings], program: agent)
+        defer { lab.remove() }
+        var rows: Int = 0
+        @discardableResult func write(at cluster: GaleraCluster) throws -> Backup {
+            let client: SQLSession = try cluster.nodes[0].client()
+            for _ in 1...20 {
+                rows += 1
+                try client.query("INSERT INTO journal VALUES (\(rows), MD5(\(rows)))")
+            }
+            let position: [String] = try cluster.position(cluster.nodes[0]).components(separatedBy: ",")
+            return Backup(gtid: position.first { $0.hasPrefix("\(cluster.domain)-") } ?? "", rows: rows)
+        }
+        func waitUntilStored() throws {
+            let moment: Date = Date() + 1.1
+            try Lab.eventually("the log is stored", every: .milliseconds(300)) {
+                try lab.agentA.listBackups().first?.until ?? .distantPast > moment
+            }
+        }
+        try lab.startClusters()
+        try lab.a.nodes[0].execute(
+            "CREATE TABLE shop.journal (id INT PRIMARY KEY, note VARCHAR(40))",
+            "GRANT SELECT ON shop.journal TO reporter IDENTIFIED BY 'reporter-secret'")
+        try write(at: lab.a)
+        try lab.startAgents()
+        try waitUntilStored()
+        let middle: Backup = try write(at: lab.a)
+        try write(at: lab.a)
+        try waitUntilStored()
+        try lab.switchOver(to: lab.agentB, at: lab.agentA)
+        try lab.waitUntil(lab.agentB, is: "primary")
+        try write(at: lab.b)
+        try waitUntilStored()
+        guard try lab.agentA.listBackups().count == 1 else { throw LabError("a later copy would hide the log") }
+        for agent in lab.agents { agent.endAgent() }
+        return GaleraBackup(rows: rows, middle: middle)
     }
 
     /// They would be most of the archive.
