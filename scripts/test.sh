@@ -196,6 +196,8 @@ faults() {
     chaos "faults and administrators' mistakes" scripts/chaos.sh --acts --faults 16
     chaos "faults of a bridge" scripts/chaos.sh bridge --rest 40000 --faults 5 --restores 2 \
         --only sourceKilled,targetFrozen,agentAKilled,linkHangs,donor
+    # An empty site, and two circular pairs, with steps in a wrong order.
+    job "a bridge is added to clusters in production" scripts/chaos.sh install --no-build --seed 8 --seeds 3
     chaos "faults during DDL" scripts/chaos.sh --definitions --switchovers --rest 100000 --faults 6
     root_job "faults of WAN links" scripts/chaos.sh --no-build --seed "$seed" --wan --faults 5
     if need_minio; then
