@@ -112,7 +112,8 @@ public final class BridgeOperator {
         try load.withAnnouncedOutage(resumingAt: lab.a) { try lab.a.stopAndRestart(node) }
     }
 
-    private func optionFile(_ site: Site) -> String { agent(site).folder + "/wolfscale.cnf" }
+    /// Where `bridge prepare` writes the site's option file.
+    public func optionFile(_ site: Site) -> String { agent(site).folder + "/wolfscale.cnf" }
 
     private func installOptionFile(_ site: Site) throws {
         let text: String = try String(contentsOfFile: optionFile(site), encoding: .utf8)
