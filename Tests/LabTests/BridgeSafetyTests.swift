@@ -196,13 +196,10 @@ struct BridgeSafetyTests {
         #expect(try prepare(lab.agentB, expecting: 0).contains("\nread_only = ON\n"))
         #expect(try lab.b.nodes[0].administrator().query("SELECT CURRENT_USER()").scalar == "wolfscale@127.0.0.1")
 
-        // On a running primary site, the command's own writes reach the standby site, whatever that holds.
+        // At a primary site that is ready, the command writes nothing.
+        let position = try lab.a.position(lab.a.nodes[0])
         _ = try prepare(lab.agentA, expecting: 0)
-        try lab.waitUntilEqualPositions(from: lab.a)
-        try standby.query("SET SESSION wsrep_on = OFF, sql_log_bin = 0")
-        try standby.query("DROP TABLE mysql.wolfscale_marks")
-        _ = try prepare(lab.agentA, expecting: 0)
-        try lab.waitUntilEqualPositions(from: lab.a)
+        #expect(try lab.a.position(lab.a.nodes[0]) == position)
     }
 
     private func aWriteSetLimitIsNamedAndTheLagGrows(_ lab: BridgeLab) throws {
@@ -250,6 +247,11 @@ struct BridgeSafetyTests {
         }
         try waitForStatus(lab.agentB, begins: "Degraded", with: "does not ship")
         #expect(try command(lab.agentA, "switchover", "--to", "agent-b", expecting: 1).contains("does not ship"))
+        // The third server could replicate from site B, so its channel must first ignore that site's writes.
+        let refusal = try command(lab.agentB, "bridge", "reload", "--yes", expecting: 1)
+        for statement in try #require(refusal.firstMatch(of: /run: (.*);/)).1.split(separator: ";") {
+            try replica.query(String(statement))
+        }
         _ = try command(lab.agentB, "bridge", "reload", "--yes")
         try waitForStatus(lab.agentA, begins: "Healthy")
         try lab.requireEqual()

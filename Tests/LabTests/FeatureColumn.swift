@@ -52,11 +52,12 @@ final class FeatureColumn {
     /// - Returns: What the command printed.
     @discardableResult
     func command(
-        _ name: String, _ arguments: String = "", at member: LabNode? = nil, unless precondition: String? = nil
+        _ name: String, _ arguments: String = "", at member: LabNode? = nil, unless precondition: String? = nil,
+        takesConfiguration: Bool = true
     ) throws -> String {
         let words = "\(name) \(arguments)".split(separator: " ").map(String.init)
         let (status, output) = try Lab.run(
-            Lab.agent, words + ["--config", (member ?? node).configuration],
+            Lab.agent, words + (takesConfiguration ? ["--config", (member ?? node).configuration] : []),
             environment: ["PATH": Lab.pathWithTemplates], expecting: nil, within: .seconds(300))
         try compare(name, succeeded: status == 0, isRefusal: status == 1, "exit \(status): \(output)", precondition)
         return output

@@ -80,6 +80,7 @@ private struct FeatureTour {
         try orphans()
         try imports()
         try maintenance()
+        try survey(administrator())
         try galera()
         try membership()
         try credentials()
@@ -225,12 +226,25 @@ private struct FeatureTour {
         try column.route("POST /cluster/restart-database", at: primary, unless: "hand leadership over first")
     }
 
+    private func survey(_ session: SQLSession) throws {
+        let isGalera = try session.query("SELECT @@wsrep_on").scalar == "1"
+        let port = try #require(try session.query("SELECT @@port").scalar)
+        let password = node.folder + "/survey-password"
+        try (isGalera ? GaleraTemplate.password : LabNode.password).write(
+            toFile: password, atomically: true, encoding: .utf8)
+        let login = "--admin \(isGalera ? GaleraTemplate.user : LabNode.user) --admin-password-file \(password)"
+        try column.command("bridge check", "127.0.0.1:\(port) \(login)", takesConfiguration: false)
+    }
+
     private func galera() throws {
         let password = node.folder + "/password"
         try GaleraTemplate.password.write(toFile: password, atomically: true, encoding: .utf8)
         try column.command("bridge prepare", "--admin \(GaleraTemplate.user) --admin-password-file \(password)")
         try column.command("bridge conflict", unless: "has not stopped")
         try column.route("GET /bridge/conflict", unless: "has not stopped")
+        try column.command("bridge adopt", "--dry-run")
+        try column.route("POST /bridge/adopt", #"{"dry_run": true}"#)
+        try column.route("GET /bridge/adopt")
         try column.command("bridge reload", "--dry-run")
         try column.route("POST /bridge/reload", #"{"dry_run": true}"#)
         for name in ["GET /bridge/reload", "GET /health/galera", "POST /bridge/retry"] { try column.route(name) }

@@ -7,6 +7,7 @@ import MariaDBClient
 import MariaDBServer
 import NIOCore
 import Platform
+import Probes
 import ReplicatedLog
 import Replication
 import WANLink
@@ -86,7 +87,7 @@ struct RaftLogInitializer: Sendable {
         report.holdsData = try await attached?.holdsData() ?? hasDatabase
         if let site = try await GaleraClusterIdentity.survey(configuration) {
             (report.ownDomain, report.domains) = (site.identity.domain, site.domains)
-            report.siteHasTables = try await configuration.galeraClusterHasTables()
+            report.siteHasTables = try await configuration.summarizeGaleraCluster()?.contents.isEmpty == false
         }
         return report
     }
@@ -135,7 +136,8 @@ struct RaftLogInitializer: Sendable {
         // With an empty log, a new member's empty database could later replace the existing data.
         if hasDatabase { throw Self.databaseWithoutLog(directory) }
         if configuration.replication.mode == .async { try GaleraRestoreTarget.requireNoPartialData(configuration) }
-        try configuration.requirePreparedGaleraCluster()
+        // The summary is refused for a Galera cluster that is not prepared.
+        _ = try await configuration.summarizeGaleraCluster()
         let held = try await attached?.heldTransactions()
         if let held {
             logger.notice(
@@ -150,7 +152,7 @@ struct RaftLogInitializer: Sendable {
 
     private func join(_ addresses: [String], _ log: LogIncarnationID) async throws -> PreparedLog {
         let isNew = configuration.node.role.hasDatabase && configuration.database.managed && !hasDatabase
-        let summary = try await BlockingThread.run("survey") { try configuration.summarizeGaleraCluster() }
+        let summary = try await configuration.summarizeGaleraCluster(watchingForWrites: true)
         var applicant = PeerRequest.JoinRequest(
             id: configuration.node.id, role: configuration.node.role, site: configuration.node.site,
             address: configuration.advertisedAddress(port: network.localPort), api: configuration.advertisedAPI,

@@ -117,6 +117,10 @@ extension Configuration {
     /// The password of `database.user`, from the setting or the password file; nil if neither is set.
     package func databasePassword() throws(ConfigurationError) -> String? {
         guard let path = database.passwordFile else { return database.password }
+        if !galera.endpoints.isEmpty, access(path, F_OK) != 0, errno == ENOENT {
+            throw ConfigurationError(
+                "database.password_file: \(path) does not exist; `wolfscale bridge prepare` creates it")
+        }
         return try Configuration.secret(in: path, key: "database.password_file")
     }
 

@@ -32,7 +32,8 @@ extension SettingDefinition {
         ),
         .choice(
             "node.role", \.node.role,
-            "voter: has a vote and a database; witness: a vote, but no database; learner: a database, but no vote."),
+            "voter: has a vote and a database; witness: a vote, but no database; learner: a database, but no vote. "
+                + "On a Galera bridge, only a witness needs this setting."),
         .text(
             "node.site", \.node.site,
             "The datacenter or zone. A host that needs a copy of a database prefers one from its own site."),

@@ -50,7 +50,7 @@ extension GaleraBackend: SiteRepairOperations {
             case .continuesLog:
                 known.stateID = found.stateID
                 return try await reload.setGalera(known)
-            case .empty: break
+            case .empty: try await requireOwnWrites(in: found)
             case .unrelated:
                 guard acceptingOrphans else { throw AgentError(Self.unrelatedHistory) }
                 try await reload.exportOwnWrites(of: found)
@@ -61,6 +61,17 @@ extension GaleraBackend: SiteRepairOperations {
             // Advancing the GTID sequence logged transactions, which must be accepted too.
             try await reload.setGalera(found.identity(accepting: nil))
         } catch { throw .refused(reason: "\(error)") }
+    }
+
+    /// A standby cluster without a history may have been rebuilt. No channel would bring back what it once wrote.
+    private func requireOwnWrites(in target: SiteDataReloadTarget) async throws {
+        var shipped = try await cluster.position(through: cluster.last)
+        shipped.advance(to: cluster.membership.galeraBaseline.position)
+        guard !cluster.isLeader, let last = shipped[target.domain], try await !site.summary().position.covers(last)
+        else { return }
+        throw AgentError(
+            "this cluster has a new UUID, and its GTID position lacks what this site once wrote (through \(last)). "
+                + "Run `wolfscale bridge reload` here")
     }
 
     private static let unrelatedHistory =
@@ -81,6 +92,8 @@ extension GaleraBackend: SiteRepairOperations {
         do {
             try await clock.wait(upTo: Self.leaderTimeout) { site.endpoints.allSatisfy(\.isReachable) }
             status.preview = try await SiteReloadClearance(for: site, mayErase: mayErase, withSizes: isDryRun).preview
+            // Removing the last native channel for this reload may have started an automatic adoption.
+            try await clock.wait(upTo: Self.comparisonTimeout) { !adoption.isRunning }
         } catch { throw .refused(reason: "\(error)") }
         if adoption.isRunning { throw .refused(reason: "this site is being adopted; see `wolfscale status`") }
         if isDryRun { return status }

@@ -1,12 +1,9 @@
 import APIModel
 import ClusterCore
-import Config
 import Jobs
-import MariaDBClient
 import Platform
 import Probes
 import Replication
-import WANLink
 
 /// Loads an empty Galera cluster whose agent has just joined in the place of a destroyed site.
 ///
@@ -41,7 +38,7 @@ final class RebuiltSiteLoader: UsesBridgeActionExecutor {
         check.startIfDue { [self] in
             check.postpone(by: Self.checkInterval)
             guard try await SiteDataReloadTarget.find(bridge).isNew else { return }
-            if try await configuration.galeraClusterHasTables() {
+            if try await !site.summary().contents.isEmpty {
                 warning =
                     "this site's Galera cluster was rebuilt and has tables, so it is not loaded automatically. To "
                     + "replace them with the primary site's data, run `wolfscale bridge reload` here"
@@ -49,28 +46,5 @@ final class RebuiltSiteLoader: UsesBridgeActionExecutor {
                 reload.begin(mayErase: false)
             }
         }
-    }
-}
-
-extension Configuration {
-    /// Whether any configured Galera node has a table outside the system schemas. Throws if none answers.
-    package func galeraClusterHasTables() async throws -> Bool {
-        let login: SQLLogin = try SQLLogin(agentOf: self)
-        let query: String = """
-            SELECT 1 FROM information_schema.TABLES WHERE TABLE_SCHEMA NOT IN \
-            ('mysql', 'sys', 'information_schema', 'performance_schema') LIMIT 1
-            """
-        var failures: [String] = []
-        for endpoint in galera.endpoints {
-            let address: PeerAddress = PeerAddress(host: endpoint.host, port: endpoint.port)
-            let runner: SQLRunner = SQLRunner(
-                login.configuration(at: address, initStatements: GaleraProbe.initStatements), name: "tables")
-            defer { runner.close() }
-            do {
-                if try await runner.query(query).scalar != nil { return true }
-            } catch { failures.append("\(address): \(error)") }
-        }
-        if failures.count < galera.endpoints.count { return false }
-        throw AgentError("cannot list the tables of the Galera cluster: \(failures.joined(separator: "; "))")
     }
 }

@@ -71,13 +71,19 @@ struct GaleraSurvey {
             + "list only this site's nodes in [[galera.endpoint]]"
     }
 
-    /// Summarises the cluster for a request to join.
-    fileprivate func summary() throws(SQLError) -> SiteSummary? {
-        guard let node = nodes.first(where: \.seen.isReady) else { return nil }
+    fileprivate func summary(watchingForWrites: Bool) throws -> SiteSummary {
+        guard let node = nodes.first(where: \.seen.isReady) else {
+            let reasons =
+                sessions.failures.map { "\($0.address): \($0.error)" } + unreadable
+                + nodes.map { "\($0.name) is not ready" }
+            throw AgentError(
+                "no healthy Galera node to start from: \(reasons.joined(separator: "; ")). If the agent has no account "
+                    + "there yet, run `wolfscale bridge prepare`")
+        }
         let session = self[node].session
         var summary = SiteSummary(
             nodes.topology, contents: try SiteContents.read(session, withSizes: false), nodes: nodes.map(\.seen))
-        guard summary.isWritable, !summary.contents.isEmpty else { return summary }
+        guard watchingForWrites, summary.isWritable, !summary.contents.isEmpty else { return summary }
         func lastWrite() throws(SQLError) -> GTID? {
             try GaleraProbe.observeInSync(session, channel: Self.bridgeChannel).binlogPosition[node.seen.domain]
         }
@@ -104,17 +110,16 @@ extension Configuration {
     /// Where the discovery of the Galera nodes starts.
     var galeraAddresses: [PeerAddress] { galera.endpoints.map { PeerAddress(host: $0.host, port: $0.port) } }
 
-    /// Throws if this agent serves a Galera cluster that is not prepared for a bridge. Blocks.
-    package func requirePreparedGaleraCluster() throws { _ = try withPreparedCluster { _ in nil } }
-
-    /// Describes this agent's prepared Galera cluster for a request to join; nil if it serves none. Blocks.
-    package func summarizeGaleraCluster() throws -> SiteSummary? { try withPreparedCluster { try $0.summary() } }
-
-    private func withPreparedCluster(_ body: (GaleraSurvey) throws -> SiteSummary?) throws -> SiteSummary? {
+    /// Describes this agent's Galera cluster; nil if it serves none. Throws if the cluster is not prepared for a bridge.
+    ///
+    /// - Parameter watchingForWrites: Takes a moment to measure ``SiteSummary/isTakingWrites``.
+    package func summarizeGaleraCluster(watchingForWrites: Bool = false) async throws -> SiteSummary? {
         guard replication.mode == .async, node.role.hasDatabase else { return nil }
-        let survey = GaleraSurvey(from: galeraAddresses, login: try SQLLogin(agentOf: self))
-        defer { survey.close() }
-        try survey.requirePrepared()
-        return try body(survey)
+        return try await BlockingThread.run("survey") {
+            let survey = GaleraSurvey(from: galeraAddresses, login: try SQLLogin(agentOf: self))
+            defer { survey.close() }
+            try survey.requirePrepared()
+            return try survey.summary(watchingForWrites: watchingForWrites)
+        }
     }
 }

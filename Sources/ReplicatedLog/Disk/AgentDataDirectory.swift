@@ -15,8 +15,8 @@ public final class AgentDataDirectory: Sendable {
 
     private static let ownFolders = ["wal", "state", "data", "run", "orphans"]
     /// Names that may exist in a data directory before its first use: the managed server's data, certificates, scratch
-    /// servers, and a mount point's `lost+found`.
-    private static let knownNames: Set<String> = ["mariadb", "tls", "check", "lost+found"]
+    /// servers, the record of `wolfscale bridge prepare`, and a mount point's `lost+found`.
+    private static let knownNames: Set<String> = ["mariadb", "tls", "check", "prepared.json", "lost+found"]
     private static let lockName = "lock"
 
     private init(path: String, lock: Int32) {

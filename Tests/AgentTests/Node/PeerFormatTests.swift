@@ -21,9 +21,21 @@ import Testing
     private static let membership = #"{"members": [\#(member)], "lastNumber": 3}"#
     private static let record = #"{"position": {"lsn": 40, "term": 6}, "membership": \#(membership)}"#
 
+    private static let topology = """
+        {"domain": 2, "unsurveyed": ["b3:3306"], "nodes": [{"addresses": ["b1:3306"], "serverID": 21, "loggedServerID": 20,
+        "replicas": [{"serverID": 9, "address": "r:3306"}], "channels": [{"node": "b1:3306", "name": "", "source": "a1:3306",
+        "sourceServerID": 10, "isRunning": true, "usesGTID": true, "acceptedDomains": [], "ignoredDomains": [2],
+        "ignoredServerIDs": []}]}]}
+        """
+    private static let summary = """
+        {"topology": \(topology), "contents": {"databases": ["shop"], "tables": 1, "programs": 0, "bytes": 9},
+        "logged": "2-20-9", "replicated": "1-10-5", "isWritable": true, "isTakingWrites": false}
+        """
+
     private static let reports: [String] = [
         // The least that any release sends.
         #"{"applied": 39, "last": 40, "database": "replica", "mayLead": true}"#,
+        #"{"applied": 39, "last": 40, "database": "replica", "mayLead": true, "topology": \#(topology)}"#,
         """
         {"applied": 39, "last": 40, "database": "replica", "mayLead": true, "term": 6, "sql": "db2:3306", "leftBehind": [3],
         "lagSeconds": 0.5, "tokens": "ab", "membership": 7, "stoppedAt": "0-1-9", "copiedAt": "2026-12-17T14:05:00Z",
@@ -61,6 +73,13 @@ import Testing
         #"{"readdress": {"_0": \#(member)}}"#, #"{"enrol": {"_0": {"secret": [1, 255], "request": "-----BEGIN"}}}"#,
         #"{"rebuild": {"id": "db2", "isWanted": true}}"#, #"{"baseline": {"id": "db2"}}"#,
         #"{"checks": {"id": "db2", "run": "r", "through": 40}}"#,
+        """
+        {"join": {"_0": {"id": "b", "role": "voter", "site": "", "address": "b:7654", "api": "", "clusterName": "",
+        "galera": {"stateID": "u", "domain": 2, "baseline": "", "awaitsAdoption": true}, "summary": \(summary)}}}
+        """,
+        #"{"setup": {"id": "b", "_1": {"survey": {"withSizes": true}}}}"#,
+        #"{"setup": {"id": "b", "_1": {"mark": {"above": 7}}}}"#, #"{"setup": {"id": "b", "_1": {"verify": {}}}}"#,
+        #"{"setup": {"id": "b", "_1": {"retireChannels": {"from": \#(topology)}}}}"#,
         #"{"accounts": {"id": "db2", "user": "app"}}"#,
         #"{"formation": {"id": "db2"}}"#, #"{"locate": {"id": "db2", "address": "db2:7654"}}"#,
         #"{"orphans": {"id": "db2", "_1": {"apply": {"_0": {"job": "j", "isDryRun": true, "offset": 3, "events": "AQI="}}}}}"#,
@@ -85,6 +104,7 @@ import Testing
     }
 
     private static let answers: [String] = [
+        #"{"summary": {"_0": \#(summary)}}"#,
         #"{"orphans": {"_0": {"applied": {"digests": ["ab"]}}}}"#,
         """
         {"orphans": {"_0": {"outcomes": {"_0": [{"gtid": "1-1-9", "result": "conflict", "reason": "no",

@@ -269,6 +269,19 @@ public final class GaleraCluster: @unchecked Sendable {
         try start()
     }
 
+    /// Restarts a node with its data as a cluster of its own, with more lines in its option file.
+    public func splitOff(_ node: GaleraNode, options: [String]) throws {
+        try node.stop()
+        for file in ["grastate.dat", "galera.cache"] {
+            try FileManager.default.removeItem(atPath: "\(node.data)/\(file)")
+        }
+        let path = node.folder + "/my.cnf"
+        let lines = [try String(contentsOfFile: path, encoding: .utf8), "wsrep_cluster_address=gcomm://"] + options
+        try lines.joined(separator: "\n").appending("\n").write(toFile: path, atomically: true, encoding: .utf8)
+        try node.start(joining: [])
+        try node.waitUntilSynced()
+    }
+
     public var synced: [GaleraNode] { nodes.filter(\.isSynced) }
 
     /// Any node that is in sync, as soon as there is one.

@@ -1,0 +1,66 @@
+import ClusterCore
+import Testing
+
+@testable import Galera
+@testable import Probes
+
+@Suite struct PreparationPlanTests {
+    private static let defaults = ["wsrep_gtid_mode": "OFF", "wsrep_gtid_domain_id": "0", "gtid_domain_id": "0"]
+
+    /// A node that needs no change, except for `settings`.
+    private func node(_ number: Int, _ settings: [String: String] = [:], position: String = "") -> SurveyedNode {
+        var values = Dictionary(uniqueKeysWithValues: RequiredGaleraSetting.all.map { ($0.name, $0.value) })
+        let own = [
+            "server_id": "1", "wsrep_gtid_domain_id": "7", "gtid_domain_id": "\(70 + number)", "datadir": "/data/",
+            "log_bin_basename": "/data/mysql-bin", "binlog_expire_logs_seconds": "0",
+        ]
+        values.merge(own.merging(settings) { $1 }) { $1 }
+        func value(_ name: String) -> UInt32 { values[name].flatMap { UInt32($0) } ?? 0 }
+        var seen = galeraNode(binlog: position, localDomain: value("gtid_domain_id"))
+        seen.domain = value("wsrep_gtid_domain_id")
+        seen.native = NativeReplication(serverID: value("server_id"), loggedServerID: 1)
+        return SurveyedNode(name: "n\(number):3306", settings: values, seen: seen)
+    }
+
+    @Test func valuesThatWorkAreKept() {
+        let nodes = [node(1), node(2, ["server_id": "2", "log_bin_basename": "/data/n2-bin"])]
+        let plan = PreparationPlan(nodes, .init(number: 2))
+        #expect(nodes.flatMap(plan.changes).isEmpty && plan.obstacles.isEmpty && plan.domain == 7)
+        #expect(plan.notes.contains { $0.contains("--number 2 is not used") })
+        for name in ["server_id", "log_bin =", "expire"] { #expect(!plan.optionFile.contains(name)) }
+        #expect(PreparationPlan(nodes, .init(number: 2, replacesDomain: true)).domain == 2)
+    }
+
+    @Test func onlyNewBinlogsGetARetention() {
+        let old = PreparationPlan([node(1, ["binlog_expire_logs_seconds": "3024000"])], .init())
+        #expect(old.optionFile.contains("binlog_expire_logs_seconds = 3024000\n"))
+        let new = PreparationPlan([node(1, ["log_bin": "OFF", "log_bin_basename": ""])], .init())
+        #expect(new.optionFile.contains("binlog_expire_logs_seconds = 604800\n") && new.restarts == ["n1:3306"])
+        #expect(!new.optionFile.contains("read_only"))
+    }
+
+    @Test func noDomainInUseIsChosen() {
+        let nodes = [1, 2].map { node($0, Self.defaults, position: "1-5-9,101001-5-9") }
+        let plan = PreparationPlan(nodes, .init(number: 1))
+        #expect(
+            plan.changes(on: nodes[0]).flatMap(\.statements)
+                == ["wsrep_gtid_domain_id = 101", "wsrep_gtid_mode = ON", "gtid_domain_id = 101002"].map {
+                    "SET GLOBAL " + $0
+                })
+        #expect(PreparationPlan(nodes, .init(number: 1, established: 1)).domain == 1, "a restart lost the settings")
+    }
+
+    @Test func nativeReplicationKeepsWorking() {
+        var second = node(2, Self.defaults.merging(["server_id": "2"]) { $1 })
+        second.seen.native.channels = [nativeChannel(from: "b", id: 20)]
+        #expect(!PreparationPlan([second], .init()).optionFile.contains("skip_slave_start"))
+
+        // The node will log under server id 1, which its channel does not skip.
+        second.seen.native.replicas = [AttachedReplica(serverID: 20, address: "b:3306")]
+        #expect(PreparationPlan([second], .init()).obstacles.contains { $0.contains("IGNORE_DOMAIN_IDS=(1)") })
+        second.seen.native.channels[0].ignoredDomains = [1]
+        #expect(PreparationPlan([second], .init()).obstacles.isEmpty)
+        second.seen.native.replicas[0].serverID = 1
+        #expect(PreparationPlan([second], .init()).obstacles.contains { $0.contains("would skip all writes") })
+    }
+}
