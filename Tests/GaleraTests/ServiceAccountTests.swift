@@ -27,13 +27,21 @@ import Verification
     @Test func aCopyKeepsOnlyServiceAccountsEvenAfterAnInterruption() async throws {
         try await MariaDBServer.withServer(id: 1, options: ["--log-bin=binlog"]) { source in
             try await MariaDBServer.withServer(id: 2, options: []) { target in
+                for server in [source, target] {
+                    // The installer adds root for this machine's name.
+                    _ = try await server.sql("DELETE FROM mysql.global_priv WHERE Host <> 'localhost'")
+                    _ = try await server.sql(
+                        "CREATE USER agent@localhost; GRANT ALL ON *.* TO agent@localhost WITH GRANT OPTION")
+                }
                 _ = try await target.sql(Self.accounts(password: "target"))
                 _ = try await source.sql(
                     Self.accounts(password: "source") + """
-                        GRANT PROCESS ON *.* TO clustercheck, feed@'10.%', sst_user@localhost IDENTIFIED BY 'source';
+                        GRANT PROCESS ON *.* TO clustercheck IDENTIFIED BY 'new';
+                        GRANT PROCESS ON *.* TO feed@'10.%', sst_user@localhost IDENTIFIED BY 'source';
                         CREATE ROLE staff WITH ADMIN root@'%'
                         """)
-                try await BlockingThread.run("test") { [from = source.login(), to = target.login()] in
+                try await BlockingThread.run("test") {
+                    [from = source.login(as: "agent"), to = target.login(as: "agent")] in
                     var frames: [SiteCopyFrame] = []
                     try SiteCopyReader(from).run { frames.append($0) }
                     // The first attempt ends when the accounts exist, but have no privileges yet.

@@ -51,6 +51,8 @@ import Testing
         "CREATE TABLE orders (id INT PRIMARY KEY CHECK (id > 0), parent INT REFERENCES orders (id))",
         "CREATE FUNCTION one() RETURNS INT DETERMINISTIC RETURN 1", "CREATE SEQUENCE numbers NOCACHE",
         "CREATE SQL SECURITY INVOKER VIEW ones AS SELECT one() AS n FROM orders",
+        "CREATE SQL SECURITY INVOKER VIEW upcoming AS SELECT NEXTVAL(numbers) AS n",
+        "CREATE TABLE tickets (id INT PRIMARY KEY DEFAULT NEXTVAL(numbers))", "INSERT INTO tickets VALUES (5)",
         "CREATE TRIGGER noted BEFORE INSERT ON orders FOR EACH ROW SET @noted = 1",
         "CREATE EVENT nightly ON SCHEDULE EVERY 1 DAY DO SELECT 1", "INSERT INTO orders (id) VALUES (1)",
     ]
@@ -78,6 +80,9 @@ import Testing
 
     private func applyOrphans(_ lab: BridgeLab) throws {
         try lab.b.nodes[0].administrator().query("INSERT INTO shop.orders (id) VALUES (2)")
+        try Lab.eventually("the write is noticed") {
+            try MetricsCheck.read(lab.agentB).value("wolfscale_bridge_misses_writes") == 1
+        }
         try lab.agentB.runCommand("bridge", "retry")
         try lab.waitUntil(lab.agentB, is: "diverged")
         for site in [lab.b, lab.a] { try site.grant("repair", advisedBy: lab.agentB.refusal("orphans", "apply")) }
@@ -97,6 +102,10 @@ import Testing
     }
 
     private func switchOver(_ lab: BridgeLab) throws {
+        let primary = try lab.a.nodes[0].administrator()
+        try primary.query("SET GLOBAL event_scheduler = ON")
+        try primary.query("ALTER EVENT shop.nightly DISABLE ON SLAVE")
+        try Lab.eventually("site A knows that the event must run") { try lab.agentA.warnings().contains("GRANT") }
         try lab.switchOver(to: lab.agentB, at: lab.agentA)
         try lab.waitUntil(lab.agentA, is: "replica")
         try Lab.eventually("status names the privileges") { try lab.agentB.warnings().contains("GRANT") }

@@ -72,6 +72,7 @@ final class SiteAdoption: UsesBridgeActionExecutor {
         // An agent that has just joined has yet to receive the log, and to probe its nodes.
         try await clock.wait(upTo: Self.checkInterval) { site.state != .waiting }
         let plan = try await plan(request)
+        if let reason = await site.privilegeObstacle(to: .verify) { throw AgentError(reason) }
         if request.source == nil || !plan.wasReplica { _ = try plan.catchUpChannel(isInLog: try await isInLog(plan)) }
         if request.source != nil, let running = plan.inbound.first(where: \.isRunning) {
             throw AgentError("--from would apply the same transactions as \(running). Stop that, or leave out --from")

@@ -32,7 +32,10 @@ struct SiteSetupResponder {
     func answer(_ request: SiteSetupRequest) async -> PeerAnswer {
         do {
             switch request {
-            case .survey(let withSizes): return .summary(try await site.summary(withSizes: withSizes))
+            case .survey(let withSizes): 
+                var summary = try await site.summary(withSizes: withSizes)
+                summary.copyObstacle = await site.privilegeObstacle(to: .send)
+                return .summary(summary)
             case .mark(let floor): try await mark(above: floor)
             case .retireChannels(let other):
                 for channel in try await site.summary().topology.channels(from: other, by: [.direct]) {

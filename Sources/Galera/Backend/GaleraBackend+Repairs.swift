@@ -83,7 +83,6 @@ extension GaleraBackend: SiteRepairOperations {
         await cluster.awaitFirstReports()
         if reload.status.state == .running { return reload.status }
         if let obstacle = reload.obstacle { throw .refused(reason: obstacle) }
-        try await site.require(.receive)
         if let name = request.replace, name != identity.nodeID {
             throw .refused(reason: "this is the site of \(identity.nodeID), not of \(name); nothing was changed")
         }

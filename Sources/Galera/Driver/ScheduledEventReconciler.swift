@@ -22,7 +22,10 @@ final class ScheduledEventReconciler: GaleraSiteComponent {
     init(_ site: GaleraSite) { self.site = site }
 
     func reconcile() {
-        guard case .sourcing(.running(let id), _) = site.state else { return job.reset() }
+        guard case .sourcing(.running(let id), _) = site.state else {
+            warnings = []
+            return job.reset()
+        }
         job.startIfDue { try await self.updateEvents(runningAt: id) }
     }
 

@@ -137,7 +137,6 @@ final class SiteDataReload: UsesBridgeActionExecutor {
         guard let other = cluster.sourceSite, obstacle == nil else {
             throw AgentError(obstacle ?? "there is no other site")
         }
-        if let reason = await site.privilegeObstacle(to: .receive) { throw AgentError(reason) }
         history.record("site.reload", "the data of \(other.id)'s site replaces this site's")
         logger.notice("loading the other site's data", metadata: ["from": "\(other.id)"])
         let exported = try await awaitExport()

@@ -17,6 +17,7 @@ struct SiteReloadClearance {
     @NodeLoop init(for site: GaleraSite, mayErase: Bool, withSizes: Bool = false) async throws {
         target = try await site.summary(withSizes: withSizes)
         source = try await site.askPrimary(.survey(withSizes: withSizes))
+        if let reason = await site.privilegeObstacle(to: .receive) ?? source.copyObstacle { throw AgentError(reason) }
         if let reason = SiteSafetyRules.obstacle(toReloading: target.topology, from: source.topology) {
             throw AgentError(reason)
         }

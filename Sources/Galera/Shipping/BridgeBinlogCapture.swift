@@ -58,7 +58,8 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
     private var isSettled: Bool { intake.gate.isIdle }
     var isPaused: Bool { isAttached && intake.gate.isHeld }
     var recent: GTIDToLSNCache { intake.recent }
-    var errantCount: UInt64 { errant.values.reduce(0, +) }
+    /// The count omits what a native channel has brought from another site of the bridge: that site has it.
+    var errantCount: UInt64 { errant.filter { !site.otherDomains.contains($0.key) }.values.reduce(0, +) }
     /// Each transaction becomes a batch of its own, so that the other site can stop after any of them.
     var separatesTransactions = false {
         didSet { intake.gate.batchEntriesMax = separatesTransactions ? 1 : batchEntriesMax }

@@ -43,8 +43,11 @@ struct CrossSiteSchemaComparison: Sendable {
             if !names.isEmpty { try await list(.sequences(names), into: &listed) }
         }
         let kept = try await both(.keptAccounts)
+        let differences: [SchemaAndGrantDefinitions.Difference] = listed.differences
+        // The server hides a view's columns from an account that cannot execute its functions. Its definition suffices.
+        let views: Set<String> = differences.isEmpty ? [] : Set(try await primary.views().map { "table \($0)" })
         return Self.classify(
-            listed.differences, keptAtPrimary: Set(kept.primary.map(\.item)),
+            differences.filter { !views.contains($0.object) }, keptAtPrimary: Set(kept.primary.map(\.item)),
             keptAtStandby: Set(kept.standby.map(\.item)))
     }
 
@@ -149,6 +152,13 @@ struct SiteSchemaReader: Sendable {
 
     func sequences(in range: TableNameRange) async throws(SQLError) -> [TableNameRange.Name] {
         try await runner.run { session throws(SQLError) in try range.sequences(session) }
+    }
+
+    /// The names of all views, as `schema.name`.
+    func views() async throws(SQLError) -> [String] {
+        try await runner.query(
+            "SELECT CONCAT(TABLE_SCHEMA, '.', TABLE_NAME) FROM information_schema.TABLES WHERE TABLE_TYPE = 'VIEW'"
+        ).rows.compactMap { $0[0] }
     }
 
     private func checks(_ query: String) async throws(SQLError) -> [ChecksumResult] {

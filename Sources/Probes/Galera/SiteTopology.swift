@@ -100,6 +100,8 @@ public struct SiteSummary: Sendable, Hashable, Codable {
     public var isWritable: Bool
     /// Whether clients committed while the cluster was surveyed. Only a site that asks to join measures this.
     public var isTakingWrites: Bool = false
+    /// Why the site's agent cannot send a copy; nil if it can.
+    public var copyObstacle: String?
 
     public init(_ topology: SiteTopology, contents: SiteContents, nodes: [GaleraObservation]) {
         self.topology = topology
