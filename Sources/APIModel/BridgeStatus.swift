@@ -194,6 +194,8 @@ public struct SiteDataReloadStatus: Sendable, Hashable, Codable {
     @ExplicitJSONNull public var orphans: String?
     /// The DDL statements that this site's servers rejected.
     public var leftOut: [String] = []
+    /// The service accounts that this site has kept, such as `root@%`; nil until the copy is complete.
+    public var serviceAccounts: [String]?
 
     enum CodingKeys: String, CodingKey {
         case state, step, failure, orphans
@@ -201,6 +203,7 @@ public struct SiteDataReloadStatus: Sendable, Hashable, Codable {
         case totalBytes = "total_bytes"
         case receivedBytes = "received_bytes"
         case leftOut = "left_out"
+        case serviceAccounts = "service_accounts"
     }
 
     public init() {}

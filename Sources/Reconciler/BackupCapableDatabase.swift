@@ -1,3 +1,4 @@
+import APIModel
 import ClusterCore
 import MariaDBClient
 import Platform
@@ -15,6 +16,12 @@ package protocol BackupCapableDatabase: AnyObject, Sendable {
     /// The scheduled events that an administrator has disabled, as `schema.name`; nil if unknown.
     var disabledEvents: [String]? { get }
     var backupMethod: BackupMethod { get }
+    /// Throws unless the agent's account can create an account with all privileges.
+    func requireRestorePrivileges() async throws(AdministrationError)
+}
+
+extension BackupCapableDatabase {
+    package func requireRestorePrivileges() async throws(AdministrationError) {}
 }
 
 package enum BackupMethod {

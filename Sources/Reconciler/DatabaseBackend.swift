@@ -238,6 +238,8 @@ package protocol SiteRepairOperations: AnyObject, Sendable {
     var isDiverged: Bool { get }
     /// The current leader's report; nil until it has sent one.
     var leaderReport: PeerStatusReport? { get }
+    /// Why the agent's account can neither apply nor undo orphans; nil if it can.
+    func orphanPrivilegeObstacle() async -> String?
     /// Waits until the orphans of a diverged site are exported.
     func awaitExport() async throws
     /// Whether the site has diverged, and `folder` has all its orphans. Throws if a newer export supersedes `folder`.

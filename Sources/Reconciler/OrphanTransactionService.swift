@@ -56,7 +56,11 @@ package final class OrphanTransactionService: NodeComponent {
     private var site: (any SiteRepairOperations)? { backend.siteRepair }
 
     package func answer(_ request: OrphanApplyRequest, from member: String) async -> PeerAnswer {
-        await intake.answer(request, from: member, login: backend.writableAddress == nil ? nil : backend.administration)
+        if case .apply(let chunk) = request, chunk.offset == 0, let reason = await site?.orphanPrivilegeObstacle() {
+            return .refused(reason: reason)
+        }
+        return await intake.answer(
+            request, from: member, login: backend.writableAddress == nil ? nil : backend.administration)
     }
 
     /// Exports the log from `first` on, before a forced recovery discards it: clients may have seen those commits.
@@ -154,6 +158,9 @@ package final class OrphanTransactionService: NodeComponent {
         defer { isBusy = false }
         let folder = try await folder(named: name)
         let waitingSite = try await site?.isWaiting(for: folder) == true ? site : nil
+        if let reason = await waitingSite?.orphanPrivilegeObstacle() {
+            throw AdministrationError.refused(reason: reason)
+        }
         var (report, state) = try await decide(folder)
         if let waitingSite, waitingSite.isDiverged {
             report.reloadReason = try await waitingSite.rejoin(undoing: folder, isDryRun: isDryRun)

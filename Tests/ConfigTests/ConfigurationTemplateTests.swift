@@ -36,7 +36,7 @@ import Testing
         return lines.filter { line in
             if line.hasPrefix("[") { isGalera = line == "[galera]" }
             return !isGalera || line.hasPrefix("[")
-                || ["probe_interval_ms", "batch_apply"].contains(where: line.hasPrefix)
+                || ["probe_interval_ms", "batch_apply", "service_accounts"].contains(where: line.hasPrefix)
         }
     }
 

@@ -71,7 +71,7 @@ import Testing
                 try await BlockingThread.run("test") { [from = source.login(), to = target.login()] in
                     var stream: [UInt8] = []
                     try SiteCopyReader(from).run { stream += try $0.encoded() }
-                    let writer = try SiteCopyWriter(to: to, of: [to])
+                    let writer = try SiteCopyWriter(to: to, of: [to], serviceAccounts: [])
                     defer { writer.close() }
                     try writer.receive(from: Bytes(stream.prefix(stream.count / 2)))
                     #expect(!writer.progress.isComplete)

@@ -63,6 +63,7 @@ import Testing
             try BridgeTests.makeExistingData(lab.a)
             let session = try lab.a.anyNode().administrator()
             try session.query("DROP TABLE shop.large")
+            try session.query("CREATE USER mariabackup@localhost IDENTIFIED BY 'a'")
             try lab.agentA.start(.bootstrap)
             _ = try Self.awaitRestorableMoment(lab.agentA)
             let status = try Self.run(lab.agentA, "status")
@@ -84,10 +85,16 @@ import Testing
             try Self.continuesWithANewBackupAfterLostBinlogs(lab, session)
             lab.agentA.endAgent()
 
+            try lab.b.nodes[0].administrator().query("CREATE USER mariabackup@localhost IDENTIFIED BY 'b'")
             try Self.interruptARestore(lab)
             try lab.b.nodes[0].administrator().query("CREATE USER newcomer")
             let output = try Self.run(lab.agentB, "restore", "--to", moment)
             #expect(output.contains("kept, although the backup lacks it: account newcomer@%"), "\(output)")
+            #expect(output.contains("password and privileges: account mariabackup@localhost"), "\(output)")
+            for node in lab.b.nodes {
+                let query = "SELECT User FROM mysql.user WHERE authentication_string = PASSWORD('b')"
+                #expect(try node.administrator().query(query).scalar == "mariabackup")
+            }
             #expect(!output.contains("not restored"), "\(output)")
             for node in lab.b.nodes { try Self.expectRestoredData(at: node) }
             #expect(try lab.b.nodes[0].administrator().query("SELECT status FROM mysql.event").scalar == "ENABLED")

@@ -167,7 +167,8 @@ enum OpenAPISchemas {
         "SiteReload": {"type":"object","properties":{"state":{"type":"string","enum":["none","running","finished","failed"]},
             "step":{"type":"string"},"copied_bytes":{"type":"integer"},"total_bytes":{"type":"integer"},
             "received_bytes":{"type":"integer"},"failure":{"type":["string","null"]},
-            "orphans":{"type":["string","null"]},"left_out":{"type":"array","items":{"type":"string"}}}},
+            "orphans":{"type":["string","null"]},"left_out":{"type":"array","items":{"type":"string"}},
+            "service_accounts":{"type":"array","items":{"type":"string"}}}},
         "BridgeRetryResult": {"type":"object","properties":{"before":{"type":"string"}}}
         """
 

@@ -102,6 +102,7 @@ extension BackupCapableDatabase {
         guard isPrimary, let runner else {
             throw .unavailable(reason: "the leader's database takes no writes now", retryAfterSeconds: 2)
         }
+        try await requireRestorePrivileges()
         let now = Int(date.timeIntervalSince1970)
         let user = Self.restoreUser + "\(now)_\(UInt16.random(in: 0 ... .max))"
         do throws(SQLError) {

@@ -6,6 +6,8 @@ import Foundation
 import Galera
 import Platform
 
+extension BridgeFeature: ExpressibleByArgument {}
+
 struct BridgeCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "bridge", abstract: "Administer this site of a bridge between Galera clusters.",
@@ -61,6 +63,8 @@ struct BridgeCommand: AsyncParsableCommand {
         @Option(help: "A file with that account's password; asked for if not given.") var adminPasswordFile: String?
         @Option(help: "A host pattern for the agent's account, such as 10.%; repeatable. By default, this host only.")
         var accountHost: [String] = []
+        @Option(help: "Grant the privileges of this feature; repeatable. By default, a new account gets all.")
+        var feature: [BridgeFeature] = []
         @Option(help: "Write the option file here instead of printing it.") var output: String?
 
         func validate() throws {
@@ -79,6 +83,7 @@ struct BridgeCommand: AsyncParsableCommand {
             var preparation = GaleraSitePreparation(
                 configuration: configuration, administrator: administrator, number: number, say: printError)
             preparation.accountHosts = accountHost
+            preparation.features = feature
             let outcome = try preparation.run()
             if let output {
                 try DurableFile.write(outcome.optionFile, to: output, mode: 0o644)
@@ -153,6 +158,9 @@ struct BridgeCommand: AsyncParsableCommand {
                 case .finished:
                     if json { return body.printAsIs() }
                     for item in status.leftOut { print("not taken over: \(item)") }
+                    for account in status.serviceAccounts ?? [] {
+                        print("kept with this site's password and privileges: account \(account)")
+                    }
                     if let orphans = status.orphans { print("the writes that only this site had are in \(orphans)") }
                     return print("this site has the other site's data, and follows it")
                 case .running:

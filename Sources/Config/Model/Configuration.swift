@@ -134,6 +134,7 @@ package struct Configuration: Sendable, Equatable {
     package struct Galera: Sendable, Equatable {
         package var probeIntervalMs = 500
         package var batchApply = true
+        package var serviceAccounts: [String] = []
         package var endpoints: [GaleraEndpoint] = []
     }
 

@@ -243,6 +243,10 @@ extension SettingDefinition {
             "galera.batch_apply", \.galera.batchApply,
             "Whether a standby site commits waiting transactions together. Its binlog then has one GTID for each batch."
         ),
+        .list(
+            "galera.service_accounts", \.galera.serviceAccounts,
+            "Accounts that this site keeps through copies and restores, besides the detected ones: USER or USER@HOST. A leading ! excludes a detected account."
+        ),
     ]
 
     private static let api: [SettingDefinition] = [

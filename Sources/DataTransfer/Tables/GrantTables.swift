@@ -68,6 +68,19 @@ package struct GrantTables: Codable, Equatable, Sendable {
         return Set(accounts.subtracting([.everyone]).map(\.name) + servers.map { "server \($0)" })
     }
 
+    /// These tables without the rows of some accounts, which are named like `root@%`. The roles that those
+    /// accounts administer stay, because nobody else may be able to grant them.
+    package func removing(accounts names: Set<String>) -> GrantTables {
+        var result: GrantTables = self
+        for (index, table) in tables.enumerated() {
+            result.tables[index].rows.removeAll { row in
+                if table.value("Admin_option", of: row) == "Y" { return false }
+                return table.account(of: row).map { names.contains("\($0.user)@\($0.host)") } ?? false
+            }
+        }
+        return result
+    }
+
     // MARK: Writing
 
     /// Makes these accounts, roles and servers the same on the session's server. Others that it has stay.
@@ -75,12 +88,14 @@ package struct GrantTables: Codable, Equatable, Sendable {
     /// - Parameters:
     ///   - session: Has ``DataCopySessionSettings``, and neither logs nor replicates.
     ///   - agent: The user name of the agent's account, which is not changed.
-    package func write(to session: SQLSession, except agent: String) throws(SQLError) {
+    ///   - kept: The accounts that were given to ``removing(accounts:)``.
+    package func write(to session: SQLSession, except agent: String, keeping kept: [String]) throws(SQLError) {
         let replaced = accounts.union([.everyone]).filter { $0.user != agent }
         let existing = try session.query("SELECT User, Host FROM mysql.global_priv").rows.map {
             Account(user: $0[0] ?? "", host: $0[1] ?? "")
         }
-        let written = replaced.union(existing.filter { $0.isServerOwned && $0.user != agent })
+        let written = replaced.union(
+            existing.filter { ($0.isServerOwned || kept.contains("\($0.user)@\($0.host)")) && $0.user != agent })
         let isBefore113 = try !Self.columns(of: "db", session).contains("Show_create_routine_priv")
         for table in tables where Self.names.contains(table.name) {
             // The rows of `global_priv` are replaced in place, so that the proxy finds each account at all times.

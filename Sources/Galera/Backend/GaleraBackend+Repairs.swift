@@ -71,7 +71,8 @@ extension GaleraBackend: SiteRepairOperations {
         await cluster.awaitFirstReports()
         if reload.status.state == .running { return reload.status }
         if let obstacle = reload.obstacle { throw .refused(reason: obstacle) }
-        if request.dryRun == true { return reload.status }
+        try await site.require(.receive)
+        if request.dryRun == true || reload.status.state == .running { return reload.status }
         reload.begin()
         return reload.status
     }
@@ -111,6 +112,7 @@ extension GaleraBackend {
 
     package var isDiverged: Bool { state == .diverged }
     package var leaderReport: PeerStatusReport? { exporter.leaderReport }
+    package func orphanPrivilegeObstacle() async -> String? { await site.privilegeObstacle(to: .repair) }
 
     /// Compares a site whose applier has stopped with the log, and accepts what was written there since.
     private func acceptCorrection() async throws(AdministrationError) {
@@ -153,6 +155,7 @@ extension GaleraBackend {
             // If this site leads, the old primary is lost, and will replicate no orphans back.
             let applied = cluster.isLeader ? [] : await findApplied(export.folder)
             if !applied.isEmpty {
+                try await site.require(.repair)
                 // If the undo is impossible, an administrator has changed those rows, presumably to undo them.
                 _ = try await exporter.undoOrphans(of: export.folder, only: applied, isDryRun: false)
                 export = try await exporter.currentExport()

@@ -11,6 +11,7 @@ import WANLink
 /// An empty Galera cluster without an agent, into which `wolfscale restore` copies a restored server. Blocks.
 package struct GaleraRestoreTarget {
     private let nodes: [SQLConfiguration]
+    private let serviceAccounts: [String]
 
     /// How far the cluster's GTIDs jump. A site that still has the old history then never seems to have the new one.
     private static let sequenceGap: UInt64 = 1_000_000_000
@@ -25,6 +26,9 @@ package struct GaleraRestoreTarget {
                 "a restore needs all Galera nodes: \(failures.joined(separator: "; ")). Start them, and run `wolfscale bridge prepare`"
             )
         }
+        do { for node in cluster.nodes { try AccountPrivileges.require(.receive, node.session) } } catch {
+            throw CLIError("\(error)")
+        }
         let states = try cluster.nodes.map { try GaleraProbe.observe($0.session, channel: GaleraSite.channelName) }
         for (node, seen) in zip(cluster.nodes, states)
         where !GaleraNodeAssessment(seen, expected: nil).verdict.isSynced || seen.stateID != states[0].stateID {
@@ -36,6 +40,7 @@ package struct GaleraRestoreTarget {
                     + "or restore beside the present data with --table or --schema")
         }
         nodes = cluster.nodes.map(\.login)
+        serviceAccounts = configuration.galera.serviceAccounts
     }
 
     private static func schemaInUse(_ session: SQLSession) throws(SQLError) -> String? {
@@ -63,7 +68,7 @@ package struct GaleraRestoreTarget {
         let last = (reader.position.gtids + seen.binlogPosition.gtids).map(\.sequence).max() ?? 0
         _ = try session.write(IncompleteReloadMarker.insertion, as: last + Self.sequenceGap)
 
-        let writer = try SiteCopyWriter(to: nodes[0], of: nodes)
+        let writer = try SiteCopyWriter(to: nodes[0], of: nodes, serviceAccounts: serviceAccounts)
         defer { writer.close() }
         try reader.run { frame in
             try writer.write(frame)
@@ -75,7 +80,11 @@ package struct GaleraRestoreTarget {
         try session.query("DELETE FROM \(IncompleteReloadMarker.table)")
         // The nodes may not sync at each commit. (I20)
         for node in nodes { try Self.sync(node) }
-        let kept = try AccountsKeptOnReload.read(session).map { "kept, although the backup lacks it: \($0)" }
+        let own: [String] = writer.progress.serviceAccounts.map { "account \($0)" }
+        let extra: [String] = try AccountsKeptOnReload.read(session).filter { !own.contains($0) }
+        let kept: [String] =
+            own.map { "kept with this site's password and privileges: \($0)" }
+            + extra.map { "kept, although the backup lacks it: \($0)" }
         return (writer.progress.leftOut + failures).map { "not restored: \($0)" } + kept
     }
 

@@ -55,7 +55,7 @@ package enum LogicalBackup {
         progress: (UInt64) -> Void
     ) throws -> [String] {
         if let account = settings[agentAccount] { try createLocked(account, at: server) }
-        let writer = try SiteCopyWriter(to: server, of: [server])
+        let writer = try SiteCopyWriter(to: server, of: [server], serviceAccounts: nil)
         defer { writer.close() }
         while !writer.progress.isComplete {
             guard let (frame, _) = try SiteCopyFrame.read(from: source) else {

@@ -1,3 +1,4 @@
+import APIModel
 import ClusterCore
 import DataTransfer
 import Jobs
@@ -33,6 +34,8 @@ final class SiteBackupSource: BackupCapableDatabase, LogicalBackupSource, UsesBr
             || site.state.isRunning && bridge.monitor.problem?.isAlarm != true
                 && bridge.channel.lagSeconds < Self.lagSecondsMax
     }
+
+    func requireRestorePrivileges() async throws(AdministrationError) { try await site.require(.receive) }
 
     func openSnapshot(containing lsn: LSN) async throws -> LogicalSnapshot {
         let node = try await leastBusyNode()

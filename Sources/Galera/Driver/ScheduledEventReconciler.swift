@@ -22,7 +22,10 @@ final class ScheduledEventReconciler: GaleraSiteComponent {
     init(_ site: GaleraSite) { self.site = site }
 
     func reconcile() {
-        guard case .sourcing(.running(let id), _) = site.state else { return job.reset() }
+        guard case .sourcing(.running(let id), _) = site.state else {
+            warnings = []
+            return job.reset()
+        }
         job.startIfDue { try await self.updateEvents(runningAt: id) }
     }
 
@@ -48,6 +51,14 @@ final class ScheduledEventReconciler: GaleraSiteComponent {
         guard let plan = SiteEventSchedulerState.plan(nodes, isComplete: isComplete, known: site.events) else { return }
         site.events = plan.events
         if plan.toEnable != eventsToEnable { (eventsToEnable, attempts) = (plan.toEnable, 0) }
+        if plan.toEnable.isEmpty {
+            warnings = []
+        } else {
+            // Galera replicates ALTER EVENT before it checks the definer, so a refusal would apply to one node only.
+            do { try await site[id].require(.events) } catch let error as MissingPrivilegesError {
+                return report(["scheduled events do not run at \(error)"])
+            }
+        }
         // Each ALTER EVENT is a replicated transaction, so the attempts are limited.
         guard !plan.toEnable.isEmpty, attempts < Self.attemptsMax,
             case .sourcing(.running(id), _) = site.state
@@ -56,6 +67,10 @@ final class ScheduledEventReconciler: GaleraSiteComponent {
         let failures = try await site[id].control.run(deadline: .seconds(60)) { session throws(SQLError) in
             try EventSchedulerControl.enableEvents(session) { event, _ in plan.toEnable.contains(event) }
         }
+        report(failures)
+    }
+
+    private func report(_ failures: [String]) {
         if failures != warnings { for failure in failures { logger.warning("\(failure)") } }
         warnings = failures
     }

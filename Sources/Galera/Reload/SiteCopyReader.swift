@@ -21,7 +21,8 @@ final class SiteCopyReader: @unchecked Sendable {
         login.initStatements.append(DataCopySessionSettings.statement)
         self.volatile = volatile
         session = try SQLSession(login)
-        try Self.requirePrivileges(session)
+        // With fewer privileges, the server silently hides triggers and events.
+        try AccountPrivileges.require(.send, session)
         (snapshot, position, definitions) = try Self.begin(session)
     }
 
@@ -108,17 +109,6 @@ final class SiteCopyReader: @unchecked Sendable {
         if a.statement == b.statement { return true }
         let counter = /\ AUTO_INCREMENT=[0-9]+/
         return a.statement.replacing(counter, with: "") == b.statement.replacing(counter, with: "")
-    }
-
-    /// Requires ALL PRIVILEGES. With fewer, the server silently hides triggers and events.
-    private static func requirePrivileges(_ session: SQLSession) throws {
-        let grants = try session.query("SHOW GRANTS").rows.compactMap { $0.first ?? nil }
-        guard grants.contains(where: { $0.hasPrefix("GRANT ALL PRIVILEGES ON *.*") }) else {
-            throw DataTransferError(
-                "the agent's account may not read everything at \(session.configuration.address). Run `wolfscale bridge prepare` at that "
-                    + "site, or GRANT ALL PRIVILEGES ON *.* TO \(SQLSession.quoted(session.configuration.user))@'%' WITH GRANT OPTION"
-            )
-        }
     }
 
     // MARK: Definitions

@@ -59,6 +59,7 @@ final class SiteCopyServer: UsesBridgeActionExecutor {
         guard request.offset == 0 else {
             throw ServerControlError.wrongState("the agent was restarted during the copy, which begins again")
         }
+        if let reason = await site.privilegeObstacle(to: .send) { throw ServerControlError.wrongState(reason) }
         try await prepare()
         let endpoint = try await leastBusyNode()
         // The receiver may have reconnected and repeated its request meanwhile. Two snapshots must never share an ID.

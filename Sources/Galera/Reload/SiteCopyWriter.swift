@@ -15,11 +15,15 @@ final class SiteCopyWriter: Sendable {
         var isComplete = false
         /// Messages about objects that could not be copied.
         var leftOut: [String] = []
+        fileprivate var filter: ServiceAccountFilter = ServiceAccountFilter()
+        /// The accounts that keep this site's passwords and privileges.
+        var serviceAccounts: [String] { filter.kept.map(\.description).sorted() }
     }
 
     private let nodes: WsrepOffSQLWriter
     private let administrator: SQLSession
     private let ownUser: String
+    private let configuredAccounts: [String]?
     private let rows: ParallelRowWriter
     private let state = Mutex(Progress())
     /// The objects that are tried again at the end. A view of another view needs the privileges of its definer.
@@ -35,7 +39,9 @@ final class SiteCopyWriter: Sendable {
     /// - Parameters:
     ///   - node: Where the rows are written, as the agent's account.
     ///   - logins: All nodes of the cluster, for what Galera does not replicate.
-    init(to node: SQLConfiguration, of logins: [SQLConfiguration]) throws {
+    ///   - serviceAccounts: The value of `galera.service_accounts`; nil for a scratch server, which keeps none.
+    init(to node: SQLConfiguration, of logins: [SQLConfiguration], serviceAccounts: [String]?) throws {
+        configuredAccounts = serviceAccounts
         let nodes = WsrepOffSQLWriter(logins)
         self.nodes = nodes
         ownUser = node.user
@@ -63,7 +69,8 @@ final class SiteCopyWriter: Sendable {
     /// Applies one frame. Blocks while the cluster is slower than the link.
     func write(_ frame: SiteCopyFrame) throws {
         switch frame {
-        case .beginning:
+        case .beginning(let header):
+            try findServiceAccounts(source: header.grantTables)
             // The old databases are dropped only once the other site has started to send.
             for name in try administrator.applicationDatabases() {
                 try administrator.query("DROP DATABASE IF EXISTS \(SQLSession.quoted(name))")
@@ -75,10 +82,11 @@ final class SiteCopyWriter: Sendable {
         case .objects(let objects):
             try rows.finish()
             try create(objects.filter { $0.user == nil })
-            try createAccounts(objects.filter { $0.user != nil && $0.user != ownUser })
+            try createAccounts(objects.filter { $0.user != nil && $0.user != ownUser }.filter(progress.filter.allows))
         case .end(let more):
             try rows.finish()
             try writeGrantTables()
+            if configuredAccounts != nil { try ServiceAccountFilter.finish(administrator) }
             let refused = try execute(postponed.withLock { $0 })
             // Create the marker table, which a verification against a third site may already be writing to.
             try administrator.query(MarkerTransactionTable.definition)
@@ -134,6 +142,16 @@ final class SiteCopyWriter: Sendable {
 
     // MARK: Accounts
 
+    /// Asks each node, because installers create some accounts without replicating them.
+    private func findServiceAccounts(source: GrantTables?) throws {
+        guard let configuredAccounts else { return }
+        var found: [String] = []
+        try nodes.forEach { found += try ServiceAccounts.find($0, configured: configuredAccounts) }
+        found.removeAll { GaleraAccountName($0).user == ownUser }
+        let filter: ServiceAccountFilter = try .begin(keeping: found, from: source, administrator)
+        state.withLock { $0.filter = filter }
+    }
+
     /// Statements also reach a node that is offline now and rejoins by IST. ``writeGrantTables()`` adds what they cannot express.
     ///
     /// Galera replicates such a statement before it checks roles and passwords, and the other nodes skip these checks. A statement
@@ -163,7 +181,8 @@ final class SiteCopyWriter: Sendable {
         try administrator.query(Self.objectSettings)
         let own = try GrantTables(readFrom: administrator, except: ownUser)
         try AccountsKeptOnReload.record(own.objects.subtracting(grantTables.objects), administrator)
-        try nodes.forEach { try grantTables.write(to: $0, except: ownUser) }
+        let written: GrantTables = progress.filter.apply(to: grantTables)
+        try nodes.forEach { try written.write(to: $0, except: ownUser, keeping: progress.serviceAccounts) }
     }
 }
 

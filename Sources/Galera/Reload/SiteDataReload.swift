@@ -1,5 +1,6 @@
 import APIModel
 import ClusterCore
+import Config
 import DataTransfer
 import Foundation
 import Jobs
@@ -60,7 +61,9 @@ final class SiteDataReload: UsesBridgeActionExecutor {
         guard let progress = writer?.progress else { return report }
         (report.copiedBytes, report.receivedBytes) = (progress.writtenBytes, progress.receivedBytes)
         report.totalBytes = progress.header?.bytes ?? 0
-        if progress.isComplete { report.leftOut = progress.leftOut }
+        if progress.isComplete {
+            (report.leftOut, report.serviceAccounts) = (progress.leftOut, progress.serviceAccounts)
+        }
         return report
     }
 
@@ -129,6 +132,7 @@ final class SiteDataReload: UsesBridgeActionExecutor {
         guard let other = cluster.sourceSite, obstacle == nil else {
             throw AgentError(obstacle ?? "there is no other site")
         }
+        if let reason = await site.privilegeObstacle(to: .receive) { throw AgentError(reason) }
         history.record("site.reload", "the data of \(other.id)'s site replaces this site's")
         logger.notice("loading the other site's data", metadata: ["from": "\(other.id)"])
         let exported = try await awaitExport()
@@ -295,8 +299,8 @@ final class SiteDataReload: UsesBridgeActionExecutor {
     /// Receives and writes the copy, reconnecting after each outage. Returns its GTID position.
     private func fetch(from other: Member, into target: SiteDataReloadTarget) async throws -> GTIDPosition {
         let writer = try await BlockingThread.run("site-copy") {
-            [login = target.login, nodes = target.nodes] in
-            try SiteCopyWriter(to: login, of: nodes)
+            [login = target.login, nodes = target.nodes, accounts = configuration.galera.serviceAccounts] in
+            try SiteCopyWriter(to: login, of: nodes, serviceAccounts: accounts)
         }
         self.writer = writer
         defer { writer.close() }
@@ -318,6 +322,9 @@ final class SiteDataReload: UsesBridgeActionExecutor {
             if !writer.progress.isComplete { try await clock.sleep(for: timeouts.reconnect) }
         }
         guard let beginning = writer.progress.header else { throw AgentError("the copy has no header") }
+        for account in writer.progress.serviceAccounts {
+            logger.notice("kept with this site's password and privileges: account \(account)")
+        }
         return beginning.position.position
     }
 

@@ -39,7 +39,9 @@ package struct GaleraSettingChecks {
             do {
                 let node = try node.readingSettings()
                 let findings =
-                    try settings(node.name, node.settings) + account(node) + (isRunningAgent ? [] : Self.safety(node))
+                    try settings(node.name, node.settings)
+                    + GaleraAgentAccount.checks(node, isRunningAgent: isRunningAgent)
+                    + (isRunningAgent ? [] : Self.safety(node))
                     + Self.otherEngines(node.name, mode: node.settings["wsrep_mode"] ?? "")
                 let isFine = !findings.contains { $0.result == .failed }
                 checks +=
@@ -89,18 +91,6 @@ package struct GaleraSettingChecks {
             + "site. Put read_only = ON under [mariadb] for the next start; the agent makes the primary site writable"
     }
 
-    private func account(_ node: GaleraNodeSessions.ConnectedNode) throws(SQLError) -> [DiagnosticCheck] {
-        var warnings: [String] = []
-        if try !Self.hasAllPrivileges(node.session) {
-            warnings.append(
-                "the agent's account may not do all that `wolfscale verify` and `wolfscale bridge reload` need; run "
-                    + "`wolfscale bridge prepare`")
-        } else if !isRunningAgent, try node.session.query("SELECT CURRENT_USER()").scalar?.hasSuffix("@%") == true {
-            warnings.append("the agent's account can log in from any host; run `wolfscale bridge prepare` to limit it")
-        }
-        return warnings.map { .warning("\(node.name): \($0)") }
-    }
-
     /// Warns of MyISAM and Aria replication. Galera replicates such rows only from clients, not from a replica channel.
     static func otherEngines(_ name: String, mode: String) -> [DiagnosticCheck] {
         guard mode.contains("REPLICATE_MYISAM") || mode.contains("REPLICATE_ARIA") else { return [] }
@@ -108,12 +98,6 @@ package struct GaleraSettingChecks {
             "\(name): with wsrep_mode = \(mode), rows of MyISAM and Aria tables reach only one node of the other site. "
             + "Its other nodes lack them. Convert each such table at the primary site: ALTER TABLE … ENGINE=InnoDB"
         return [.warning(text)]
-    }
-
-    static func hasAllPrivileges(_ session: SQLSession) throws(SQLError) -> Bool {
-        try session.query("SHOW GRANTS").rows.compactMap { $0.first ?? nil }.contains {
-            $0.hasPrefix("GRANT ALL PRIVILEGES ON *.*") && $0.hasSuffix("WITH GRANT OPTION")
-        }
     }
 
     private func programs() -> [DiagnosticCheck] {

@@ -15,6 +15,7 @@ package struct GaleraSitePreparation {
     private let say: (String) -> Void
     /// The host patterns of the agent's account; empty for the addresses of this host.
     package var accountHosts: [String] = []
+    package var features: [BridgeFeature] = []
 
     package init(configuration: Configuration, administrator: SQLLogin, number: UInt32, say: @escaping (String) -> Void)
     {
@@ -35,18 +36,15 @@ package struct GaleraSitePreparation {
 
     package func run() throws -> RemainingSetup {
         let agent = try SQLLogin(agentOf: configuration)
-        guard let password = agent.password, !password.isEmpty else {
-            throw CLIError("database.password_file is not set; the agent's account needs a password")
-        }
         let nodes = try connect()
         defer { for node in nodes { node.session.close() } }
         try checkCluster(nodes)
         let domain = try domain(nodes)
         try refuseFilters(nodes)
         let serverID = serverID(nodes, domain)
-        let hosts = accountHosts.isEmpty ? try agentHosts(nodes) : accountHosts
+        let account = try GaleraAgentAccount(agent, hosts: accountHosts, features: features, nodes: nodes)
         for (index, node) in nodes.enumerated() {
-            try makeAccount(agent.user, password, hosts: hosts, node)
+            try makeAccount(account, node)
             try set(index, node, domain: domain, serverID: serverID)
         }
         // Aligning the GTIDs takes a write, so a standby site, which the agent has fenced, is skipped.
@@ -113,51 +111,17 @@ package struct GaleraSitePreparation {
 
     // MARK: On each node
 
-    /// The addresses by which the nodes see this host. A state transfer copies one node's accounts to another, so each node
-    /// gets all of them.
-    private func agentHosts(_ nodes: [ConnectedNode]) throws -> [String] {
-        let hosts = try nodes.compactMap { try $0.session.query("SELECT SUBSTRING_INDEX(USER(), '@', -1)").scalar }
-        return Set(hosts).sorted()
-    }
-
-    private func makeAccount(_ user: String, _ password: String, hosts: [String], _ node: ConnectedNode)
-        throws(SQLError)
-    {
-        var login = node.login
-        (login.user, login.password) = (user, password)
-        if try isComplete(login, on: node) { return }
+    private func makeAccount(_ account: GaleraAgentAccount, _ node: ConnectedNode) throws {
         // The account is created in a separate session. On MariaDB 11.8, a session that turns wsrep_on back on can send
         // write sets that the other nodes cannot read, and they leave the cluster.
         let session = try SQLSession(node.login)
         defer { session.close() }
-        let secret = try session.escape(password)
         try session.query("SET SESSION wsrep_on = OFF, sql_log_bin = 0")
-        for host in hosts {
-            let account = "\(SQLSession.quoted(user))@\(SQLSession.quoted(host))"
-            try session.query("CREATE USER IF NOT EXISTS \(account) IDENTIFIED BY '\(secret)'")
-            try session.query("ALTER USER \(account) IDENTIFIED BY '\(secret)'")
-            try session.query("GRANT ALL PRIVILEGES ON *.* TO \(account) WITH GRANT OPTION")
+        for change in try account.changes(on: node) {
+            for statement in change.statements { try session.query(statement) }
+            say("\(node.name): \(change.summary)")
         }
-        say("\(node.name): made the account \(user) for \(hosts.joined(separator: ", "))")
-        let unlimited = try session.query(
-            "SELECT 1 FROM mysql.global_priv WHERE User = '\(try session.escape(user))' AND Host = '%'")
-        guard unlimited.scalar != nil, !hosts.contains("%") else { return }
-        // The account for any host is not dropped, because views, routines and other programs may depend on it.
-        say(
-            "\(node.name): the agent no longer needs \(user)@'%'. Unless something else uses it, run there: "
-                + "SET SESSION wsrep_on = OFF, sql_log_bin = 0; DROP USER \(SQLSession.quoted(user))@'%'")
-    }
-
-    /// Whether the login reaches an account with all privileges that is limited to the wanted hosts.
-    private func isComplete(_ login: SQLConfiguration, on node: ConnectedNode) throws(SQLError) -> Bool {
-        let existing = try node.session.query(
-            "SELECT Host FROM mysql.global_priv WHERE User = '\(try node.session.escape(login.user))'")
-        guard Set(existing.rows.compactMap { $0.first ?? nil }).isSuperset(of: accountHosts),
-            let session = try? SQLSession(login)
-        else { return false }
-        defer { session.close() }
-        let isLimited = try session.query("SELECT CURRENT_USER()").scalar?.hasSuffix("@%") == false
-        return isLimited || accountHosts.contains("%") ? try GaleraSettingChecks.hasAllPrivileges(session) : false
+        for note in try account.notes(on: node) { say(note) }
     }
 
     private func set(_ index: Int, _ node: ConnectedNode, domain: UInt32, serverID: String) throws(SQLError) {

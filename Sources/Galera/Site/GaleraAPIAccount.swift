@@ -36,7 +36,10 @@ final class GaleraAPIAccount: NodeComponent {
             await checking.waitUntilFinished()
         }
         guard isChecked(node) else {
-            let detail = failure.map { ": " + SQLErrorRedactor.withoutLiterals($0.description) } ?? ""
+            let detail =
+                failure.map {
+                    ": " + ($0.kind == .client ? $0.message : SQLErrorRedactor.withoutLiterals($0.description))
+                } ?? ""
             throw AgentError("the account \(Self.user) is not ready at \(node.name)\(detail)")
         }
         var login = node.login
@@ -55,12 +58,12 @@ final class GaleraAPIAccount: NodeComponent {
         let (expected, database) = (lastCheck?.passwordHash, configuration.database.database)
         do throws(SQLError) {
             let hash: String? = try await runner.run { [password] session throws(SQLError) in
-                if let found = try Self.passwordHash(session) {
-                    if found == expected { return found }
-                } else {
-                    guard mayCreate else { return nil }
-                    try session.runUnlessReadOnly(Self.creation(database: database))
+                let found: String? = try Self.passwordHash(session)
+                guard found == nil ? mayCreate : found != expected else { return found }
+                if let obstacle = try AccountPrivileges(session).obstacle(to: .api) {
+                    throw SQLError(kind: .client, message: obstacle)
                 }
+                if found == nil { try session.runUnlessReadOnly(Self.creation(database: database)) }
                 try session.query("SET SESSION wsrep_on = OFF, sql_log_bin = 0")
                 try session.query("ALTER USER \(Self.name) IDENTIFIED BY '\(password)' ACCOUNT UNLOCK")
                 return try Self.passwordHash(session)

@@ -137,7 +137,7 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
         for attempt in 0..<Self.attemptsMax {
             if attempt > 0 { try await clock.sleep(for: Self.retryDelay) }
             do { return try await openSnapshots(other, repairing: table) } catch {
-                if table != nil, error is RequestRefused { throw error }
+                if error is MissingPrivilegesError || table != nil && error is RequestRefused { throw error }
                 try Task.checkCancellation()
                 reason = "\(error)"
                 logger.debug("the sites cannot be compared yet", metadata: ["reason": "\(reason)"])
@@ -153,7 +153,11 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
             throw AgentError("this site does not send its transactions now (it is \(site.state.name))")
         }
         let endpoint = site[id]
-        _ = try await ask(.hold, other)
+        try await endpoint.require(.verify)
+        // A standby site that is only busy or behind asks to try later.
+        do { _ = try await ask(.hold, other) } catch let refusal as RequestRefused {
+            throw MissingPrivilegesError(description: refusal.description)
+        }
         bridge.capture.separatesTransactions = true
         defer { bridge.capture.separatesTransactions = false }
         // The marker ensures that the log has a transaction after the point at which the standby has paused.
@@ -338,12 +342,18 @@ extension CrossSiteDataCheck {
             (identity.nodeID, findings.kept.filter { $0.member == nil }),
         ]
         for (id, kept) in owners where !kept.isEmpty {
-            let names =
-                kept.prefix(DataVerificationRunner.listedMax).map(\.name)
-                + (kept.count > DataVerificationRunner.listedMax ? ["…"] : [])
-            verifier.skip("what only \(id) has, and kept when it was loaded: \(names.joined(separator: ", "))")
+            verifier.skip("what only \(id) has, and kept when it was loaded: \(Self.list(kept.map(\.name)))")
+        }
+        if !findings.serviceAccounts.isEmpty {
+            verifier.skip(
+                "service accounts that differ at \(other.id): \(Self.list(findings.serviceAccounts.sorted()))")
         }
         return TablesWithSchemaDrift(names: Set(findings.differences.map(\.object)))
+    }
+
+    private static func list(_ names: [String]) -> String {
+        let limit: Int = DataVerificationRunner.listedMax
+        return names.prefix(limit).joined(separator: ", ") + (names.count > limit ? ", …" : "")
     }
 
     /// Definitions are not part of a snapshot, and a DDL statement may be in flight. So the standby site catches up before each
@@ -375,7 +385,7 @@ extension CrossSiteDataCheck {
         guard case .sourcing(.running(let id), _) = site.state else {
             throw AgentError("this site does not send its transactions now (it is \(site.state.name))")
         }
-        let primary = SiteSchemaReader(site[id].login)
+        let primary = SiteSchemaReader(site[id].login, serviceAccounts: configuration.galera.serviceAccounts)
         defer { primary.close() }
         let comparison = CrossSiteSchemaComparison(primary: primary) { [self] request in
             try await ask(request, other, within: Self.definitionsTimeout)

@@ -13,7 +13,12 @@ struct CrossSiteSchemaComparison: Sendable {
         var differences: [SchemaAndGrantDefinitions.Difference] = []
         /// Accounts that only one site has, because a reload kept them there.
         var kept: [SchemaAndGrantDefinitions.Difference] = []
+        /// The service accounts that differ, or that one site lacks.
+        var serviceAccounts: Set<String> = []
     }
+
+    /// Marks an entry of ``ServiceAccountRules`` among a site's kept accounts. Earlier releases ignore such an entry.
+    static let rulePrefix: String = "service "
 
     private static let tablesPerRange = 500
     /// The number of definitions that fit into one response frame.
@@ -38,17 +43,26 @@ struct CrossSiteSchemaComparison: Sendable {
             if !names.isEmpty { try await list(.sequences(names), into: &listed) }
         }
         let kept = try await both(.keptAccounts)
+        let differences: [SchemaAndGrantDefinitions.Difference] = listed.differences
+        // The server hides a view's columns from an account that cannot execute its functions. Its definition suffices.
+        let views: Set<String> = differences.isEmpty ? [] : Set(try await primary.views().map { "table \($0)" })
         return Self.classify(
-            listed.differences, keptAtPrimary: Set(kept.primary.map(\.item)),
+            differences.filter { !views.contains($0.object) }, keptAtPrimary: Set(kept.primary.map(\.item)),
             keptAtStandby: Set(kept.standby.map(\.item)))
     }
 
-    /// Drops differences in built-in objects, and separates the accounts that a reload has preserved.
+    /// Drops differences in built-in objects, and separates service accounts and those that a reload has preserved.
     static func classify(
         _ differences: [SchemaAndGrantDefinitions.Difference], keptAtPrimary: Set<String>, keptAtStandby: Set<String>
     ) -> Findings {
         var findings = Findings()
+        let entries: Set<String> = keptAtPrimary.union(keptAtStandby).filter { $0.hasPrefix(rulePrefix) }
+        let rules: ServiceAccountRules = ServiceAccountRules(entries.map { String($0.dropFirst(rulePrefix.count)) })
         for one in differences where !isServerOwned(one) {
+            if let account = GaleraAccountName(object: one.object), rules.decision(on: account) == true {
+                findings.serviceAccounts.insert(account.description)
+                continue
+            }
             let isKept =
                 one.leader == nil && keptAtStandby.contains(one.name)
                 || one.member == nil && keptAtPrimary.contains(one.name)
@@ -101,8 +115,11 @@ struct CrossSiteSchemaComparison: Sendable {
 struct SiteSchemaReader: Sendable {
     private let runner: SQLRunner
     private let agentUser: String
+    private let serviceAccounts: [String]
 
-    init(_ login: SQLConfiguration) {
+    /// - Parameter serviceAccounts: The value of `galera.service_accounts`.
+    init(_ login: SQLConfiguration, serviceAccounts: [String]) {
+        self.serviceAccounts = serviceAccounts
         var login = login
         login.initStatements.append(DataCopySessionSettings.statement)
         runner = SQLRunner(login, deadline: .seconds(60), name: "definitions")
@@ -118,7 +135,11 @@ struct SiteSchemaReader: Sendable {
         case .agentUser: return [agentUser, GaleraAPIAccount.user].map { ChecksumResult(name: $0) }
         case .keptAccounts:
             let names = try await runner.run { session throws(SQLError) in try AccountsKeptOnReload.read(session) }
-            return names.map { ChecksumResult(name: $0) }
+            let detected: [String] = try await runner.run { session throws(SQLError) in
+                try ServiceAccounts.find(session, configured: [])
+            }
+            let rules: [String] = (detected + serviceAccounts).map { CrossSiteSchemaComparison.rulePrefix + $0 }
+            return (names + rules).map { ChecksumResult(name: $0) }
         case .hold, .look, .sum, .rows, .close, .repair: throw AgentError("this request does not concern definitions")
         }
     }
@@ -131,6 +152,13 @@ struct SiteSchemaReader: Sendable {
 
     func sequences(in range: TableNameRange) async throws(SQLError) -> [TableNameRange.Name] {
         try await runner.run { session throws(SQLError) in try range.sequences(session) }
+    }
+
+    /// The names of all views, as `schema.name`.
+    func views() async throws(SQLError) -> [String] {
+        try await runner.query(
+            "SELECT CONCAT(TABLE_SCHEMA, '.', TABLE_NAME) FROM information_schema.TABLES WHERE TABLE_TYPE = 'VIEW'"
+        ).rows.compactMap { $0[0] }
     }
 
     private func checks(_ query: String) async throws(SQLError) -> [ChecksumResult] {

@@ -1,4 +1,5 @@
 import ClusterCore
+import Config
 import DataTransfer
 import MariaDBClient
 import Platform
@@ -35,7 +36,9 @@ final class StandbyChecksumResponder: UsesBridgeActionExecutor {
     func answer(_ request: SiteComparisonRequest) async -> PeerAnswer {
         do {
             switch request {
-            case .hold: try pauseApplier()
+            case .hold:
+                if let holder = bridge.channel.holder { try await site[holder].require(.verify) }
+                try pauseApplier()
             case .look(let lsn, let text):
                 guard let gtid = GTID(text) else { return .refused(reason: "\(text) is no GTID") }
                 defer { resumeApplier() }
@@ -49,6 +52,8 @@ final class StandbyChecksumResponder: UsesBridgeActionExecutor {
                 return .checks(try await readDefinitions(request))
             }
             return .done
+        } catch let error as MissingPrivilegesError {
+            return .refused(reason: error.description)
         } catch { return .tryLater(reason: "\(error)") }
     }
 
@@ -113,7 +118,7 @@ final class StandbyChecksumResponder: UsesBridgeActionExecutor {
         guard let holder = bridge.channel.holder else {
             throw ServerControlError.wrongState("the site is \(site.state.name)")
         }
-        let definitions = SiteSchemaReader(site[holder].login)
+        let definitions = SiteSchemaReader(site[holder].login, serviceAccounts: configuration.galera.serviceAccounts)
         defer { definitions.close() }
         return try await definitions.answer(request)
     }
@@ -176,6 +181,7 @@ extension StandbyChecksumResponder {
         // The node that verifications read commits last, so that the next one finds an interrupted repair.
         let holder = bridge.channel.holder
         let nodes = site.endpoints.filter { $0.id != holder } + site.endpoints.filter { $0.id == holder }
+        for node in nodes { try await node.require(.repair) }
         let started: StandbyTableRepair
         do { started = try await StandbyTableRepair(table, on: nodes) } catch {
             return .refused(reason: (error as? SQLError)?.message ?? "\(error)")
