@@ -312,9 +312,9 @@ let package = Package(
         .testTarget(
             name: "GaleraTests",
             dependencies: [
-                "APIModel", "ClusterCore", "ControlPlaneSupport", "DataTransfer", "Galera", "Jobs", "LabSupport",
-                "MariaDBClient", "Platform", "Probes", "Reconciler", "ReplicatedLog", "Replication", "Verification",
-                "WANLink",
+                "APIModel", "ClusterCore", "Config", "ControlPlaneSupport", "DataTransfer", "Galera", "Jobs",
+                "LabSupport", "MariaDBClient", "Platform", "Probes", "Reconciler", "ReplicatedLog", "Replication",
+                "Verification", "WANLink",
             ], swiftSettings: strict),
         .testTarget(
             name: "BackupsTests",
