@@ -77,17 +77,23 @@ import Testing
             try lab.dba.adopt()
             try lab.stopLoadAndCheck()
 
-            // A failover script creates the channel again.
-            try target.execute(
-                "CHANGE MASTER TO MASTER_HOST = '127.0.0.1', MASTER_PORT = \(source.port), MASTER_USE_GTID = slave_pos, "
-                    + "MASTER_USER = '\(source.login.user)', MASTER_PASSWORD = '\(source.login.password)'",
-                "START SLAVE")
-            try Lab.eventually("the bridge has removed its own channel") { try channels() == [""] }
-            try lab.load.start(at: lab.bridge.a)
-            try waitForStatus("also applies the other site's writes", in: lab)
-            try lab.dba.adopt()
-            #expect(try channels() == ["wolfscale"])
-            try lab.stopLoadAndCheck()
+            // A failover script creates the channel again. With a filter, it counts transactions without applying them.
+            for filter in ["", ", IGNORE_DOMAIN_IDS = (1)"] {
+                try target.execute(
+                    "CHANGE MASTER TO MASTER_HOST = '127.0.0.1', MASTER_PORT = \(source.port), MASTER_USE_GTID = slave_pos, "
+                        + "MASTER_USER = '\(source.login.user)', MASTER_PASSWORD = '\(source.login.password)'\(filter)",
+                    "START SLAVE")
+                try Lab.eventually("the bridge has removed its own channel") { try channels() == [""] }
+                let position = try target.execute("SELECT @@gtid_slave_pos").scalar
+                try lab.load.start(at: lab.bridge.a)
+                try Lab.eventually("the position moves") {
+                    try target.execute("SELECT @@gtid_slave_pos").scalar != position
+                }
+                try waitForStatus("also receives the other site's writes", in: lab)
+                try lab.dba.adopt()
+                #expect(try channels() == ["wolfscale"])
+                try lab.stopLoadAndCheck()
+            }
         }
     }
 

@@ -193,7 +193,7 @@ final class SiteAdoption: UsesBridgeActionExecutor {
 
     /// Gives the position to the nodes that lack it, because the bridge may start its channel on any of them.
     private func sharePosition(_ plan: SiteAdoptionPlan) async throws {
-        guard let last = plan.received else { return }
+        guard site.awaitsAdoption, let last = plan.received else { return }
         for node in site.managedNodes where node.verdict.isUsable {
             let seen = try await site.observe(node, inSync: true)
             if seen.position.covers(last) { continue }

@@ -29,8 +29,8 @@ struct SiteAdoptionPlan {
         outbound = primary.topology.channels(from: standby.topology, by: [.direct])
         if let relayed = primary.topology.channels(from: standby.topology, by: [.relayed]).first {
             throw AgentError(
-                "\(relayed) brings this site's writes to the primary site by way of another server. To end that, "
-                    + relayed.advice(toIgnore: standby.topology))
+                "\(relayed) brings this site's writes to the primary site by way of another server. Remove that "
+                    + "server's channel from this site, or \(relayed.removalAdvice)")
         }
         let known = standby.topology.channels(from: primary.topology, by: [.direct, .relayed])
         let unknown = standby.topology.channels(from: primary.topology, by: [.unknown])

@@ -44,7 +44,7 @@ extension SiteOrphanExporter {
             let channel = site.otherTopologies.flatMap({ $0.channels(from: own, by: [.direct, .relayed]) }).first
         else { return }
         throw .refused(
-            reason: "\(channel) would repeat this change at the other site. First, \(channel.advice(toIgnore: own))")
+            reason: "\(channel) would repeat this change at the other site. First, \(channel.removalAdvice)")
     }
 
     private nonisolated static func load(

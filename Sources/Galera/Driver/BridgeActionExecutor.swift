@@ -165,7 +165,7 @@ extension BridgeActionExecutor: GaleraSiteDelegate {
 
     func didProbe(_ endpoint: MonitoredGaleraNode, _ seen: GaleraObservation) {
         if endpoint.id == site.choice.id {
-            updateApplied(seen.position)
+            if !site.overstatesPosition(seen) { updateApplied(seen.position) }
             if let start = endpoint.probedAt, seen.isPrimaryComponent { capture.didProbe(at: start) }
         }
         channel.check(at: endpoint, seen)
@@ -189,7 +189,12 @@ extension BridgeActionExecutor: GaleraSiteDelegate {
 
 extension BridgeActionExecutor: SwitchoverSiteView {
     var problemReason: String? { monitor.problem?.reason }
-    var fencingObstacle: String? { site.unreachableMembers.first }
+    var fencingObstacle: String? {
+        site.unreachableMembers.first
+            ?? site.channelsFromOtherSites.first(where: \.isRunning).map {
+                "\($0) would keep running beside the bridge; \($0.removalAdvice)"
+            }
+    }
     var noNodeReason: String? { site.choice.id == nil ? named(site.choice.reason) : nil }
     func membershipReleasingLease() -> Membership? { site.lease.released() }
     func named(_ text: String) -> String { site.named(text) }

@@ -158,6 +158,7 @@ final class SiteDataReload: UsesBridgeActionExecutor {
             try bridge.exporter.exportDivergedLog(unlessIn: held)
         }
         if cluster.isLeftBehind || cluster.divergedAt != nil { try await consensus.restartLog() }
+        site.memory.provenPosition = nil
         try await advanceSequences(of: target, clearance)
         try await setGalera(target.identity(accepting: nil), waits: true)
         let position = try await fetch(from: other, into: target)

@@ -43,7 +43,7 @@ extension GaleraClusterIdentity {
     /// A new site's earlier writes normally count as its set-up. But if the primary site has some of them, they were
     /// meant to arrive there, and the rest are orphans. (I19)
     func accepting(receivedBy primary: SiteSummary) -> GaleraClusterIdentity {
-        guard let received = primary.replicated.position[domain] ?? primary.position[domain] else { return self }
+        guard let received = primary.logged.position[domain] ?? primary.position[domain] else { return self }
         var identity = self
         identity.accepted = GTIDState((awaitsAdoption == true ? [] : acceptedState.gtids) + [received]).description
         return identity

@@ -29,16 +29,16 @@ enum SiteSafetyRules {
     /// Requires proof that nothing which a reload writes at `target` can reach `source`.
     ///
     /// A third server may relay it, or a stopped channel may fetch it from the binlogs days later. So the only proof is
-    /// that every channel into the source, whatever its state and origin, ignores the target's transactions.
+    /// that no channel into the source, running or not, leads to the target or accepts its transactions.
     static func obstacle(toWritingAt target: SiteTopology, protecting source: SiteTopology) -> String? {
         let silent = source.unsurveyed.map {
             "\($0) at the primary site does not answer, and may have a native channel. Start it, or remove it from "
                 + "[[galera.endpoint]] there and restart that agent"
         }
-        let known = source.channels(from: target, by: [.direct]).map {
+        let known = source.channels(from: target, by: [.direct, .relayed]).map {
             "\($0) would repeat it at the primary site. To remove it, \($0.removalAdvice)"
         }
-        let possible = source.channels(from: target, by: [.relayed, .unknown]).map {
+        let possible = source.channels(from: target, by: [.unknown]).map {
             "\($0) could bring it to the primary site by way of another server. To rule that out, "
                 + $0.advice(toIgnore: target)
         }

@@ -29,6 +29,7 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
 
     private nonisolated static let unreachableNodeDeadline = Duration.milliseconds(300)
     private static let firstSpareServerID: UInt32 = NativeReplication.agentServerIDs.upperBound
+    private static let overstated: String = "a filtered native channel has advanced gtid_slave_pos"
     private static let pollInterval = Duration.milliseconds(20)
 
     init(_ comparator: SiteGTIDHistoryCheck, relayServer: BinlogServer) throws {
@@ -100,6 +101,7 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
             throw ServerControlError.wrongState("the site's history has changed since it was compared with the log")
         }
         let seen = try await site.observe(endpoint, inSync: true)
+        if site.overstatesPosition(seen) { throw ServerControlError.wrongState(Self.overstated) }
         let expected = comparator.highWaterMark
         comparator.remember(seen)
         guard seen.position.covers(expected) else {
@@ -182,7 +184,7 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
         while !Task.isCancelled {
             let seen = try await site.observe(endpoint, inSync: false)
             comparator.remember(seen)
-            if seen.position.covers(target) { return }
+            if seen.position.covers(target), !site.overstatesPosition(seen) { return }
             try await clock.sleep(for: Self.pollInterval)
         }
     }
@@ -222,7 +224,7 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
             return
         }
         if isLeftStopped { return }
-        if let reason = site.competingChannel {
+        if let reason = site.competingChannel ?? (site.overstatesPosition(seen) ? Self.overstated : nil) {
             return site.reconciler.handle(.channelLost(endpoint.id, reason: reason))
         }
         if site.otherTopologies.contains(where: { $0.serverIDs.contains(seen.serverID) }) {

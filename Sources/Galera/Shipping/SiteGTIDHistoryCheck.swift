@@ -25,7 +25,7 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
 
     func compare(_ endpoint: MonitoredGaleraNode, through lsn: LSN) async throws -> SiteToLogComparison {
         let domain = try site.requireDomain()
-        let seen = try await site.observe(endpoint, inSync: true)
+        var seen = try await site.observe(endpoint, inSync: true)
         if try await IncompleteReloadMarker.isUnfinished(at: endpoint) {
             return .needsCopy(reason: IncompleteReloadMarker.unfinished)
         }
@@ -33,6 +33,9 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
         if lsn == .zero {
             if site.memory.otherSites == nil { await cluster.awaitFirstReports() }
             if let reason = site.competingChannel { throw ServerControlError.wrongState(reason) }
+            if try await site.correctOverstatedPositions() {
+                (seen, highWaterMark) = (try await site.observe(endpoint, inSync: true), GTIDPosition())
+            }
         }
         remember(seen)
         let membership = cluster.membership
@@ -45,7 +48,7 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
             || Self.wasLastPrimary(identity.number, membership, cluster.term, promotedInEra: site.memory.promotedInEra)
         let wanted = try await site.position(through: lsn == .zero ? committed : lsn)
         let from = try await site.channelStart(after: seen.position)
-        return try await readLog { log in
+        return try await readLog { [seen] log in
             let logged = try log.state(through: committed).position
             if let reason = Self.reloadReason(seen.position, baseline, logged, own: domain) {
                 return .needsCopy(reason: reason)

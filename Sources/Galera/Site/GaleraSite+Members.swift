@@ -29,6 +29,8 @@ struct PersistedSiteState: Codable, Sendable, Equatable {
     var nativeReplication: [String: NativeReplication]?
     /// What the other sites' agents last reported, by `node.id`.
     var otherSites: [String: SiteTopology]?
+    /// What the site has applied of the other sites' writes. Set only while `gtid_slave_pos` cannot be trusted.
+    var provenPosition: GTIDState?
 }
 
 /// Which nodes belong to the site. Galera's membership decides; the configured endpoints are where discovery starts.

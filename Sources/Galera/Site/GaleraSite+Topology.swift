@@ -43,7 +43,7 @@ extension GaleraSite {
     /// Why the bridge must not apply at this site: a native channel does the same. Nil if there is none. (B1)
     var competingChannel: String? {
         channelsFromOtherSites.first(where: \.isRunning).map {
-            "\($0) also applies the other site's writes, so the bridge does not. Run `wolfscale bridge adopt` at this "
+            "\($0) also receives the other site's writes, so the bridge applies none. Run `wolfscale bridge adopt` at this "
                 + "site, or \($0.removalAdvice)"
         }
     }

@@ -148,6 +148,7 @@ final class GaleraSite: NodeComponent {
             endpoint.observation = seen
             endpoint.roundTripMS = (clock.now - begun) / .milliseconds(1)
             rememberReplication(of: endpoint, seen)
+            trackProvenPosition(seen)
             quarantineIfNeeded(endpoint, seen)
             var assessment = GaleraNodeAssessment(seen, expected: expected, newestConfID: highestConfID())
             if assessment.verdict.isUsable, isQuarantined(endpoint) {

@@ -32,9 +32,15 @@ public struct SiteTopology: Sendable, Hashable, Codable {
     }
 
     /// The channels that can bring the transactions of `other` into this cluster by one of `routes`.
+    ///
+    /// A filter clears only a channel of unknown origin. One that receives those transactions advances
+    /// `gtid_slave_pos` even if it ignores them.
     public func channels(from other: SiteTopology, by routes: [Route] = Route.allCases) -> [NativeChannel] {
         nodes.flatMap { node in
-            node.channels.filter { !$0.ignores(other) && routes.contains(other.route(to: $0, on: node)) }
+            node.channels.filter { channel in
+                let route = other.route(to: channel, on: node)
+                return routes.contains(route) && !(route == .unknown && channel.ignores(other))
+            }
         }
     }
 
