@@ -16,7 +16,7 @@ public final class BridgeLab: @unchecked Sendable {
     public var agents: [LabNode] { [agentA, agentB] + moreSites.map(\.agent) + (witness.map { [$0] } ?? []) }
     public var clusters: [GaleraCluster] { [a, b] + moreSites.map(\.cluster) }
     private var moreSites: [(agent: LabNode, cluster: GaleraCluster)] = []
-    private let configuresRoles: Bool
+    private let scenario: InstallationScenario?
 
     /// - Parameters:
     ///   - settings: for the agents' configuration, section → lines.
@@ -32,7 +32,7 @@ public final class BridgeLab: @unchecked Sendable {
         place: (Int) -> GaleraNode.Place = { _ in .loopback }
     ) throws {
         folder = try Lab.makeFolder(name)
-        configuresRoles = scenario?.configuresRoles ?? true
+        self.scenario = scenario
         a = try GaleraCluster(
             name: "a", number: 1, folder: folder, nodes: scenario?.a.nodes ?? nodes, options: serverOptions,
             timeouts: timeouts, existing: scenario?.a, place: place)
@@ -57,7 +57,7 @@ public final class BridgeLab: @unchecked Sendable {
         _ agent: LabNode, _ role: String, _ cluster: GaleraCluster?, _ settings: [String: [String]]
     ) throws {
         var node = ["site = \"\(cluster?.name ?? "w")\""]
-        if configuresRoles || cluster == nil { node.insert("role = \"\(role)\"", at: 0) }
+        if scenario?.configuresRoles != false || cluster == nil { node.insert("role = \"\(role)\"", at: 0) }
         if let line = [agentA, agentB].firstIndex(where: { $0 === agent }).flatMap({
             $0 < lines.count ? lines[$0] : nil
         }) {
@@ -76,8 +76,7 @@ public final class BridgeLab: @unchecked Sendable {
         try agent.writeConfiguration(base.merging(settings) { Self.override($0, with: $1) })
         guard let cluster else { return }
         var text = try String(contentsOfFile: agent.configuration, encoding: .utf8)
-        if cluster.existing != nil {
-            // `bridge prepare` generates the password.
+        if cluster.existing != nil, scenario?.usesPasswordFile == true {
             text.replace(
                 "password = \"\(GaleraTemplate.password)\"", with: "password_file = \"\(agent.folder)/password\"")
         }

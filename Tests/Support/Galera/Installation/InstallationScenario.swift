@@ -41,6 +41,8 @@ public struct InstallationScenario: Sendable {
     public var mistakes: [Mistake]
     /// Whether the agents' configurations set `node.role`.
     public var configuresRoles: Bool = false
+    /// Whether they name a `password_file` that `bridge prepare` must create, instead of a `password`.
+    public var usesPasswordFile: Bool = true
 
     public init(
         a: ExistingCluster = ExistingCluster(), b: ExistingCluster = ExistingCluster(), standby: Standby = .empty,
@@ -77,6 +79,7 @@ public struct InstallationScenario: Sendable {
         if oneIn(3) { replicas = [pick(Positioning.allCases)] }
         if oneIn(2) { mistakes = Mistake.allCases.filter { _ in oneIn(3) } }
         configuresRoles = oneIn(2) && !mistakes.contains(.bootstrapAtB)
+        usesPasswordFile = oneIn(2)
         satisfyNativeReplication()
     }
 
@@ -109,7 +112,7 @@ extension InstallationScenario: CustomStringConvertible {
               A: \(a)
               B: \(b)
               standby: \(link); replicas: \(replicas.map { "\($0)" }); mistakes: \(mistakes.map { "\($0)" }); \
-            node.role: \(configuresRoles ? "set" : "unset")
+            node.role: \(configuresRoles ? "set" : "unset"); password: \(usesPasswordFile ? "file" : "inline")
             """
     }
 }

@@ -65,7 +65,7 @@ public final class NativeTopology {
                 """
                 CHANGE MASTER TO MASTER_HOST = '\(source.place.host)', MASTER_PORT = \(source.port), \
                 MASTER_USER = '\(source.login.user)', MASTER_PASSWORD = '\(source.login.password)', \
-                MASTER_CONNECT_RETRY = 1, MASTER_USE_GTID = \(start)
+                MASTER_CONNECT_RETRY = 1, MASTER_SSL = 0, MASTER_USE_GTID = \(start)
                 """, "START SLAVE")
             targets.append(target)
         }

@@ -23,7 +23,7 @@ public final class ProductionLoad: Sendable {
     /// `audit` has no key, so a transaction that is applied twice leaves two rows there instead of stopping a channel.
     static func createSchema(on node: GaleraNode) throws {
         try node.execute(
-            "CREATE DATABASE shop CHARACTER SET utf8mb4", "USE shop",
+            "CREATE DATABASE shop COLLATE utf8mb4_general_ci", "USE shop",
             "CREATE TABLE orders (id INT PRIMARY KEY, placed TIMESTAMP(6) NULL, local DATETIME, note VARCHAR(40))",
             "CREATE TABLE audit (id INT)",
             "INSERT INTO orders SELECT seq, NOW(6), NOW(), MD5(seq) FROM seq_1_to_\(initialRows)")
