@@ -68,9 +68,12 @@ public final class BridgeOperator {
         }
         guard let refusal else { throw LabError("the site in production joined as a standby") }
         guard refusal.contains("start --bootstrap") else { throw Self.deadEnd(refusal) }
-        record("stop agent-b, and remove its data_dir")
+        record("stop agent-b, and empty its data_dir except for prepared.json")
         lab.agentB.endAgent()
-        try? FileManager.default.removeItem(atPath: lab.agentB.dataDirectory)
+        let folder: String = lab.agentB.dataDirectory
+        for file in try FileManager.default.contentsOfDirectory(atPath: folder) where file != "prepared.json" {
+            try FileManager.default.removeItem(atPath: "\(folder)/\(file)")
+        }
     }
 
     // MARK: Preparing

@@ -19,8 +19,10 @@ public final class NativeTopology {
 
     /// Starts all channels. The clusters must still be empty.
     func start(_ scenario: InstallationScenario) throws {
+        // Such a replica stops at a GTID that is out of order.
+        let strict: [String] = ["gtid_strict_mode=ON", "log_bin=replica-bin", "log_slave_updates=ON"]
         for positioning in scenario.replicas {
-            let replica: GaleraNode = try startServer("replica\(replicas.count + 1)", options: [])
+            let replica: GaleraNode = try startServer("replica\(replicas.count + 1)", options: strict)
             replicas.append(replica)
             try connect([lab.a.nodes[lab.a.nodes.count - 1], replica], positioning)
         }
