@@ -61,7 +61,7 @@ public final class InstallationLab {
     public func startBridge() throws {
         try startProduction()
         try dba.install()
-        try load.waitForWrites()
+        try requireSteadyChannel()
         try stopLoadAndCheck()
         try bridge.startWitness()
     }
@@ -111,6 +111,19 @@ public final class InstallationLab {
         }
         for cluster in bridge.clusters {
             for node in cluster.nodes { try cluster.existing?.requireServiceAccounts(on: node, site: cluster.name) }
+        }
+    }
+
+    /// A channel that the agent restarts after every probe still delivers all writes, so no other check notices it.
+    private func requireSteadyChannel() throws {
+        func starts() throws -> [[[String?]]] {
+            try bridge.b.nodes.map { try $0.execute("SHOW GLOBAL STATUS LIKE 'Com_start_slave'").rows }
+        }
+        try load.requireNoFailure()
+        try Lab.eventually("the bridge's channel runs without restarts", within: .seconds(30)) {
+            let before: [[[String?]]] = try starts()
+            try load.waitForWrites(20)
+            return try starts() == before
         }
     }
 

@@ -46,8 +46,9 @@ public final class ProductionLoad: Sendable {
         finished.wait()
     }
 
-    public func waitForWrites() throws {
-        let wanted: Int = state.withLock { $0.confirmed.count + 2 * $0.nodes.count + 2 }
+    /// Waits for `count` more writes, and at least two on each node.
+    public func waitForWrites(_ count: Int = 4) throws {
+        let wanted: Int = state.withLock { $0.confirmed.count + max(count, 2 * $0.nodes.count) }
         try Lab.eventually("the application writes") {
             state.withLock { $0.confirmed.count >= wanted || !$0.failures.isEmpty }
         }
