@@ -43,6 +43,8 @@ public struct SiteAdoptionStatus: Sendable, Hashable, Codable {
     @ExplicitJSONNull public var failure: String?
     /// The native channels that were removed, or that would be after a dry run.
     public var channels: [String]
+    /// After a dry run, what the site loses with those channels.
+    public var warnings: [String] = []
 
     public init(
         state: SiteDataReloadStatus.State = .none, step: String = "", failure: String? = nil, channels: [String]

@@ -50,6 +50,21 @@ import Testing
         #expect(PreparationPlan(nodes, .init(number: 1, established: 1)).domain == 1, "a restart lost the settings")
     }
 
+    @Test func aDomainThatAChannelDeliversIsLeftToItsSource() {
+        var standby = node(1, position: "7-10-99")
+        standby.seen.slavePosition = standby.seen.binlogPosition
+        #expect(PreparationPlan([standby], .init(number: 2)).domain == 2)
+        #expect(PreparationPlan([standby], .init(number: 2, isInBridge: true)).domain == 7)
+    }
+
+    @Test func noDormantEventIsStarted() {
+        var nodes = [node(1), node(2)]
+        nodes[0].dormantEvents = ["shop.purge"]
+        #expect(PreparationPlan(nodes, .init()).obstacles.isEmpty)
+        nodes[1].seen.runsEvents = true
+        #expect(PreparationPlan(nodes, .init()).obstacles.contains { $0.contains("shop.purge") })
+    }
+
     @Test func nativeReplicationKeepsWorking() {
         var second = node(2, Self.defaults.merging(["server_id": "2"]) { $1 })
         second.seen.native.channels = [nativeChannel(from: "b", id: 20)]

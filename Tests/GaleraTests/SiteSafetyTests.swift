@@ -25,6 +25,7 @@ private func site(
         serverID: domain * 10, loggedServerID: domain * 10, channels: channels,
         replicas: replicas.map { AttachedReplica(serverID: $0, address: "replica:3306") })
     var seen = galeraNode(replicated: replicated)
+    seen.domain = domain
     seen.binlogState = GTIDState(logged) ?? GTIDState()
     return SiteSummary(
         SiteTopology(domain: domain, nodes: [node.named(domain == 1 ? "a:3306" : "b:3306")]),
@@ -124,6 +125,26 @@ private func site(
         let plan = try plan(site(2, channels: [stopped], logged: "1-10-90,1-20-95", replicated: "1-10-90"))
         #expect(plan.received == GTID("1-10-90"))
         #expect(try plan.catchUpChannel(isInLog: true) != nil)
+    }
+
+    @Test func aNodeWithoutItsGTIDSettingsBlocksTheAdoption() {
+        var standby = site(2, channels: [stopped])
+        standby.unpreparedNodes = ["b2"]
+        #expect(refusal(standby).contains("b2 has lost its GTID settings"))
+    }
+
+    @Test func whatEndsWithTheChannelIsNamedBeforehand() throws {
+        var standby = site(2, channels: [nativeChannel(from: "a", id: 10, ["SQL_Delay": "3600"])])
+        var primary = site(1, channels: [nativeChannel(from: "erp", id: 30)])
+        primary.topology.nodes[0].waitsForOneReplica = true
+        func plan() throws -> SiteAdoptionPlan {
+            try SiteAdoptionPlan(standby: standby, primary: primary, SiteAdoptionRequest(), isNew: true)
+        }
+        let warnings = try plan().warnings.joined()
+        #expect(warnings.contains("MASTER_DELAY = 3600") && warnings.contains("erp:3306"))
+        standby.topology.nodes[0].acknowledgesCommits = true
+        let error = try #require(throws: AgentError.self) { try plan() }
+        #expect("\(error)".contains("on a:3306 run: SET GLOBAL rpl_semi_sync_master_enabled = OFF"))
     }
 
     @Test func eachRefusalNamesTheWayOn() {

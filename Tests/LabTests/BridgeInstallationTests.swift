@@ -150,6 +150,17 @@ import Testing
         }
     }
 
+    @Test func theFormerGTIDDomainEndsAlikeOnAllNodes() throws {
+        try withProduction(.empty, a: ExistingCluster(.twoClusterGuide, nodes: 2)) { lab in
+            lab.load.stop()
+            // Under load, one node logs a few more transactions in the old domain. A local statement does the same.
+            try lab.native.source.execute("SET SESSION wsrep_on = OFF", "DROP TABLE IF EXISTS shop.nothing")
+            try lab.dba.prepare(.a)
+            let positions = try lab.bridge.a.nodes.map { try $0.execute("SELECT @@gtid_binlog_pos").scalar }
+            #expect(positions[0] == positions[1])
+        }
+    }
+
     @Test func aStretchedClusterIsSplitWithoutACopy() throws {
         let lab = try BridgeLab(name: "bridge-split", nodes: 2, timeouts: GaleraCluster.patient)
         try BridgeTests.run(lab) {

@@ -40,6 +40,7 @@ struct BridgeAdoptCommand: AsyncParsableCommand {
         let effects =
             ["This site becomes a read-only standby of the bridge, and keeps its data."]
             + plan.channels.map { "This removes \($0)." }
+        for warning in plan.warnings { printError("warning: \(warning)") }
         if dryRun { return json ? try plan.printAsJSON() : print(effects.joined(separator: "\n")) }
         if !yes { try ConfirmationPrompt.ask(effects.joined(separator: "\n")) }
         request.dryRun = nil

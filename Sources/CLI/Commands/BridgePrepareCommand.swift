@@ -39,6 +39,7 @@ struct BridgePrepareCommand: ParsableCommand {
     @Option(help: "Write the option file here instead of printing it.") var output: String?
     @Flag(help: "Only show the changes. No file is written.") var dryRun: Bool = false
     @Flag(help: "Reverse all changes that this command has made. The agent must be stopped.") var undo: Bool = false
+    @Flag(help: "Do not ask for confirmation if --undo affects replicas.") var yes: Bool = false
 
     static func validate(number: UInt32?) throws {
         guard (1...1_000).contains(number ?? 1) else { throw ValidationError("--number must be from 1 to 1000") }
@@ -96,7 +97,7 @@ struct BridgePrepareCommand: ParsableCommand {
                 "this site's agent is running, and needs these settings. First follow \"Remove a bridge\" in "
                     + "/usr/share/doc/wolfscale/docs/bridge/maintain.md")
         }
-        try preparation(configuration).undo()
+        try preparation(configuration).undo { if !yes { try ConfirmationPrompt.ask($0) } }
         printError(dryRun ? "nothing was changed" : "the changes are undone. Remove 99-wolfscale.cnf from all nodes")
     }
 

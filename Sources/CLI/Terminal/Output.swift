@@ -34,7 +34,10 @@ struct ProgressPrinter {
     var previous = ""
 
     mutating func show(_ line: String) {
-        if !isQuiet, line != previous { print(line) }
+        if !isQuiet, line != previous {
+            print(line)
+            fflush(nil)
+        }
         previous = line
     }
 }

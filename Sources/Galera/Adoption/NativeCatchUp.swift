@@ -26,7 +26,7 @@ struct NativeCatchUp {
         do { try await awaitMarker(channel.quotedName, at: node) } catch {
             if !channel.isRunning { try await node.control.query("STOP SLAVE \(channel.quotedName)") }
             throw AgentError(
-                "\(channel) does not deliver the primary site's writes: \(error). Fix it, and run `wolfscale bridge "
+                "\(channel) does not deliver the primary site's writes: \(error). Fix or stop it, and run `wolfscale bridge "
                     + "adopt` again, or name another source with --from. If its binlogs are purged, run `wolfscale "
                     + "bridge reload`")
         }

@@ -74,14 +74,26 @@ final class SiteAdoption: UsesBridgeActionExecutor {
         let plan = try await plan(request)
         if let reason = await site.privilegeObstacle(to: .verify) { throw AgentError(reason) }
         if request.source == nil || !plan.wasReplica { _ = try plan.catchUpChannel(isInLog: try await isInLog(plan)) }
+        if let offline = plan.outbound.first(where: { isOffline($0.node) }) {
+            throw AgentError("\(offline.node) has a native channel from this site, but does not answer; start it")
+        }
+        for channel in plan.inbound { _ = try site.node(with: channel) }
         if request.source != nil, let running = plan.inbound.first(where: \.isRunning) {
             throw AgentError("--from would apply the same transactions as \(running). Stop that, or leave out --from")
         }
         if request.dryRun == true {
-            return SiteAdoptionStatus(channels: (plan.inbound + plan.outbound).map(\.description))
+            var preview = SiteAdoptionStatus(channels: (plan.inbound + plan.outbound).map(\.description))
+            preview.warnings = plan.warnings
+            return preview
         }
         if !isRunning { start(request, isAutomatic: false) }
         return status
+    }
+
+    /// Whether the primary site's agent reports this node of its own as unreachable.
+    private func isOffline(_ node: String) -> Bool {
+        let nodes = bridge.exporter.leaderReport?.site?.nodes ?? []
+        return nodes.contains { $0.endpoint == node && $0.verdict == GaleraNodeVerdict.unreachable.rawValue }
     }
 
     private var obstacle: String? {
@@ -207,8 +219,12 @@ final class SiteAdoption: UsesBridgeActionExecutor {
         guard var galera = site.galeraIdentity?.accepting(receivedBy: plan.primary), let node = site.chosen else {
             throw AgentError("no Galera node of this site is usable")
         }
-        // The primary site knows this GTID domain from an earlier cluster, and would skip lower sequence numbers.
-        if let known = plan.primary.position[galera.domain], !plan.standby.position.covers(known) {
+        // Another cluster may once have written in this site's GTID domain. Lower numbers would be skipped as known.
+        let counter = try await node.control.run { session throws(SQLError) in
+            try MarkerTransactionTable.lastSequence(session)
+        }
+        let highest = GTIDPosition(plan.primary.position.gtids + plan.standby.position.gtids)[galera.domain]
+        if site.awaitsAdoption, let known = highest, counter < known.sequence || !plan.standby.position.covers(known) {
             try await node.control.run(deadline: Self.stepTimeout) { session throws(SQLError) in
                 try MarkerTransactionTable.alignSequence(above: known.sequence, session)
             }

@@ -11,8 +11,6 @@ struct SiteAdoptionPlan {
     let inbound: [NativeChannel]
     /// The channels that bring the standby site's writes to the primary site.
     let outbound: [NativeChannel]
-    /// Whether the primary site is known to be the origin of ``inbound``. Otherwise a transaction has to show it.
-    private let isRecognized: Bool
 
     /// The channel that `wolfscale bridge adopt --from` creates.
     static let temporaryChannel: String = "wolfscale_catch_up"
@@ -25,6 +23,14 @@ struct SiteAdoptionPlan {
             throw AgentError(
                 "\(node) does not answer, and may have a native channel. Start it, or remove it from "
                     + "[[galera.endpoint]] and restart its site's agent")
+        }
+        if let node = (primary.unpreparedNodes + standby.unpreparedNodes).first {
+            throw AgentError(
+                "the Galera node \(node) has lost its GTID settings, so positions cannot be compared. Run `wolfscale "
+                    + "bridge prepare` at its site, and copy the option file to all nodes there")
+        }
+        if let reason = SiteSafetyRules.obstacle(toDisconnecting: standby.topology, from: primary.topology) {
+            throw AgentError(reason)
         }
         outbound = primary.topology.channels(from: standby.topology, by: [.direct])
         if let relayed = primary.topology.channels(from: standby.topology, by: [.relayed]).first {
@@ -47,7 +53,20 @@ struct SiteAdoptionPlan {
             named = unknown
         }
         inbound = known + named
-        isRecognized = named.isEmpty
+    }
+
+    /// What the standby site loses with its native channel.
+    var warnings: [String] {
+        guard !inbound.isEmpty else { return [] }
+        let delayed = inbound.filter { $0.delaySeconds > 0 }.map {
+            "The channel on \($0.node) has MASTER_DELAY = \($0.delaySeconds), so the takeover can take that many seconds. "
+                + "The bridge applies without a delay."
+        }
+        return delayed
+            + primary.topology.channels.filter { $0.isRunning && !outbound.contains($0) }.map {
+                "The primary site replicates from \($0.source). The bridge does not ship those writes: this site "
+                    + "then needs a channel of its own from that server."
+            }
     }
 
     private var domain: UInt32 { primary.topology.domain }
@@ -76,9 +95,9 @@ struct SiteAdoptionPlan {
     ///
     /// - Parameter isInLog: Whether the log has everything that the standby site lacks.
     func catchUpChannel(isInLog: Bool) throws(AgentError) -> NativeChannel? {
-        let running = inbound.first(where: \.isRunning)
-        if isInLog, isPositionExact { return isRecognized ? nil : running }
-        if let running { return running }
+        // A running channel always proves its origin and its position.
+        if let running = inbound.first(where: \.isRunning) { return running }
+        if isInLog, isPositionExact { return nil }
         if inbound.count == 1 { return inbound[0] }
         guard inbound.isEmpty else {
             throw AgentError(

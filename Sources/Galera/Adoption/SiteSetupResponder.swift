@@ -17,10 +17,13 @@ struct SiteSetupResponder {
     func objection(to applicant: PeerRequest.JoinRequest) async -> PeerAnswer? {
         let cluster = site.cluster
         guard cluster.isLeader, let summary = applicant.summary, summary.isWritable, summary.isInUse,
-            !site.domains.contains(summary.topology.domain)
+            cluster.membership[id: applicant.id] == nil, applicant.galera?.stateID != site.galeraIdentity?.stateID
         else { return nil }
         do {
-            guard try await cluster.position(through: cluster.committed)[summary.topology.domain] == nil else {
+            guard
+                try await cluster.position(through: cluster.committed).excluding(site.ownDomain)[
+                    summary.topology.domain] == nil
+            else {
                 return nil
             }
             let reason = SiteSafetyRules.obstacle(
@@ -32,7 +35,7 @@ struct SiteSetupResponder {
     func answer(_ request: SiteSetupRequest) async -> PeerAnswer {
         do {
             switch request {
-            case .survey(let withSizes): 
+            case .survey(let withSizes):
                 var summary = try await site.summary(withSizes: withSizes)
                 summary.copyObstacle = await site.privilegeObstacle(to: .send)
                 return .summary(summary)

@@ -35,7 +35,7 @@ final class SiteMonitor: GaleraSiteComponent {
     var site: GaleraSite { capture.site }
 
     func readReports() {
-        otherSites = cluster.otherSites.compactMap { member in
+        otherSites = cluster.otherSites.filter { $0.galera?.awaitsAdoption != true }.compactMap { member in
             let report = cluster.reports[member.number]?.content
             let held = (report?.site?.nodes ?? []).compactMap { GTIDPosition($0.gtid) }
             return held.isEmpty
@@ -148,13 +148,19 @@ final class SiteMonitor: GaleraSiteComponent {
         return NodeLocalWriteDetector.warnings(nodes, clusters: site.domains, otherSite: otherSites.flatMap(\.held))
     }
 
-    /// Warns of native channels between the sites, and of endpoints that now belong to another cluster.
+    /// Warns of native channels between the sites, and of endpoints with another cluster's identity.
     var topologyWarnings: [String] {
         let foreign = site.endpoints.filter { $0.origin == .configured && $0.observation.map(site.isForeign) == true }
         let channels = site.state.isRunning ? site.channelsFromOtherSites : []
-        return foreign.map {
-            "\($0.name) belongs to another Galera cluster, so the agent leaves it alone; remove it from [[galera.endpoint]]"
+        let unprepared = site.managedNodes.filter {
+            $0.verdict == .mismatched && $0.observation?.stateID == site.expected?.stateID
         }
+        return unprepared.map {
+            "\($0.name) has lost its GTID settings; run `wolfscale bridge prepare`, and copy the option file to all nodes"
+        }
+            + foreign.map {
+                "\($0.name) belongs to another Galera cluster, so the agent leaves it alone; remove it from [[galera.endpoint]]"
+            }
             + channels.map {
                 "\($0) connects the sites beside the bridge; `wolfscale bridge adopt` at the standby site removes it"
             }

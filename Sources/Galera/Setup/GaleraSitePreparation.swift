@@ -20,9 +20,6 @@ package struct GaleraSitePreparation {
     package var features: [BridgeFeature] = []
     package var isDryRun: Bool = false
 
-    /// How often the nodes' GTID counters are compared. Under load, commits arrive between the readings.
-    private static let counterReadingsMax: Int = 50
-
     package init(configuration: Configuration, administrator: SQLLogin, say: @escaping (String) -> Void) {
         self.configuration = configuration
         self.administrator = administrator
@@ -49,13 +46,19 @@ package struct GaleraSitePreparation {
             + survey.nodes.flatMap { node in plan.changes(on: node).map { (node, $0) } }
         if !isDryRun, !changes.isEmpty { record(changes, of: plan, after: earlier) }
         for (node, change) in changes { try apply(change.summary, change.statements, on: survey[node]) }
-        if try needsAlignment(plan, survey) { try align(plan, survey) }
+        let alignment = GTIDAlignment(survey: survey)
+        if try alignment.isNeeded(for: plan, isInBridge: configuration.hasLog) {
+            say("\(isDryRun ? "would " : "")align the nodes' GTIDs, by a write to \(MarkerTransactionTable.table)")
+            if !isDryRun { try alignment.align(in: plan.domain) }
+        }
         for note in try plan.notes + survey.sessions.nodes.flatMap(account.notes) { say(note) }
         return RemainingSetup(optionFile: plan.optionFile, restarts: plan.restarts)
     }
 
     /// Reverses the recorded changes, newest first. After a failure, the next call continues where this one stopped.
-    package func undo() throws {
+    ///
+    /// - Parameter confirm: Called with the effect on replicas, if there is one. It throws to cancel.
+    package func undo(confirm: (String) throws -> Void) throws {
         let path = PreparationRecord.path(configuration)
         guard var record = try PreparationRecord.load(configuration) else {
             throw CLIError("there is nothing to undo: `wolfscale bridge prepare` has recorded no changes in \(path)")
@@ -65,11 +68,21 @@ package struct GaleraSitePreparation {
         guard survey.nodes[0].seen.stateID == record.cluster else {
             throw CLIError("\(path) belongs to another Galera cluster (\(record.cluster)); nothing was changed")
         }
+        let replicas = survey.nodes.topology.replicas.map(\.address)
+        if record.changesGTIDs, !replicas.isEmpty, !isDryRun {
+            try confirm(
+                "The replicas \(replicas.joined(separator: ", ")) will receive this cluster's writes in its former GTID "
+                    + "domain. One whose DO_DOMAIN_IDS lacks that domain would silently skip them.")
+        }
         for (index, change) in record.changes.enumerated().reversed() {
             guard let node = survey.sessions.nodes.first(where: { $0.name == change.node }) else { continue }
             try apply("undo \"\(change.summary)\"", change.undo, on: node)
             record.changes.remove(at: index)
             if !isDryRun { try record.save(configuration) }
+        }
+        if record.changesGTIDs, !isDryRun {
+            try GTIDAlignment(survey: survey).closeFormerDomain()
+            say("open sessions keep their gtid_domain_id, so reconnect the applications before a replica changes nodes")
         }
         for node in Set(record.changes.map(\.node)).sorted() {
             say("\(node) is not in the cluster. If it returns, run this command again")
@@ -81,6 +94,12 @@ package struct GaleraSitePreparation {
     private func connect() throws(CLIError) -> GaleraSurvey {
         let survey = GaleraSurvey(from: configuration.galeraAddresses, login: administrator)
         if let (address, error) = survey.sessions.failures.first {
+            // The client's own errors, from 2000 on, mean that no server has refused the login.
+            guard error.errno < 2_000 else {
+                throw CLIError(
+                    "cannot log in at \(address): \(error.message). Start that node, or correct [[galera.endpoint]] or the TLS settings"
+                )
+            }
             throw CLIError(
                 """
                 cannot log in at \(address) as \(administrator.user): \(error.message)
@@ -97,7 +116,8 @@ package struct GaleraSitePreparation {
     }
 
     private func plan(_ nodes: [SurveyedNode], after earlier: PreparationRecord?) throws(CLIError) -> PreparationPlan {
-        var numbering = PreparationPlan.Numbering(number: number, replacesDomain: renumbers)
+        var numbering = PreparationPlan.Numbering(
+            number: number, replacesDomain: renumbers, isInBridge: configuration.hasLog)
         if configuration.hasLog {
             guard !renumbers else {
                 throw CLIError("this site is part of a bridge, so its GTID domain cannot change; leave out --renumber")
@@ -119,7 +139,8 @@ package struct GaleraSitePreparation {
         _ changes: [(SurveyedNode, NodeChange)], of plan: PreparationPlan, after earlier: PreparationRecord?
     ) {
         var record = PreparationRecord(cluster: plan.nodes[0].seen.stateID, domain: plan.domain)
-        if let earlier, earlier.cluster == record.cluster { record.changes = earlier.changes }
+        if let earlier, earlier.cluster == record.cluster { record = earlier }
+        (record.domain, record.changesGTIDs) = (plan.domain, record.changesGTIDs || plan.changesGTIDs)
         let entries = changes.map { PreparationRecord.Entry(node: $0.name, summary: $1.summary, undo: $1.undo) }
         record.changes += entries.filter { !record.changes.contains($0) }
         do { try record.save(configuration) } catch {
@@ -135,38 +156,5 @@ package struct GaleraSitePreparation {
         do { try node.runLocally(statements) } catch {
             throw CLIError("cannot \(summary) on \(node.name): \(error). Fix the cause, and run this command again")
         }
-    }
-
-    // MARK: GTID sequence numbers
-
-    /// Whether the nodes may give one transaction different GTIDs, or have no GTID that stands for their data.
-    private func needsAlignment(_ plan: PreparationPlan, _ survey: GaleraSurvey) throws(SQLError) -> Bool {
-        // A write at a bridge's standby site would be an orphan.
-        let isFenced = plan.nodes.allSatisfy(\.seen.isReadOnly)
-        if isFenced, configuration.hasLog { return false }
-        if plan.changesGTIDs { return true }
-        let isStandby = isFenced && plan.nodes.contains { !$0.seen.slavePosition.isEmpty }
-        if !isStandby, plan.nodes.contains(where: { $0.seen.binlogPosition[plan.domain] == nil }) { return true }
-        let sessions = survey.sessions.nodes.map(\.session)
-        for _ in 0..<Self.counterReadingsMax {
-            // Reading the first node again shows that nothing was committed meanwhile.
-            let round = sessions.count > 1 ? sessions + sessions.prefix(1) : sessions
-            let counters = Set(
-                try round.map { session throws(SQLError) in try MarkerTransactionTable.lastSequence(session) })
-            if counters.count == 1, let counter = counters.first { return counter < lastLogged(plan) }
-        }
-        return true
-    }
-
-    private func lastLogged(_ plan: PreparationPlan) -> UInt64 {
-        plan.nodes.compactMap { $0.seen.binlogState.position[plan.domain]?.sequence }.max() ?? 0
-    }
-
-    private func align(_ plan: PreparationPlan, _ survey: GaleraSurvey) throws {
-        say("\(isDryRun ? "would " : "")align the nodes' GTIDs, by a write to \(MarkerTransactionTable.table)")
-        guard !isDryRun else { return }
-        let counters = try survey.sessions.nodes.map { try MarkerTransactionTable.lastSequence($0.session) }
-        try MarkerTransactionTable.alignSequence(
-            above: counters.reduce(lastLogged(plan), max), survey.sessions.nodes[0].session)
     }
 }

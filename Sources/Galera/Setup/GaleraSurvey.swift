@@ -13,8 +13,12 @@ struct SurveyedNode {
     /// The values of ``RequiredGaleraSetting/variables``.
     var settings: [String: String]
     var seen: GaleraObservation
+    /// The events that are enabled on this node while its `event_scheduler` is off.
+    var dormantEvents: [String] = []
 
     var hasGTIDMode: Bool { settings["wsrep_gtid_mode"] == "ON" }
+    /// The GTID domain in which the node logs the cluster's writes.
+    var loggingDomain: UInt32 { hasGTIDMode ? seen.domain : seen.localDomain }
 }
 
 extension [SurveyedNode] {
@@ -47,9 +51,15 @@ struct GaleraSurvey {
             do throws(SQLError) {
                 let seen = try GaleraProbe.observe(node.session, channel: Self.bridgeChannel)
                 let settings = try DatabaseProbe.variables(node.session, RequiredGaleraSetting.variables)
-                nodes.append(SurveyedNode(name: node.name, settings: settings, seen: seen))
+                let events = seen.runsEvents || !seen.isReady ? [] : try Self.enabledEvents(node.session)
+                nodes.append(SurveyedNode(name: node.name, settings: settings, seen: seen, dormantEvents: events))
             } catch { unreadable.append("cannot check \(node.name): \(error)") }
         }
+    }
+
+    private static func enabledEvents(_ session: SQLSession) throws(SQLError) -> [String] {
+        try session.query("SELECT CONCAT(db, '.', name) FROM mysql.event WHERE status = 'ENABLED' LIMIT 20").rows
+            .compactMap { $0[0] }
     }
 
     func close() { sessions.close() }

@@ -14,6 +14,8 @@ struct PreparationPlan {
         /// The domain that an earlier run chose, or that the bridge has recorded. Nodes lose it if they restart without
         /// the option file.
         var established: UInt32?
+        /// Whether the cluster's agent is a member of a bridge already.
+        var isInBridge: Bool = false
     }
 
     let nodes: [SurveyedNode]
@@ -38,13 +40,24 @@ struct PreparationPlan {
         // Without the GTID mode, each node has numbered a domain for itself. Galera's numbers could go backwards there.
         let working = nodes.first { $0.seen.domain != 0 && ($0.hasGTIDMode || !used.contains($0.seen.domain)) }
         if let kept = working?.seen.domain ?? numbering.established,
-            !numbering.replacesDomain || kept == numbering.number
+            !numbering.replacesDomain || kept == numbering.number, numbering.isInBridge || !isShared(kept, nodes)
         {
             return kept
         }
         var domain = numbering.number ?? 1
         while used.contains(domain) { domain += domainStride }
         return domain
+    }
+
+    /// Whether native replication brings another cluster's writes in this domain. A write of this cluster would be out
+    /// of order there, and would stop replicas with `gtid_strict_mode`.
+    private static func isShared(_ domain: UInt32, _ nodes: [SurveyedNode]) -> Bool {
+        guard nodes.allSatisfy({ $0.seen.channel == nil }) else { return false }
+        let own = nodes.topology.serverIDs
+        return nodes.contains { node in
+            guard let replicated = node.seen.slavePosition[domain] else { return false }
+            return own.isDisjoint(with: [replicated.server, (node.seen.binlogPosition[domain] ?? replicated).server])
+        }
     }
 
     /// Whether the cluster's transactions get other GTIDs from now on.
@@ -82,6 +95,11 @@ struct PreparationPlan {
                 "replicas receive the cluster's writes in the GTID domain \(domain). One that has DO_DOMAIN_IDS must "
                     + "list it beforehand")
         }
+        let readOnly = nodes.filter(\.seen.isReadOnly).map(\.name)
+        if !readOnly.isEmpty, readOnly.count < nodes.count {
+            notes.append(
+                "at the primary site, the agent makes all nodes writable, also \(readOnly.joined(separator: ", "))")
+        }
         let unlogged = nodes.filter { $0.settings["log_bin"] != "ON" }.map(\.name)
         if binlogName == nil, !unlogged.isEmpty {
             notes.append(
@@ -103,6 +121,12 @@ struct PreparationPlan {
             obstacles.append(
                 "wsrep_gtid_domain_id differs between the nodes (\(domains.sorted())); make it the same, or run "
                     + "`wolfscale bridge prepare` with --number and --renumber")
+        }
+        if !numbering.isInBridge, nodes.contains(where: \.seen.runsEvents) {
+            obstacles += nodes.filter { !$0.dormantEvents.isEmpty }.map {
+                "the agent would start events that do not run now, because event_scheduler is off on \($0.name): "
+                    + "\($0.dormantEvents.joined(separator: ", ")). Run ALTER EVENT … DISABLE for each, or turn that scheduler on"
+            }
         }
         return obstacles + nodes.flatMap(GaleraSettingChecks.filters) + (changesGTIDs ? replicationObstacles : [])
     }

@@ -14,6 +14,8 @@ struct PreparationRecord: Codable, Equatable {
     /// The `wsrep_cluster_state_uuid` of the prepared cluster.
     var cluster: String
     var domain: UInt32
+    /// Whether the changes gave the cluster's transactions other GTIDs.
+    var changesGTIDs: Bool = false
     /// The changes, oldest first. Each is recorded before it is made.
     var changes: [Entry] = []
 

@@ -47,6 +47,7 @@ enum SiteSafetyRules {
 
     /// Checks both directions before `target` is replaced by a copy of `source`.
     static func obstacle(toReloading target: SiteTopology, from source: SiteTopology) -> String? {
+        if let reason = obstacle(toDisconnecting: target, from: source) { return reason }
         let known = target.channels(from: source, by: [.direct, .relayed])
         let inbound =
             known.map { "\($0) would apply the primary site's writes twice. To remove it, \($0.removalAdvice)" }
@@ -59,6 +60,20 @@ enum SiteSafetyRules {
             obstacle(toWritingAt: target, protecting: source),
         ].compactMap(\.self)
         return reasons.isEmpty ? nil : reasons.joined(separator: "\n")
+    }
+
+    /// Refuses to remove the channels between two sites while commits at either one wait for them.
+    static func obstacle(toDisconnecting one: SiteTopology, from other: SiteTopology) -> String? {
+        let waiting = [(one, other), (other, one)].flatMap { replica, source -> [String] in
+            var acknowledging = replica
+            acknowledging.nodes.removeAll { !$0.acknowledgesCommits }
+            if acknowledging.channels(from: source, by: [.direct]).isEmpty { return [] }
+            return source.nodes.filter(\.waitsForOneReplica).compactMap(\.addresses.first)
+        }
+        return list(
+            "the native link is semi-synchronous, so commits would hang without it. A bridge is asynchronous, except for "
+                + "sessions that ask for remote durability. If you accept that, correct the option files, and",
+            waiting.map { "on \($0) run: SET GLOBAL rpl_semi_sync_master_enabled = OFF;" })
     }
 
     private static func list(_ heading: String, _ items: [String]) -> String? {

@@ -226,7 +226,7 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
                     "a transaction of another site is not in the log", metadata: ["gtid": "\(transaction.gtid)"])
             } else {
                 logger.warning(
-                    "transactions that only one node of the cluster has (non-InnoDB tables, RSU) are not shipped",
+                    "transactions that only one node of the cluster has (non-InnoDB tables, RSU) are not shipped, nor are those of native channels",
                     metadata: ["gtid": "\(transaction.gtid)"])
             }
         }

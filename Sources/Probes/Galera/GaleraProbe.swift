@@ -8,7 +8,7 @@ public enum GaleraProbe {
     public static let initStatements = ["SET SESSION wsrep_dirty_reads=ON, wsrep_sync_wait=0, lock_wait_timeout=2"]
 
     private static let variables = """
-        SELECT @@server_id AS server_id, \(SQLSession.isReadOnly) AS read_only, \
+        SELECT @@GLOBAL.server_id AS server_id, \(SQLSession.isReadOnly) AS read_only, \
         @@gtid_slave_pos AS gtid_slave_pos, @@gtid_binlog_pos AS gtid_binlog_pos, \
         @@gtid_binlog_state AS gtid_binlog_state, @@wsrep_on AS wsrep_on, @@wsrep_desync AS wsrep_desync, \
         @@wsrep_reject_queries AS wsrep_reject_queries, @@wsrep_gtid_domain_id AS wsrep_gtid_domain_id, \

@@ -18,6 +18,8 @@ public struct NativeChannel: Sendable, Hashable, Codable, CustomStringConvertibl
     public var acceptedDomains: Set<UInt32>
     public var ignoredDomains: Set<UInt32>
     public var ignoredServerIDs: Set<UInt32>
+    /// `MASTER_DELAY`
+    public var delaySeconds: UInt32
 
     /// Parses a row of `SHOW ALL SLAVES STATUS`.
     public init(_ row: [String: String]) {
@@ -32,6 +34,7 @@ public struct NativeChannel: Sendable, Hashable, Codable, CustomStringConvertibl
         acceptedDomains = numbers("Replicate_Do_Domain_Ids")
         ignoredDomains = numbers("Replicate_Ignore_Domain_Ids")
         ignoredServerIDs = numbers("Replicate_Ignore_Server_Ids")
+        delaySeconds = numbers("SQL_Delay").first ?? 0
     }
 
     public var description: String {
@@ -86,6 +89,10 @@ public struct NativeReplication: Sendable, Hashable, Codable {
     public var loggedServerID: UInt32 = 0
     public var channels: [NativeChannel] = []
     public var replicas: [AttachedReplica] = []
+    /// Whether commits wait for a semi-synchronous replica, of which at most one is connected.
+    public var waitsForOneReplica: Bool = false
+    /// Whether the node's channels are semi-synchronous.
+    public var acknowledgesCommits: Bool = false
 
     /// The server ids under which agents read binlogs.
     public static let agentServerIDs: Range<UInt32> = 3_905_000_000..<3_905_001_024
@@ -100,9 +107,17 @@ public struct NativeReplication: Sendable, Hashable, Codable {
             guard let id = row["Server_id"].flatMap({ UInt32($0) }), !agentServerIDs.contains(id) else { return nil }
             return AttachedReplica(serverID: id, address: "\(row["Host"] ?? ""):\(row["Port"] ?? "")")
         }
+        let semiSync = try session.query("SELECT @@rpl_semi_sync_master_enabled, @@rpl_semi_sync_slave_enabled").rows
+            .first
+        var waits = semiSync?[0] == "1"
+        if waits {
+            let clients = try session.query("SHOW GLOBAL STATUS LIKE 'Rpl_semi_sync_master_clients'").rows.first?[1]
+            waits = Int(clients ?? "") ?? 0 <= 1
+        }
         return NativeReplication(
             addresses: aliases, serverID: serverID, loggedServerID: lastWrite?.server ?? serverID,
-            channels: channels.map { NativeChannel($0) }, replicas: replicas.sorted { $0.serverID < $1.serverID })
+            channels: channels.map { NativeChannel($0) }, replicas: replicas.sorted { $0.serverID < $1.serverID },
+            waitsForOneReplica: waits, acknowledgesCommits: semiSync?[1] == "1")
     }
 
     /// The same facts, labelled with the address at which the agent reaches the node.

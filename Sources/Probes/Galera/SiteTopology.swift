@@ -106,6 +106,8 @@ public struct SiteSummary: Sendable, Hashable, Codable {
     public var isWritable: Bool
     /// Whether clients committed while the cluster was surveyed. Only a site that asks to join measures this.
     public var isTakingWrites: Bool = false
+    /// The names of the nodes that do not log in the cluster's GTID domain, as after a restart without the option file.
+    public var unpreparedNodes: [String]
     /// Why the site's agent cannot send a copy; nil if it can.
     public var copyObstacle: String?
 
@@ -114,6 +116,9 @@ public struct SiteSummary: Sendable, Hashable, Codable {
         self.contents = contents
         logged = GTIDState(nodes.flatMap(\.binlogState.gtids))
         replicated = GTIDState(nodes.flatMap(\.slavePosition.gtids))
+        unpreparedNodes = nodes.filter {
+            $0.domain != topology.domain || $0.filters.contains { $0.name == "wsrep_gtid_mode" }
+        }.map(\.nodeName)
         isWritable = nodes.contains { !$0.isReadOnly }
     }
 

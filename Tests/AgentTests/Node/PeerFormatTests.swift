@@ -25,11 +25,11 @@ import Testing
         {"domain": 2, "unsurveyed": ["b3:3306"], "nodes": [{"addresses": ["b1:3306"], "serverID": 21, "loggedServerID": 20,
         "replicas": [{"serverID": 9, "address": "r:3306"}], "channels": [{"node": "b1:3306", "name": "", "source": "a1:3306",
         "sourceServerID": 10, "isRunning": true, "usesGTID": true, "acceptedDomains": [], "ignoredDomains": [2],
-        "ignoredServerIDs": []}]}]}
+        "ignoredServerIDs": [], "delaySeconds": 0}], "waitsForOneReplica": false, "acknowledgesCommits": false}]}
         """
     private static let summary = """
         {"topology": \(topology), "contents": {"databases": ["shop"], "tables": 1, "programs": 0, "bytes": 9},
-        "logged": "2-20-9", "replicated": "1-10-5", "isWritable": true, "isTakingWrites": false}
+        "logged": "2-20-9", "replicated": "1-10-5", "isWritable": true, "isTakingWrites": false, "unpreparedNodes": []}
         """
 
     private static let reports: [String] = [

@@ -1,0 +1,71 @@
+import ClusterCore
+import MariaDBClient
+import Probes
+
+/// Makes a cluster's nodes agree on its GTIDs, so that a reader can move from one node to another. Blocks.
+struct GTIDAlignment {
+    /// The cluster before its settings were changed.
+    let survey: GaleraSurvey
+
+    /// How often the nodes' GTID counters are compared. Under load, commits arrive between the readings.
+    private static let counterReadingsMax: Int = 50
+
+    /// Whether the nodes may give one transaction different GTIDs, or have no GTID that stands for their data.
+    func isNeeded(for plan: PreparationPlan, isInBridge: Bool) throws -> Bool {
+        let nodes = survey.nodes
+        // A write at a bridge's standby site would be an orphan.
+        let isFenced = nodes.allSatisfy(\.seen.isReadOnly)
+        if isFenced, isInBridge { return false }
+        if plan.changesGTIDs { return true }
+        // A standby needs no GTID of its own, and circular replication would carry the write to the primary site.
+        let isStandby =
+            (isFenced || !nodes.topology.replicas.isEmpty) && nodes.contains { !$0.seen.slavePosition.isEmpty }
+        if !isStandby, nodes.contains(where: { $0.seen.binlogPosition[plan.domain] == nil }) { return true }
+        for _ in 0..<Self.counterReadingsMax {
+            // Reading the first node again shows that nothing was committed meanwhile.
+            let counters = Set(try counters(of: nodes.count > 1 ? nodes + nodes.prefix(1) : nodes))
+            if counters.count == 1, let counter = counters.first { return counter < lastLogged(in: plan.domain) }
+        }
+        return true
+    }
+
+    func align(in domain: UInt32) throws {
+        let floor = try counters(of: survey.nodes).reduce(lastLogged(in: domain), max)
+        try MarkerTransactionTable.alignSequence(above: floor, survey.sessions.nodes[0].session)
+        if survey.nodes[0].loggingDomain != domain { try closeFormerDomain() }
+    }
+
+    /// Ends the domain that the cluster has left with the same GTID on all nodes.
+    ///
+    /// Under load, the nodes leave it at different transactions. A replica that later changes nodes would get some of
+    /// them twice, or error 1236. So each node logs one more statement there, which changes nothing.
+    func closeFormerDomain() throws {
+        let nodes = survey.nodes.filter { $0.seen.binlog == .open }
+        guard let domain = nodes.first?.loggingDomain, nodes.allSatisfy({ $0.loggingDomain == domain }) else { return }
+        let states = try nodes.map {
+            try GaleraProbe.observeInSync(survey[$0].session, channel: GaleraSurvey.bridgeChannel)
+        }
+        let ends = Set(states.compactMap { $0.binlogPosition[domain] })
+        // If another server still writes in the domain, a transaction of this cluster would be out of order.
+        let writers = (ends + states.compactMap { $0.slavePosition[domain] }).map(\.server)
+        guard ends.count > 1, nodes.topology.serverIDs.isSuperset(of: writers),
+            let last = GTIDPosition(states.flatMap(\.binlogState.gtids))[domain]
+        else { return }
+        // In a ring, the statement returns to the node with the channel, which skips only its own server id.
+        let server = states.first { !$0.native.channels.isEmpty }?.serverID ?? last.server
+        for node in nodes {
+            try survey[node].runLocally([
+                "SET SESSION sql_log_bin = 1, gtid_domain_id = \(domain), server_id = \(server)",
+                "SET SESSION gtid_seq_no = \(last.sequence + 1)", "DROP TABLE IF EXISTS mysql.wolfscale_end_of_domain",
+            ])
+        }
+    }
+
+    private func counters(of nodes: [SurveyedNode]) throws -> [UInt64] {
+        try nodes.map { try MarkerTransactionTable.lastSequence(survey[$0].session) }
+    }
+
+    private func lastLogged(in domain: UInt32) -> UInt64 {
+        survey.nodes.compactMap { $0.seen.binlogState.position[domain]?.sequence }.max() ?? 0
+    }
+}
