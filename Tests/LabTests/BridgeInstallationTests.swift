@@ -150,8 +150,10 @@ import Testing
         }
     }
 
-    @Test func theFormerGTIDDomainEndsAlikeOnAllNodes() throws {
-        try withProduction(.empty, a: ExistingCluster(.twoClusterGuide, nodes: 2)) { lab in
+    @Test(arguments: [true, false]) func theFormerGTIDDomainEndsAlikeOnAllNodes(hasGTIDMode: Bool) throws {
+        var cluster = ExistingCluster(.twoClusterGuide, nodes: 2)
+        (cluster.hasGTIDMode, cluster.hasServerIDPerNode) = (hasGTIDMode, !hasGTIDMode)
+        try withProduction(.empty, a: cluster) { lab in
             lab.load.stop()
             // Under load, one node logs a few more transactions in the old domain. A local statement does the same.
             try lab.native.source.execute("SET SESSION wsrep_on = OFF", "DROP TABLE IF EXISTS shop.nothing")

@@ -32,33 +32,6 @@ struct GTIDAlignment {
     func align(in domain: UInt32) throws {
         let floor = try counters(of: survey.nodes).reduce(lastLogged(in: domain), max)
         try MarkerTransactionTable.alignSequence(above: floor, survey.sessions.nodes[0].session)
-        if survey.nodes[0].loggingDomain != domain { try closeFormerDomain() }
-    }
-
-    /// Ends the domain that the cluster has left with the same GTID on all nodes.
-    ///
-    /// Under load, the nodes leave it at different transactions. A replica that later changes nodes would get some of
-    /// them twice, or error 1236. So each node logs one more statement there, which changes nothing.
-    func closeFormerDomain() throws {
-        let nodes = survey.nodes.filter { $0.seen.binlog == .open }
-        guard let domain = nodes.first?.loggingDomain, nodes.allSatisfy({ $0.loggingDomain == domain }) else { return }
-        let states = try nodes.map {
-            try GaleraProbe.observeInSync(survey[$0].session, channel: GaleraSurvey.bridgeChannel)
-        }
-        let ends = Set(states.compactMap { $0.binlogPosition[domain] })
-        // If another server still writes in the domain, a transaction of this cluster would be out of order.
-        let writers = (ends + states.compactMap { $0.slavePosition[domain] }).map(\.server)
-        guard ends.count > 1, nodes.topology.serverIDs.isSuperset(of: writers),
-            let last = GTIDPosition(states.flatMap(\.binlogState.gtids))[domain]
-        else { return }
-        // In a ring, the statement returns to the node with the channel, which skips only its own server id.
-        let server = states.first { !$0.native.channels.isEmpty }?.serverID ?? last.server
-        for node in nodes {
-            try survey[node].runLocally([
-                "SET SESSION sql_log_bin = 1, gtid_domain_id = \(domain), server_id = \(server)",
-                "SET SESSION gtid_seq_no = \(last.sequence + 1)", "DROP TABLE IF EXISTS mysql.wolfscale_end_of_domain",
-            ])
-        }
     }
 
     private func counters(of nodes: [SurveyedNode]) throws -> [UInt64] {
@@ -67,5 +40,52 @@ struct GTIDAlignment {
 
     private func lastLogged(in domain: UInt32) -> UInt64 {
         survey.nodes.compactMap { $0.seen.binlogState.position[domain]?.sequence }.max() ?? 0
+    }
+}
+
+/// Ends the GTID domain that a cluster leaves with the same GTID on all nodes. Blocks.
+///
+/// Under load, the nodes leave it at different transactions. A replica that later changes nodes would get some of them
+/// twice, or error 1236. So each node logs one more statement there, which changes nothing.
+struct FormerDomainCloser {
+    private let nodes: [SurveyedNode]
+    private let sessions: [SQLSession]
+    private let serverID: UInt32
+
+    /// Call this before the settings change, because a session can take another server id only without GTID mode.
+    init(_ survey: GaleraSurvey) throws {
+        nodes = survey.nodes.filter { $0.seen.binlog == .open }
+        // In a ring, the statement returns to the node with the channel, which skips only its own server id.
+        serverID = (nodes.first { !$0.seen.native.channels.isEmpty } ?? survey.nodes[0]).seen.serverID
+        sessions = try nodes.map { try SQLSession(survey[$0].login) }
+        for session in sessions { try? takeServerID(session) }
+    }
+
+    /// - Returns: A warning if the nodes still differ.
+    func finish() throws -> String? {
+        defer { for session in sessions { session.close() } }
+        guard let domain = nodes.first?.loggingDomain, nodes.allSatisfy({ $0.loggingDomain == domain }) else {
+            return nil
+        }
+        let states = try sessions.map { try GaleraProbe.observeInSync($0, channel: GaleraSurvey.bridgeChannel) }
+        let ends = Set(states.compactMap { $0.binlogPosition[domain] })
+        guard ends.count > 1, let last = GTIDPosition(states.flatMap(\.binlogState.gtids))[domain] else { return nil }
+        let writers = (ends + states.compactMap { $0.slavePosition[domain] }).map(\.server)
+        // If another server also writes in the domain, a transaction of this cluster would be out of order.
+        guard nodes.topology.serverIDs.isSuperset(of: writers), (try? sessions.forEach(takeServerID)) != nil else {
+            return "the nodes' binlogs end differently in the former GTID domain \(domain). Before a replica moves to "
+                + "another node, set that domain in its gtid_slave_pos to the value in that node's gtid_binlog_pos"
+        }
+        for session in sessions {
+            try session.query("SET SESSION wsrep_on = OFF, gtid_domain_id = \(domain)")
+            try session.query("SET SESSION gtid_seq_no = \(last.sequence + 1)")
+            try session.query("DROP TABLE IF EXISTS mysql.wolfscale_end_of_domain")
+        }
+        return nil
+    }
+
+    private func takeServerID(_ session: SQLSession) throws {
+        guard try session.query("SELECT @@SESSION.server_id").scalar != "\(serverID)" else { return }
+        try session.query("SET SESSION server_id = \(serverID)")
     }
 }

@@ -45,12 +45,14 @@ package struct GaleraSitePreparation {
             try survey.nodes.flatMap { node in try account.changes(on: survey[node]).map { (node, $0) } }
             + survey.nodes.flatMap { node in plan.changes(on: node).map { (node, $0) } }
         if !isDryRun, !changes.isEmpty { record(changes, of: plan, after: earlier) }
+        let closer = isDryRun || survey.nodes[0].loggingDomain == plan.domain ? nil : try FormerDomainCloser(survey)
         for (node, change) in changes { try apply(change.summary, change.statements, on: survey[node]) }
         let alignment = GTIDAlignment(survey: survey)
         if try alignment.isNeeded(for: plan, isInBridge: configuration.hasLog) {
             say("\(isDryRun ? "would " : "")align the nodes' GTIDs, by a write to \(MarkerTransactionTable.table)")
             if !isDryRun { try alignment.align(in: plan.domain) }
         }
+        if let warning = try closer?.finish() { say(warning) }
         for note in try plan.notes + survey.sessions.nodes.flatMap(account.notes) { say(note) }
         return RemainingSetup(optionFile: plan.optionFile, restarts: plan.restarts)
     }
@@ -74,14 +76,16 @@ package struct GaleraSitePreparation {
                 "The replicas \(replicas.joined(separator: ", ")) will receive this cluster's writes in its former GTID "
                     + "domain. One whose DO_DOMAIN_IDS lacks that domain would silently skip them.")
         }
+        let leavesDomain = record.changesGTIDs && !isDryRun && survey.nodes[0].loggingDomain == record.domain
+        let closer = leavesDomain ? try FormerDomainCloser(survey) : nil
         for (index, change) in record.changes.enumerated().reversed() {
             guard let node = survey.sessions.nodes.first(where: { $0.name == change.node }) else { continue }
             try apply("undo \"\(change.summary)\"", change.undo, on: node)
             record.changes.remove(at: index)
             if !isDryRun { try record.save(configuration) }
         }
-        if record.changesGTIDs, !isDryRun {
-            try GTIDAlignment(survey: survey).closeFormerDomain()
+        if let closer {
+            if let warning = try closer.finish() { say(warning) }
             say("open sessions keep their gtid_domain_id, so reconnect the applications before a replica changes nodes")
         }
         for node in Set(record.changes.map(\.node)).sorted() {
