@@ -57,6 +57,13 @@ import Testing
         #expect(PreparationPlan([standby], .init(number: 2, isInBridge: true)).domain == 7)
     }
 
+    @Test func aRingWithAStoppedChannelAvoidsTheDefaultNumber() {
+        var standby = node(1, Self.defaults, position: "0-10-99")
+        standby.seen.slavePosition = standby.seen.binlogPosition
+        standby.seen.native.replicas = [AttachedReplica(serverID: 10, address: "a:3306")]
+        #expect([nil, 2].map { PreparationPlan([standby], .init(number: $0)).domain } == [101, 2])
+    }
+
     @Test func noDormantEventIsStarted() {
         var nodes = [node(1), node(2)]
         nodes[0].dormantEvents = ["shop.purge"]

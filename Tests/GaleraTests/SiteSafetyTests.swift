@@ -147,6 +147,13 @@ private func site(
         #expect("\(error)".contains("on a:3306 run: SET GLOBAL rpl_semi_sync_master_enabled = OFF"))
     }
 
+    @Test func anEmptySiteWithThePrimarysDomainIsNotUpToDate() throws {
+        var standby = site(2, logged: "1-10-90")
+        standby.contents = SiteContents()
+        #expect(standby.isInUse)
+        #expect(try !plan(standby).isPositionExact)
+    }
+
     @Test func eachRefusalNamesTheWayOn() {
         #expect(refusal(site(2, channels: [stopped, stopped])).contains("Start the one that ran last"))
         #expect(refusal(site(2, replicated: "0-10-40")).contains("--from"))

@@ -239,6 +239,20 @@ extension LabTests {
                 // This write would be skipped if the new cluster reused a GTID of the old one.
                 try lab.switchOver(to: lab.agentB, at: lab.agentA)
                 try insert(3, at: lab.b, for: lab.a)
+
+                // A retry must not let a standby follow that has lost its own earlier writes.
+                lab.agentA.endAgent()
+                for statement in [
+                    "STOP ALL SLAVES", "SET GLOBAL wsrep_on = OFF", "RESET MASTER", "SET GLOBAL gtid_slave_pos = ''",
+                ] {
+                    try lab.a.nodes[0].administrator().query(statement)
+                }
+                try lab.a.startAnew()
+                try lab.agentA.start(.again, environment: environment)
+                try Lab.eventually("the retry is refused", every: .milliseconds(300)) {
+                    try Lab.run(Lab.agent, ["bridge", "retry", "--config", lab.agentA.configuration], expecting: 1)
+                        .output.contains("lacks what this site once wrote")
+                }
             }
         }
 

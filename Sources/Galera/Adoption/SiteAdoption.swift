@@ -62,6 +62,8 @@ final class SiteAdoption: UsesBridgeActionExecutor {
                     "the bridge does not feed this site yet, because of \(channel). To take over without a copy, run "
                         + "`wolfscale bridge adopt` at this site")
             }
+            // An empty site is loaded instead.
+            guard !plan.standby.contents.isEmpty else { return startCheck.postpone(by: Self.checkInterval) }
             if !isRunning, obstacle == nil { start(SiteAdoptionRequest(), isAutomatic: true) }
         }
     }
@@ -140,9 +142,10 @@ final class SiteAdoption: UsesBridgeActionExecutor {
         if site.awaitsAdoption { try await fence() }
         // The way back is closed first, so that nothing which this site applies from now on can return.
         try await retireOutbound(plan)
-        if site.state.isRunning {
+        // The bridge has the position already. A stopped applier is retried only by `wolfscale bridge retry`.
+        if site.state.isRunning || site.state.serving == .faulted || site.memory.partialTransaction != nil {
             for channel in plan.inbound { try await retire(channel) }
-            return job.step = "this site follows the other one"
+            return try await awaitFollowing()
         }
         let catchUp = NativeCatchUp(site: site, plan: plan) { [job] in job.step = $0 }
         if let source = request.source {
@@ -242,7 +245,9 @@ final class SiteAdoption: UsesBridgeActionExecutor {
         job.step = "starting the bridge's channel"
         // A site whose export is empty rejoins automatically.
         var hasOrphans: Bool { site.state.serving == .diverged && bridge.exporter.latest?.count ?? 0 > 0 }
-        try await clock.wait(upTo: Self.stepTimeout) { site.state.isRunning || hasOrphans }
+        try await clock.wait(upTo: Self.stepTimeout) {
+            site.state.isRunning || site.state.serving == .faulted || hasOrphans
+        }
         if site.state.isRunning { return job.step = "this site follows the other one" }
         throw AgentError(
             hasOrphans

@@ -82,7 +82,8 @@ struct SiteAdoptionPlan {
 
     /// Whether the standby site's GTID position says exactly how much of the primary site's history it has.
     var isPositionExact: Bool {
-        received?.sequence == standby.position[domain]?.sequence && received.map(primary.position.covers) ?? true
+        if standby.contents.isEmpty, !primary.contents.isEmpty, standby.replicated.isEmpty { return false }
+        return received?.sequence == standby.position[domain]?.sequence && received.map(primary.position.covers) ?? true
     }
 
     /// Whether the standby site shows signs of having replicated from the primary site, in any GTID domain.

@@ -94,8 +94,11 @@ struct GaleraSurvey {
         var summary = SiteSummary(
             nodes.topology, contents: try SiteContents.read(session, withSizes: false), nodes: nodes.map(\.seen))
         guard watchingForWrites, summary.isWritable, !summary.contents.isEmpty else { return summary }
+        // A native channel may deliver transactions in the same domain, but under another server id.
         func lastWrite() throws(SQLError) -> GTID? {
-            try GaleraProbe.observeInSync(session, channel: Self.bridgeChannel).binlogPosition[node.seen.domain]
+            try GaleraProbe.observeInSync(session, channel: Self.bridgeChannel).binlogState.gtids.first {
+                $0.domain == node.seen.domain && $0.server == node.seen.native.loggedServerID
+            }
         }
         let before = try lastWrite()
         Thread.sleep(forTimeInterval: Self.writeWindowSeconds)

@@ -45,8 +45,16 @@ struct PreparationPlan {
             return kept
         }
         var domain = numbering.number ?? 1
-        while used.contains(domain) { domain += domainStride }
+        while used.contains(domain) || domain == 1 && mayFeedUnseenSource(nodes) { domain += domainStride }
         return domain
+    }
+
+    /// Whether the cluster may be in a ring whose channel into it has stopped. Its former source may have taken the
+    /// default number since, and would still receive this cluster's writes.
+    private static func mayFeedUnseenSource(_ nodes: [SurveyedNode]) -> Bool {
+        let site = nodes.topology
+        return !site.replicas.isEmpty && !site.channels.contains(where: \.isRunning)
+            && !site.serverIDs.isSuperset(of: nodes.flatMap(\.seen.slavePosition.gtids).map(\.server))
     }
 
     /// Whether native replication brings another cluster's writes in this domain. A write of this cluster would be out
@@ -88,7 +96,8 @@ struct PreparationPlan {
                 !numbering.replacesDomain && (nodes[0].seen.domain == domain || numbering.established == domain)
                     ? "--number \(number) is not used, because the cluster keeps its GTID domain \(domain). If the other "
                         + "site has the same one, add --renumber"
-                    : "the GTID domain \(number) is already in use on these nodes, so the cluster gets \(domain)")
+                    : "the GTID domain \(number) may be in use here, or at a server that this cluster has replicated from, "
+                        + "so the cluster gets \(domain)")
         }
         if changesGTIDs, !nodes.topology.replicas.isEmpty {
             notes.append(

@@ -124,6 +124,9 @@ public struct SiteSummary: Sendable, Hashable, Codable {
 
     /// Everything that some node has logged or applied.
     public var position: GTIDPosition { GTIDPosition(logged.gtids + replicated.gtids) }
-    /// Whether the cluster has data or channels, so that it must be adopted or reloaded before it follows a bridge.
-    public var isInUse: Bool { !contents.isEmpty || !topology.channels.isEmpty }
+    /// Whether the cluster has data, channels or transactions outside its own domain, which could pass for the primary
+    /// site's. It must then be adopted or reloaded before it follows a bridge.
+    public var isInUse: Bool {
+        !contents.isEmpty || !topology.channels.isEmpty || position.gtids.contains { $0.domain != topology.domain }
+    }
 }
