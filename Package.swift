@@ -363,7 +363,7 @@ let package = Package(
                 "Platform", "Probes", "Replication", "Verification", "WANLink",
             ], swiftSettings: strict),
         .testTarget(
-            name: "LabTests", dependencies: ["ClusterCore", "LabSupport", "MariaDBClient"],
+            name: "LabTests", dependencies: ["ClusterCore", "LabSupport", "MariaDBClient", "Probes"],
             exclude: ["Clients", "Corpus/statements.sql"], swiftSettings: strict),
         .target(
             name: "LabSupport", dependencies: ["CCurl", "CLinux", "ClusterCore", "MariaDBClient", nioCore, nioPosix],

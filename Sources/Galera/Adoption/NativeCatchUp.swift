@@ -39,7 +39,7 @@ struct NativeCatchUp {
         try await node.control.run(deadline: .seconds(30)) {
             [own = plan.standby.topology.domain] session throws(SQLError) in
             try session.query("SET GLOBAL gtid_slave_pos = '\(start)'")
-            try session.query(
+            try session.queryChannels(
                 """
                 CHANGE MASTER \(name) TO MASTER_HOST='\(try session.escape(source.host))', MASTER_PORT=\(source.port), \
                 MASTER_USER='\(try session.escape(source.user))', MASTER_PASSWORD='\(try session.escape(source.password))', \
@@ -49,7 +49,7 @@ struct NativeCatchUp {
         }
         do { try await awaitMarker(name, at: node) } catch {
             try await node.control.query("STOP SLAVE \(name)", deadline: .seconds(60))
-            try await node.control.query("RESET SLAVE \(name) ALL")
+            try await node.control.queryChannels("RESET SLAVE \(name) ALL")
             throw AgentError(
                 "cannot catch up from \(source.host):\(source.port): \(error). Correct --from; if the binlogs are "
                     + "purged, run `wolfscale bridge reload`")

@@ -158,7 +158,7 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
             let withTLS =
                 "MASTER_SSL=1, MASTER_SSL_CA='\(try session.escape(settings.tlsCA ?? ""))', "
                 + "MASTER_SSL_VERIFY_SERVER_CERT=\(settings.tls == .verify ? 1 : 0)"
-            try session.query(
+            try session.queryChannels(
                 """
                 CHANGE MASTER '\(name)' TO MASTER_HOST='\(try session.escape(relayAddress.host))', \
                 MASTER_PORT=\(relayAddress.port), MASTER_USER='\(login.user)', MASTER_PASSWORD='\(login.password)', \

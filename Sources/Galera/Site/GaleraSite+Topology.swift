@@ -114,7 +114,7 @@ extension GaleraSite {
         let text = "removing \(channel): " + details.map { "\($0)=\(row[$0] ?? "")" }.joined(separator: ", ")
         logger.notice("\(text)")
         history.record("site.adoption", text)
-        try await runner.query("RESET SLAVE \(channel.quotedName) ALL")
+        try await runner.queryChannels("RESET SLAVE \(channel.quotedName) ALL")
         rememberReplication(of: endpoint, try await endpoint.observe(inSync: false))
     }
 }

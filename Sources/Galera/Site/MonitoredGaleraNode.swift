@@ -126,11 +126,12 @@ final class MonitoredGaleraNode {
             // Stopping a stopped channel causes only a warning, ER_SLAVE_NOT_RUNNING.
             let noSuchChannel: UInt32 = 1617
             try session.attempt("STOP SLAVE '\(name)'", tolerating: noSuchChannel)
-            let hasFailed = try DatabaseProbe.replicaChannels(session).contains {
-                $0.name == name && $0.sqlFailure != nil
-            }
+            let channels = try session.queryChannels("SHOW ALL SLAVES STATUS").dictionaries.map { ReplicaStatusRow($0) }
+            let hasFailed = channels.contains { $0.name == name && $0.sqlFailure != nil }
             let seen = hasFailed ? try GaleraProbe.observe(session, channel: name) : nil
-            try session.attempt("RESET SLAVE '\(name)' ALL", tolerating: noSuchChannel)
+            do throws(SQLError) { try session.queryChannels("RESET SLAVE '\(name)' ALL") } catch {
+                guard error.errno == noSuchChannel else { throw error }
+            }
             return seen
         }
     }

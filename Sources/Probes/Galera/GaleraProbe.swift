@@ -28,7 +28,7 @@ public enum GaleraProbe {
         guard variables.flag("wsrep_on") else {
             throw SQLError(kind: .client, message: "this server is not a Galera node (wsrep_on is OFF)")
         }
-        var channels = try session.query("SHOW ALL SLAVES STATUS").dictionaries
+        var channels = try session.queryChannels("SHOW ALL SLAVES STATUS").dictionaries
         let channel = channels.firstIndex { $0["Connection_name"] == channel }.map { channels.remove(at: $0) }
         return GaleraObservation(
             isPrimaryComponent: status.text("wsrep_cluster_status") == "Primary",
