@@ -17,7 +17,7 @@ struct BridgeAdoptCommand: AsyncParsableCommand {
     @Option(help: "The name of the channel from the primary site, if the agent cannot tell.") var channel: String?
     @Option(
         help: ArgumentHelp(
-            "If the channel is gone: the server that it replicated from, and a replication account there.",
+            "Catch up from this server, with this replication account. Use it if the native channel was removed.",
             valueName: "user@host[:port]"))
     var from: String?
     @Option(help: "A file with the password for --from; asked for if not given.") var passwordFile: String?
@@ -81,7 +81,9 @@ struct BridgeAdoptCommand: AsyncParsableCommand {
         let goal = try await api.status().log.committed
         while case let status = try await api.status(), status.log.applied < goal {
             guard ["replica", "recovering"].contains(status.database.state) else {
-                throw CLIError("this site is \(status.database.state); see `wolfscale status`")
+                throw CLIError(
+                    "the sites were not compared, because this site is \(status.database.state). Fix what "
+                        + "`wolfscale status` reports, then run `wolfscale verify`")
             }
             progress.show("applying the backlog")
             try await Task.sleep(for: .milliseconds(500))

@@ -33,7 +33,7 @@ struct BridgeCheckCommand: ParsableCommand {
 
     func run() throws {
         guard let address = PeerAddressArgument.mariaDB(node) else {
-            throw ValidationError("\(node) is no address; give HOST or HOST:PORT")
+            throw ValidationError("\(node) is not a valid address; give HOST or HOST:PORT")
         }
         var settings = Configuration()
         settings.proxy.databaseTLS = tlsCA != nil ? .verify : tls ? .required : .off

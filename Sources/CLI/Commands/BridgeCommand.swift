@@ -60,7 +60,8 @@ struct BridgeCommand: AsyncParsableCommand {
         @OptionGroup var options: ConfigFileOption
         @Option(
             help: ArgumentHelp(
-                "This agent's name. Needed to replace data by an empty primary site's.", valueName: "node.id"))
+                "Erase this site's data although the primary site is empty. Give this agent's node.id.",
+                valueName: "node.id"))
         var replace: String?
         @Flag(help: "Only check whether the reload is possible, and show what it would replace.") var dryRun = false
         @Flag(help: "Do not wait until the copy is complete.") var noWait = false

@@ -49,7 +49,7 @@ struct BridgePrepareCommand: ParsableCommand {
         try Self.validate(number: number)
         if renumber, number == nil { throw ValidationError("--renumber needs --number") }
         if undo, number != nil || output != nil || !accountHost.isEmpty || !feature.isEmpty {
-            throw ValidationError("--undo takes no --number, --account-host, --feature or --output")
+            throw ValidationError("--undo cannot be combined with --number, --account-host, --feature or --output")
         }
     }
 

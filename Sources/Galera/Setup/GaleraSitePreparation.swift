@@ -133,7 +133,8 @@ package struct GaleraSitePreparation {
         let plan = PreparationPlan(nodes, numbering)
         guard plan.obstacles.isEmpty else {
             throw CLIError(
-                (plan.obstacles + ["Nothing was changed. Then run this command again"]).joined(separator: "\n"))
+                (plan.obstacles + ["No node was changed. Fix the above, and run this command again"]).joined(
+                    separator: "\n"))
         }
         return plan
     }
