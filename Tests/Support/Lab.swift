@@ -9,6 +9,11 @@ public struct LabError: Error, CustomStringConvertible {
 
 /// Where things are on this machine.
 public enum Lab {
+    /// The root folder of the source tree.
+    public static let repository: String =
+        URL(filePath: #filePath).deletingLastPathComponent().deletingLastPathComponent().deletingLastPathComponent()
+        .path
+
     /// The agent's executable: `WOLFSCALE_BINARY`, or beside the program that runs now.
     public static var agent: String {
         if let path = ProcessInfo.processInfo.environment["WOLFSCALE_BINARY"] { return path }
@@ -28,8 +33,7 @@ public enum Lab {
 
     /// A `PATH` in which `mariadb-install-db` copies a prepared data directory.
     public static let pathWithTemplates =
-        URL(fileURLWithPath: #filePath).deletingLastPathComponent().path + "/bin:"
-        + (ProcessInfo.processInfo.environment["PATH"] ?? "/usr/sbin:/usr/bin")
+        repository + "/Tests/Support/bin:" + (ProcessInfo.processInfo.environment["PATH"] ?? "/usr/sbin:/usr/bin")
 
     /// Creates a private folder. Its name is short, because the path of a socket is limited to 107 bytes.
     public static func makeFolder(_ name: String) throws -> String {

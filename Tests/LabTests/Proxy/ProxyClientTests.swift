@@ -51,7 +51,7 @@ extension LabTests {
                 "PORT": "\(follower.proxyPort)", "DB_USER": LabNode.user, "DB_PASSWORD": LabNode.password,
                 "DB_NAME": LabNode.schema,
             ]
-            let path = URL(fileURLWithPath: #filePath).deletingLastPathComponent().path + "/Clients/" + script
+            let path = Lab.repository + "/Tests/LabTests/Clients/" + script
             let result = try Lab.run(Lab.python, [path], environment: environment, expecting: nil)
             #expect(result.status == 0 && result.output.hasSuffix("fine"), "\(script): \(result.output.suffix(2_000))")
         }

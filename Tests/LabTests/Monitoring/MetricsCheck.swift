@@ -6,8 +6,7 @@ import Testing
 enum MetricsCheck {
     /// The names in the table.
     static func documented() throws -> Set<String> {
-        let file = URL(fileURLWithPath: #filePath).deletingLastPathComponent().appendingPathComponent(
-            "../../docs/reference/metrics.md")
+        let file = URL(filePath: Lab.repository + "/docs/reference/metrics.md")
         let lines = try String(contentsOf: file, encoding: .utf8).split(separator: "\n")
         return Set(
             lines.filter { $0.hasPrefix("| `") }.compactMap { $0.split(separator: "`").dropFirst().first }

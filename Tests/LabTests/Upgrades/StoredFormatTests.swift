@@ -7,7 +7,7 @@ import Testing
 extension LabTests {
     /// Data that earlier versions stored opens whole. `Tests/Fixtures/README.md` says how to add a version.
     @Suite(.needs(.recordedServer)) struct StoredFormatTests {
-        private static let fixtures = URL(filePath: #filePath).deletingLastPathComponent().path + "/../Fixtures"
+        private static let fixtures = Lab.repository + "/Tests/Fixtures"
         private static let formats = ["8163b80", "091b4ec", "653148e", "152e3e66"]
         /// The first format is older than backups.
         private static let formatsWithBackups = Array(formats.dropFirst())

@@ -86,9 +86,8 @@ extension LabTests {
         @Test func aProxyRunsWithANodesFileAndWithTheInstallersFile() throws {
             try LabTests.withCluster("proxies", nodes: 1, settings: LabCluster.patientProxied) { cluster in
                 let (node, port) = (cluster.nodes[0], try FreePort.take())
-                let setup =
-                    URL(filePath: #filePath).deletingLastPathComponent().path + "/../../packaging/wolfscale-setup"
-                let installer = URL(filePath: setup).deletingLastPathComponent().path + "/../scripts/install_service.sh"
+                let setup = Lab.repository + "/packaging/wolfscale-setup"
+                let installer = Lab.repository + "/scripts/install_service.sh"
                 #expect(try Lab.run(installer, ["proxy", "--help"]).output.contains("--members"))
                 try node.administrator().query(
                     "GRANT SELECT ON mysql.global_priv TO router IDENTIFIED BY '\(LabNode.token)'")

@@ -95,7 +95,7 @@ import Testing
     }
 
     private static func blocks(of language: String, under heading: String) throws -> [String] {
-        let path: String = URL(filePath: #filePath).deletingLastPathComponent().path + "/../../docs/bridge/migrate.md"
+        let path: String = Lab.repository + "/docs/bridge/migrate.md"
         let sections: [String] = try String(contentsOfFile: path, encoding: .utf8).components(separatedBy: "\n## ")
         let section: String = try #require(sections.first { $0.hasPrefix(heading + "\n") })
         return section.components(separatedBy: "```\(language)\n").dropFirst().map {

@@ -16,8 +16,7 @@ final class FeatureColumn {
     /// - Parameter node: The member that gets a request unless another one is named.
     init(_ topology: String, at node: LabNode) throws {
         self.node = node
-        let file = URL(fileURLWithPath: #filePath).deletingLastPathComponent().appendingPathComponent(
-            "../../docs/reference/features.md")
+        let file = URL(filePath: Lab.repository + "/docs/reference/features.md")
         let rows = try String(contentsOf: file, encoding: .utf8).split(separator: "\n").filter { $0.hasPrefix("| ") }
             .map { $0.split(separator: "|").map { $0.trimmingCharacters(in: .whitespaces) } }
         let header = try #require(rows.first { $0[0] == "feature" })

@@ -5,8 +5,7 @@ import Testing
 extension LabTests {
     /// The web console as a person sees it.
     @Suite struct ConsolePageTests {
-        private static let program = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
-            .appendingPathComponent("Clients/console_page.py").path
+        private static let program: String = Lab.repository + "/Tests/LabTests/Clients/console_page.py"
 
         @Test(.needs(.program("chromium"))) func thePageShowsAFailoverAndMovesTheLeader() throws {
             try LabTests.withCluster("console") { cluster in

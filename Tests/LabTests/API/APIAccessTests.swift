@@ -101,7 +101,7 @@ extension LabTests {
                     .filter { line in owners.contains { line.contains($0) } }
                     .compactMap { $0.firstMatch(of: /:(\d+)\s/).flatMap { Int($0.1) } }
                 let relay = Set(ports).subtracting([node.peerPort, node.apiPort, node.proxyPort, node.databasePort])
-                let manual = try LabTests.corpus("../../../docs/run/security.md")
+                let manual = try String(contentsOfFile: Lab.repository + "/docs/run/security.md", encoding: .utf8)
                 let table = try #require(manual.split(separator: "\n\n").first { $0.hasPrefix("| port | setting") })
                 #expect(Set(ports).count == table.matches(of: /\n\| (\d|any free)/).count, "\(ports)")
                 #expect(relay.count == 1, "\(ports)")

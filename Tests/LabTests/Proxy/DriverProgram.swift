@@ -14,7 +14,7 @@ struct DriverProgram {
     /// Whether its driver comes from conda-forge, which not every machine can use.
     var isOptional: Bool { name == "connector_c.c newer" }
 
-    private static let folder = URL(fileURLWithPath: #filePath).deletingLastPathComponent().path + "/Clients/drivers/"
+    private static let folder = Lab.repository + "/Tests/LabTests/Clients/drivers/"
 
     static func all() throws -> [DriverProgram] {
         try FileManager.default.contentsOfDirectory(atPath: folder).sorted().flatMap { file -> [DriverProgram] in

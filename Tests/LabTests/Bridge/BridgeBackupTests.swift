@@ -176,7 +176,7 @@ import Testing
     }
 
     private static func manualCommands(under heading: String) throws -> [String] {
-        let manual = URL(fileURLWithPath: #filePath).deletingLastPathComponent().path + "/../../docs/run/backup.md"
+        let manual = Lab.repository + "/docs/run/backup.md"
         let lines = try String(contentsOfFile: manual, encoding: .utf8).components(separatedBy: "\n")
         return lines.drop { $0 != heading }.dropFirst().prefix { !$0.hasPrefix("#") }.filter { $0.hasPrefix("sudo ") }
     }

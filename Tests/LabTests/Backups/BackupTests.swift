@@ -160,7 +160,7 @@ extension LabTests {
             defer { try? FileManager.default.removeItem(atPath: folder) }
             try FileManager.default.createDirectory(atPath: folder + "/objects", withIntermediateDirectories: true)
             let port = try FreePort.take()
-            let clients = URL(fileURLWithPath: #filePath).deletingLastPathComponent().path + "/Clients"
+            let clients = Lab.repository + "/Tests/LabTests/Clients"
             let python = Lab.python
             let server = try Child([python, clients + "/s3server.py", "\(port)", folder + "/objects"])
             defer { server.end() }

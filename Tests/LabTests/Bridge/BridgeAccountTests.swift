@@ -166,8 +166,8 @@ extension GaleraCluster {
 
     /// Leaves the agent the privileges that the manual lists for `bridge`. It has those at all times.
     fileprivate func limitAgent() throws {
-        let page = URL(fileURLWithPath: #filePath).appendingPathComponent("../../../docs/bridge/accounts.md")
-        let text = try String(contentsOf: page.standardized, encoding: .utf8)
+        let page = URL(filePath: Lab.repository + "/docs/bridge/accounts.md")
+        let text = try String(contentsOf: page, encoding: .utf8)
         let row = try #require(text.firstMatch(of: #/\| `bridge` \|.*\| `(.*)`; `(.*)` on `(.*)`/#))
         try runLocally(
             """
