@@ -12,7 +12,7 @@ import WANLink
 /// Issues certificates to joining nodes and renews those of members. Works only on the host that has the CA's key.
 package struct CertificateIssuer: Sendable {
     let files: TLSFiles
-    let threads: NIOThreadPool
+    let threads: any BlockingWorkPool
     let clock: any NodeClock
     let logger: Logger
 

@@ -114,7 +114,7 @@ package final class NodeCertificateManager: NodeComponent {
 struct CertificateRenewer: Sendable {
     let configuration: Configuration
     let members: PeerRequestClient
-    let threads: NIOThreadPool
+    let threads: any BlockingWorkPool
     let clock: any NodeClock
 
     /// Whether the certificate is in the last third of its lifetime, which leaves months to retry a renewal.

@@ -9,7 +9,15 @@ package actor NodeLoop {
     static let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
     package static let eventLoop: any EventLoop = group.next()
 
-    package nonisolated var unownedExecutor: UnownedSerialExecutor { Self.eventLoop.executor.asUnownedSerialExecutor() }
+    /// Takes the loop's place while a simulation runs on its thread. Only that thread may access it.
+    package nonisolated(unsafe) static var simulation: (any SimulationExecutor)?
+
+    /// The simulation that the caller is part of; always nil in production.
+    package static var currentSimulation: (any SimulationExecutor)? { eventLoop.inEventLoop ? simulation : nil }
+
+    package nonisolated var unownedExecutor: UnownedSerialExecutor {
+        Self.currentSimulation?.asUnownedSerialExecutor() ?? Self.eventLoop.executor.asUnownedSerialExecutor()
+    }
 
     /// Runs `body` synchronously, for NIO callbacks that already run on the node's event loop.
     ///
@@ -28,6 +36,12 @@ package actor NodeLoop {
 
     /// Schedules `body` on the node's event loop without waiting for it.
     package nonisolated static func enqueue(_ body: @escaping @NodeLoop @Sendable () -> Void) {
+        if let currentSimulation { return currentSimulation.enqueue(body) }
         eventLoop.execute { assumeIsolated(body) }
     }
+}
+
+/// Runs the work of the ``NodeLoop`` in an order that a seed can replay.
+package protocol SimulationExecutor: SerialExecutor {
+    func enqueue(_ body: @escaping @NodeLoop @Sendable () -> Void)
 }

@@ -150,7 +150,7 @@ package final class TestNode: NodeComponent, PeerMessengerDelegate {
         environment = NodeEnvironment(
             configuration: configuration, identity: identity, replica: replica,
             store: try NodeStateStore(path: ":memory:"),
-            transport: links, clock: cluster.clock, threads: .singleton, logger: logger)
+            transport: links, clock: cluster.clock, threads: NIOThreadPool.singleton, logger: logger)
         consensus = Consensus(environment, writesInline: true) { preconditionFailure($0) }
         leadership = LeadershipCoordinator(consensus)
         primarySite = PrimarySiteMigration(leadership)

@@ -114,7 +114,7 @@ import Testing
         let options = MariaDBOptionFileBuilder(configuration, number: NodeNumber(1), user: nil)
         return ManagedMariaDB(
             options: options, account: AgentAccount(password: ""), application: "shop", logger: Logger(label: "test"),
-            threads: .singleton, clock: SystemClock())
+            threads: NIOThreadPool.singleton, clock: SystemClock())
     }
 
     @Test(arguments: [

@@ -77,7 +77,7 @@ import Testing
         let folder = NSTemporaryDirectory() + "/binlog-\(UUID())"
         try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
         defer { try? FileManager.default.removeItem(atPath: folder) }
-        let binlog = BinlogDirectory(directory: folder, threads: .singleton, logger: Logger(label: "test"))
+        let binlog = BinlogDirectory(directory: folder, threads: NIOThreadPool.singleton, logger: Logger(label: "test"))
         let (first, second) = (folder + "/binlog.000001", folder + "/binlog.000002")
         try Self.write([1, 2], begun: 100, to: first)
         let place = try #require(await binlog.end())

@@ -12,10 +12,11 @@ import Testing
 /// Serving a large transaction that comes in fragments.
 @Suite struct RelayFeedTests {
     /// Takes everything.
-    private final class Session: RelayReplicaConnection, @unchecked Sendable {  // used on the node's loop only
+    private nonisolated final class Session: RelayReplicaConnection, @unchecked Sendable {  // used on the node's loop only
         var received: [String] = []
         var isWritable: Bool { true }
         func send(events: ByteBuffer) { received.append(String(buffer: events)) }
+        func close(error code: UInt16, sqlState: String, message: String) { Issue.record("closed: \(message)") }
         /// Delays the loop after each turn, as a busy host does.
         func flush() { NodeLoop.eventLoop.execute { usleep(2_000) } }
     }

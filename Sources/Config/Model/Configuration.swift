@@ -140,9 +140,15 @@ package struct Configuration: Sendable, Equatable {
 
     package struct GaleraEndpoint: Sendable, Equatable {
         package var host: String
-        package var port = 3306
+        package var port: Int
         /// The healthy endpoint with the highest weight is used.
-        package var weight = 100
+        package var weight: Int
+
+        package init(host: String, port: Int = 3306, weight: Int = 100) {
+            self.host = host
+            self.port = port
+            self.weight = weight
+        }
     }
 
     package struct API: Sendable, Equatable {

@@ -1,9 +1,11 @@
 import APIModel
 import ClusterCore
 import MariaDBClient
+import MariaDBWire
 import Platform
 import Probes
 import Replication
+import WANLink
 
 /// Lets a native channel bring a standby site into the range of the bridge's log.
 ///
@@ -19,12 +21,13 @@ struct NativeCatchUp {
     private static let pollInterval: Duration = .milliseconds(200)
     /// How long a channel may be disconnected, or idle without having delivered the marker.
     private static let idleMax: Duration = .seconds(20)
+    private static let stopDeadline: Duration = .seconds(60)
 
     /// Uses an existing channel. One that was stopped is stopped again if it fails.
     func run(_ channel: NativeChannel) async throws {
         let node = try site.node(with: channel)
-        do { try await awaitMarker(channel.quotedName, at: node) } catch {
-            if !channel.isRunning { try await node.control.query("STOP SLAVE \(channel.quotedName)") }
+        do { try await awaitMarker(channel.name, at: node) } catch {
+            if !channel.isRunning { try await node.connection.stopChannel(channel.name, deadline: Self.stopDeadline) }
             throw AgentError(
                 "\(channel) does not deliver the primary site's writes: \(error). Fix or stop it, and run `wolfscale bridge "
                     + "adopt` again, or name another source with --from. If its binlogs are purged, run `wolfscale "
@@ -35,21 +38,17 @@ struct NativeCatchUp {
     /// Uses a temporary channel, on the node that has replicated furthest.
     func run(from source: SiteAdoptionRequest.Source) async throws {
         let (node, start) = try await startingPoint()
-        let name = "'\(SiteAdoptionPlan.temporaryChannel)'"
-        try await node.control.run(deadline: .seconds(30)) {
-            [own = plan.standby.topology.domain] session throws(SQLError) in
-            try session.query("SET GLOBAL gtid_slave_pos = '\(start)'")
-            try session.queryChannels(
-                """
-                CHANGE MASTER \(name) TO MASTER_HOST='\(try session.escape(source.host))', MASTER_PORT=\(source.port), \
-                MASTER_USER='\(try session.escape(source.user))', MASTER_PASSWORD='\(try session.escape(source.password))', \
-                MASTER_USE_GTID=slave_pos, MASTER_CONNECT_RETRY=1, IGNORE_DOMAIN_IDS=(\(own)), \
-                MASTER_SSL=\(source.tls == true ? 1 : 0), MASTER_SSL_VERIFY_SERVER_CERT=0
-                """)
-        }
+        let name = SiteAdoptionPlan.temporaryChannel
+        var channel = ChannelSource(
+            address: PeerAddress(host: source.host, port: source.port),
+            login: MariaDBCredentials(user: source.user, password: source.password))
+        channel.ignoredDomain = plan.standby.topology.domain
+        if source.tls == true { channel.encryption = .tls(authority: "", verifiesServer: false) }
+        try await node.connection.setReplicaPosition(start)
+        try await node.connection.createChannel(name, from: channel)
         do { try await awaitMarker(name, at: node) } catch {
-            try await node.control.query("STOP SLAVE \(name)", deadline: .seconds(60))
-            try await node.control.queryChannels("RESET SLAVE \(name) ALL")
+            try await node.connection.stopChannel(name, deadline: Self.stopDeadline)
+            try await node.connection.deleteChannel(name, deadline: Self.stopDeadline)
             throw AgentError(
                 "cannot catch up from \(source.host):\(source.port): \(error). Correct --from; if the binlogs are "
                     + "purged, run `wolfscale bridge reload`")
@@ -73,16 +72,16 @@ struct NativeCatchUp {
                 + "it last, and run `wolfscale bridge adopt` without --from")
     }
 
-    /// - Parameter name: The channel's name as an SQL string.
     private func awaitMarker(_ name: String, at node: MonitoredGaleraNode) async throws {
         let domain = plan.primary.topology.domain
         let marked = try await site.askPrimary(.mark(above: plan.standby.position[domain]?.sequence ?? 0))
         guard let marker = marked.logged.position[domain] else { throw AgentError("the primary site logged no marker") }
-        try await node.control.query("START SLAVE \(name)")
+        try await node.connection.startChannel(name)
         var lastBusy = site.clock.now
         while try await !site.observe(node, inSync: false).slavePosition.covers(marker) {
-            let status = ReplicaStatusRow(
-                try await node.control.query("SHOW SLAVE \(name) STATUS").dictionaries.first ?? [:])
+            guard let status = try await node.connection.channelStatus(name, deadline: Self.stopDeadline) else {
+                throw AgentError("it was removed")
+            }
             if let behind = status.secondsBehind, behind > 0 { lastBusy = site.clock.now }
             let hasStopped = !status.isApplying || status.io == .stopped
             if hasStopped || site.clock.now - lastBusy > Self.idleMax {

@@ -213,7 +213,7 @@ final class SiteAdoption: UsesBridgeActionExecutor {
             let seen = try await site.observe(node, inSync: true)
             if seen.position.covers(last) { continue }
             let position = GTIDPosition(seen.slavePosition.gtids + [last])
-            try await node.control.query("SET GLOBAL gtid_slave_pos = '\(position)'", deadline: Self.stepTimeout)
+            try await node.connection.setReplicaPosition(position)
         }
     }
 
@@ -223,14 +223,10 @@ final class SiteAdoption: UsesBridgeActionExecutor {
             throw AgentError("no Galera node of this site is usable")
         }
         // Another cluster may once have written in this site's GTID domain. Lower numbers would be skipped as known.
-        let counter = try await node.control.run { session throws(SQLError) in
-            try MarkerTransactionTable.lastSequence(session)
-        }
+        let counter = try await node.connection.lastSequence()
         let highest = GTIDPosition(plan.primary.position.gtids + plan.standby.position.gtids)[galera.domain]
         if site.awaitsAdoption, let known = highest, counter < known.sequence || !plan.standby.position.covers(known) {
-            try await node.control.run(deadline: Self.stepTimeout) { session throws(SQLError) in
-                try MarkerTransactionTable.alignSequence(above: known.sequence, session)
-            }
+            try await node.alignSequence(above: known.sequence)
             galera.accepted = try await site.summary().logged.restricted(to: [galera.domain]).description
         }
         galera.awaitsAdoption = nil

@@ -54,12 +54,9 @@ struct SiteSetupResponder {
         guard case .sourcing(.running(let id), _) = site.state else {
             throw AgentError("its site is \(site.state.name), and ships no writes; see `wolfscale status` there")
         }
-        try await site[id].control.run(deadline: .seconds(60)) { session throws(SQLError) in
-            if try MarkerTransactionTable.lastSequence(session) < floor {
-                return try MarkerTransactionTable.alignSequence(above: floor, session)
-            }
-            try session.query(MarkerTransactionTable.definition)
-            try MarkerTransactionTable.write(session)
-        }
+        let node = site[id]
+        if try await node.connection.lastSequence() < floor { return try await node.alignSequence(above: floor) }
+        try await node.connection.commit(.createMarkerTable)
+        try await node.connection.commit(.marker)
     }
 }

@@ -109,7 +109,7 @@ extension GaleraBackend: SiteRepairOperations {
 
     /// Resumes the capture at the current position if no node has the binlogs that continue the log. The gap is in the
     /// copy that the other site is about to load. It becomes part of the baseline, which every standby site must hold.
-    func skipLostBinlogs() async throws {
+    package func skipLostBinlogs() async throws {
         guard !bridge.capture.isAttached, var galera = site.galeraIdentity else { return }
         switch site.state {
         case .sourcing, .promoting(.connecting, _): break

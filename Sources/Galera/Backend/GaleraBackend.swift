@@ -32,11 +32,24 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
 
     var exporter: SiteOrphanExporter { bridge.exporter }
 
-    package init(_ leadership: LeadershipCoordinator, relayServer: BinlogServer) throws {
+    /// A backend for real Galera nodes.
+    package convenience init(_ leadership: LeadershipCoordinator, relayServer: BinlogServer) throws {
+        let connector = try SQLSiteConnector(
+            leadership.configuration, member: leadership.identity.number, clock: leadership.clock,
+            threads: leadership.threads, logger: leadership.logger)
+        try self.init(
+            leadership, connector: connector, relayServer: relayServer,
+            copies: LogicalCopyReceiver(leadership.environment, login: connector.login))
+    }
+
+    package init(
+        _ leadership: LeadershipCoordinator, connector: any SiteConnector, relayServer: any RelayListener,
+        copies: any SiteCopyReceiver
+    ) throws {
         environment = leadership.environment
-        bridge = try BridgeActionExecutor(leadership, relayServer: relayServer)
+        bridge = try BridgeActionExecutor(leadership, connector: connector, relayServer: relayServer)
         verification = CrossSiteDataCheck(bridge)
-        reload = SiteDataReload(bridge)
+        reload = SiteDataReload(bridge, copies: copies)
         adoption = SiteAdoption(reload)
         rebuiltSite = RebuiltSiteLoader(reload)
         cluster.subscribe { [weak self] in self?.handle($0) }

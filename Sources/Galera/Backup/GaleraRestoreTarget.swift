@@ -29,7 +29,7 @@ package struct GaleraRestoreTarget {
         do { for node in cluster.nodes { try AccountPrivileges.require(.receive, node.session) } } catch {
             throw CLIError("\(error)")
         }
-        let states = try cluster.nodes.map { try GaleraProbe.observe($0.session, channel: GaleraSite.channelName) }
+        let states = try cluster.nodes.map { try GaleraProbe.observe($0.session, channel: ChannelSource.bridgeChannel) }
         for (node, seen) in zip(cluster.nodes, states)
         where !GaleraNodeAssessment(seen, expected: nil).verdict.isSynced || seen.stateID != states[0].stateID {
             throw CLIError("\(node.name) is not a synced node of this site's cluster; see `wolfscale validate`")
@@ -63,10 +63,10 @@ package struct GaleraRestoreTarget {
         let session = try SQLSession(nodes[0])
         defer { session.close() }
         try session.query(DataCopySessionSettings.statement)
-        try session.query(IncompleteReloadMarker.definition)
-        let seen = try GaleraProbe.observeInSync(session, channel: GaleraSite.channelName)
+        try session.commit(.createReloadTable)
+        let seen = try GaleraProbe.observeInSync(session, channel: ChannelSource.bridgeChannel)
         let last = (reader.position.gtids + seen.binlogPosition.gtids).map(\.sequence).max() ?? 0
-        _ = try session.write(IncompleteReloadMarker.insertion, as: last + Self.sequenceGap)
+        try session.commit(.setReloadMarker, as: last + Self.sequenceGap)
 
         let writer = try SiteCopyWriter(to: nodes[0], of: nodes, serviceAccounts: serviceAccounts)
         defer { writer.close() }
@@ -77,7 +77,7 @@ package struct GaleraRestoreTarget {
         let failures = try EventSchedulerControl.enableEvents(session) { event, _ in
             disabledEvents?.contains(event) == false
         }
-        try session.query("DELETE FROM \(IncompleteReloadMarker.table)")
+        try session.commit(.clearReloadMarker)
         // The nodes may not sync at each commit. (I20)
         for node in nodes { try Self.sync(node) }
         let own: [String] = writer.progress.serviceAccounts.map { "account \($0)" }
@@ -91,7 +91,7 @@ package struct GaleraRestoreTarget {
     private static func sync(_ node: SQLConfiguration) throws(SQLError) {
         let session = try SQLSession(node)
         defer { session.close() }
-        _ = try GaleraProbe.observeInSync(session, channel: GaleraSite.channelName)
+        _ = try GaleraProbe.observeInSync(session, channel: ChannelSource.bridgeChannel)
         try RedoLogProbe.awaitSync(session)
     }
 
@@ -113,7 +113,7 @@ extension Configuration {
         let cluster = try GaleraNodeSessions(self)
         defer { cluster.close() }
         return try cluster.nodes.last { node in
-            let seen = try GaleraProbe.observe(node.session, channel: GaleraSite.channelName)
+            let seen = try GaleraProbe.observe(node.session, channel: ChannelSource.bridgeChannel)
             return GaleraNodeAssessment(seen, expected: nil).verdict.isSynced
         }?.login
     }

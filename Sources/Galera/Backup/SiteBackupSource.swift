@@ -23,7 +23,7 @@ final class SiteBackupSource: BackupCapableDatabase, LogicalBackupSource, UsesBr
     init(_ bridge: BridgeActionExecutor) { self.bridge = bridge }
 
     var isPrimary: Bool { site.state.serving == .primary }
-    var runner: SQLRunner? { site.chosen?.control }
+    var runner: SQLRunner? { site.chosen?.connection.runner }
     var disabledEvents: [String]? { site.events?.disabled }
     var backupMethod: BackupMethod { .logical(self) }
     var unloggedWrites: String { site.galeraIdentity?.accepted ?? "" }

@@ -30,12 +30,7 @@ extension SiteOrphanExporter {
         if let obstacle { return obstacle }
         if !transactions.isEmpty { try requireNoChannelToOtherSites() }
         // The site must still be diverged: after a concurrent reload, the undo would change the primary's rows.
-        let endpoint = try divergedEndpoint()
-        let runner = SQLRunner(endpoint.login, deadline: .seconds(3_600), name: "orphans")
-        defer { runner.close() }
-        return try await runner.run { session throws(SQLError) in
-            try OrphanTransactionUndo.undo(transactions, isDryRun: isDryRun, session)
-        }
+        return try await divergedEndpoint().connection.undo(transactions, isDryRun: isDryRun)
     }
 
     /// A native channel would repeat the undo at the other site. (I22)

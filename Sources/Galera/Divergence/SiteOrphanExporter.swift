@@ -166,10 +166,8 @@ final class SiteOrphanExporter: GaleraSiteComponent {
                 try? FileManager.default.removeItem(atPath: draft.directory)
                 try DurableFile.makeDirectory(draft.directory)
             }
-            var source = site.binlogSource(
-                endpoint, after: GTIDPosition(position.gtids.compactMap(seen.binlogState.name(of:))))
-            source.gtidStrictMode = false
-            _ = try await OrphanBinlogDumper.read(source, skipping: start, to: draft.directory)
+            let named = GTIDPosition(position.gtids.compactMap(seen.binlogState.name(of:)))
+            try await endpoint.connection.exportBinlog(after: named, skipping: start, to: draft.directory)
         }
         let oldest = seen.binlogStart ?? GTIDPosition()
         var first = start

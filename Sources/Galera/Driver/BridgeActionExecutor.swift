@@ -28,9 +28,9 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
     private var attempts = BridgeRetryPolicy()
     private var lastNotice: BridgeNotice?
 
-    init(_ leadership: LeadershipCoordinator, relayServer: BinlogServer) throws {
+    init(_ leadership: LeadershipCoordinator, connector: any SiteConnector, relayServer: any RelayListener) throws {
         self.leadership = leadership
-        site = try GaleraSite(leadership)
+        site = try GaleraSite(leadership, connector: connector)
         channel = try BridgeReplicaChannel(SiteGTIDHistoryCheck(site), relayServer: relayServer)
         capture = BridgeBinlogCapture(site)
         consensus.source = capture

@@ -35,17 +35,9 @@ final class ScheduledEventReconciler: GaleraSiteComponent {
         if !writable.isEmpty { job.postpone(by: Self.interval) }
         var nodes: [SiteEventSchedulerState.Node] = []
         for endpoint in writable {
-            let rows = try await endpoint.control.query("SELECT CONCAT(db, '.', name), status FROM mysql.event").rows
-            // The node is queried again, because it may have been made writable or fenced since the last probe.
-            let state = try await endpoint.control.query("SELECT @@GLOBAL.event_scheduler, \(SQLSession.isReadOnly)")
-                .rows
-                .first
-            guard let state, state[1] == "0" else { return }
-            let pairs = rows.compactMap { row in row[0].flatMap { name in row[1].map { (name, $0) } } }
-            nodes.append(
-                SiteEventSchedulerState.Node(
-                    runs: state[0] == "ON",
-                    statuses: Dictionary(pairs) { first, _ in first }))
+            // The node may have been fenced since the last probe.
+            guard let events = try await endpoint.connection.scheduledEvents() else { return }
+            nodes.append(events)
         }
         let isComplete = writable.count == site.endpoints.count
         guard let plan = SiteEventSchedulerState.plan(nodes, isComplete: isComplete, known: site.events) else { return }
@@ -64,10 +56,7 @@ final class ScheduledEventReconciler: GaleraSiteComponent {
             case .sourcing(.running(id), _) = site.state
         else { return }
         attempts += 1
-        let failures = try await site[id].control.run(deadline: .seconds(60)) { session throws(SQLError) in
-            try EventSchedulerControl.enableEvents(session) { event, _ in plan.toEnable.contains(event) }
-        }
-        report(failures)
+        report(try await site[id].connection.enableEvents(plan.toEnable))
     }
 
     private func report(_ failures: [String]) {

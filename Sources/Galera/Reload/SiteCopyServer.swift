@@ -105,13 +105,7 @@ extension UsesBridgeActionExecutor {
     func leastBusyNode() async throws -> MonitoredGaleraNode {
         var best: (endpoint: MonitoredGaleraNode, clients: Int)?
         for endpoint in site.endpoints where endpoint.verdict.isSynced {
-            let clients =
-                try await endpoint.control.query(
-                    """
-                    SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE USER NOT IN ('system user', 'event_scheduler') \
-                    AND USER <> SUBSTRING_INDEX(CURRENT_USER(), '@', 1) AND COMMAND NOT LIKE 'Binlog Dump%'
-                    """
-                ).scalar.flatMap { Int($0) } ?? 0
+            let clients = try await endpoint.connection.clientCount()
             let isBusy = endpoint.id == bridge.inUse
             let weight = clients * 2 + (isBusy ? 1 : 0)
             if best.map({ weight < $0.clients }) ?? true { best = (endpoint, weight) }

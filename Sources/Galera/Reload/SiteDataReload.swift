@@ -1,12 +1,10 @@
 import APIModel
 import ClusterCore
 import Config
-import DataTransfer
 import Foundation
 import Jobs
 import Logging
 import MariaDBClient
-import NIOCore
 import Orphans
 import Platform
 import Probes
@@ -14,7 +12,7 @@ import Reconciler
 import ReplicatedLog
 import Replication
 
-/// Replaces this site's data with the primary site's, over the agents' link and using only SQL.
+/// Replaces this site's data with the primary site's.
 ///
 /// A marker table shows that a reload is unfinished, so that no agent applies the log to half a copy. The reload's own
 /// writes get GTIDs of this cluster, and are recorded as accepted, like accepted orphans.
@@ -25,8 +23,7 @@ final class SiteDataReload: UsesBridgeActionExecutor {
     private let job: Job
     /// Checks whether a reload may start automatically.
     private let startCheck: Job
-    /// The writer of the latest attempt, which has its progress.
-    private var writer: SiteCopyWriter?
+    private let copies: any SiteCopyReceiver
     private var exportDirectory: String?
 
     private static let attemptsMax = 10
@@ -42,8 +39,9 @@ final class SiteDataReload: UsesBridgeActionExecutor {
         var membership = Duration.seconds(30)
     }
 
-    init(_ bridge: BridgeActionExecutor) {
+    init(_ bridge: BridgeActionExecutor, copies: any SiteCopyReceiver) {
         self.bridge = bridge
+        self.copies = copies
         job = bridge.jobs.makeJob("site reload", backoff: timeouts.retry)
         startCheck = bridge.jobs.makeJob("the check for an empty site", backoff: .fixed(timeouts.startCheck))
     }
@@ -52,12 +50,7 @@ final class SiteDataReload: UsesBridgeActionExecutor {
         var report = SiteDataReloadStatus()
         report.state = .init(job.state)
         (report.step, report.failure, report.orphans) = (job.step, job.failure, exportDirectory)
-        guard let progress = writer?.progress else { return report }
-        (report.copiedBytes, report.receivedBytes) = (progress.writtenBytes, progress.receivedBytes)
-        report.totalBytes = progress.header?.bytes ?? 0
-        if progress.isComplete {
-            (report.leftOut, report.serviceAccounts) = (progress.leftOut, progress.serviceAccounts)
-        }
+        copies.fill(&report)
         return report
     }
 
@@ -70,7 +63,7 @@ final class SiteDataReload: UsesBridgeActionExecutor {
 
     func stop() {
         job.cancel()
-        writer?.close()
+        copies.reset()
     }
 
     // MARK: Starting a reload
@@ -88,7 +81,7 @@ final class SiteDataReload: UsesBridgeActionExecutor {
         else { return }
         startCheck.startIfDue { [self] in
             startCheck.postpone(by: timeouts.startCheck)
-            let isUnfinished = try await IncompleteReloadMarker.isUnfinished(at: endpoint)
+            let isUnfinished = try await endpoint.connection.hasReloadMarker()
             let mayBegin = isUnfinished ? true : try await Self.isEmpty(endpoint)
             guard mayBegin else { return }
             _ = try await SiteReloadClearance(for: site, mayErase: isUnfinished)
@@ -120,7 +113,8 @@ final class SiteDataReload: UsesBridgeActionExecutor {
 
     /// - Parameter mayErase: Whether this site's data may be replaced although the primary site has none.
     func begin(mayErase: Bool) {
-        (writer, exportDirectory, job.step) = (nil, nil, "beginning")
+        (exportDirectory, job.step) = (nil, "beginning")
+        copies.reset()
         job.reset()
         job.start(attemptsMax: Self.attemptsMax) { [self] in
             try await load(mayErase: mayErase)
@@ -161,7 +155,8 @@ final class SiteDataReload: UsesBridgeActionExecutor {
         site.memory.provenPosition = nil
         try await advanceSequences(of: target, clearance)
         try await setGalera(target.identity(accepting: nil), waits: true)
-        let position = try await fetch(from: other, into: target)
+        job.step = "copying"
+        let position = try await copies.receive(from: other, into: target.addresses)
         job.step = "waiting for the log"
         try await awaitLog(position)
         job.step = "finishing"
@@ -215,7 +210,7 @@ final class SiteDataReload: UsesBridgeActionExecutor {
         -> OrphanExport?
     {
         let endpoint = site.chosen ?? target.endpoint
-        guard try await !IncompleteReloadMarker.isUnfinished(at: endpoint) else { return nil }
+        guard try await !endpoint.connection.hasReloadMarker() else { return nil }
         if target.isNew {
             // A new cluster may have restarted its GTID sequence, so its GTIDs cannot be compared with the log.
             return try await Self.isEmpty(endpoint)
@@ -309,60 +304,8 @@ final class SiteDataReload: UsesBridgeActionExecutor {
         return hasArrived ? nil : "the new membership has not arrived"
     }
 
-    // MARK: Receiving the copy
-
-    /// Receives and writes the copy, reconnecting after each outage. Returns its GTID position.
-    private func fetch(from other: Member, into target: SiteDataReloadTarget) async throws -> GTIDPosition {
-        let writer = try await BlockingThread.run("site-copy") {
-            [login = target.login, nodes = target.nodes, accounts = configuration.galera.serviceAccounts] in
-            try SiteCopyWriter(to: login, of: nodes, serviceAccounts: accounts)
-        }
-        self.writer = writer
-        defer { writer.close() }
-        let id = UUID().uuidString
-        job.step = "copying"
-        while !writer.progress.isComplete {
-            try Task.checkCancellation()
-            let reader = BlockingChannelReader()
-            let request = try SiteCopyRequest(id: id, offset: writer.progress.receivedBytes).message()
-            if let channel = await send(request, to: other, answeredTo: reader) {
-                defer { channel.close(promise: nil) }
-                job.step = "copying"
-                try await withTaskCancellationHandler {
-                    try await BlockingThread.run("site-copy") { try writer.receive(from: reader) }
-                } onCancel: {
-                    channel.close(promise: nil)
-                }
-            }
-            if !writer.progress.isComplete { try await clock.sleep(for: timeouts.reconnect) }
-        }
-        guard let beginning = writer.progress.header else { throw AgentError("the copy has no header") }
-        for account in writer.progress.serviceAccounts {
-            logger.notice("kept with this site's password and privileges: account \(account)")
-        }
-        return beginning.position.position
-    }
-
-    /// Connects to the other site and sends the request; nil while the link is down.
-    private func send(_ request: [UInt8], to other: Member, answeredTo reader: BlockingChannelReader) async -> (
-        any Channel
-    )? {
-        do {
-            let channel = try await peers.transport.openCopy(from: other.number, handler: reader)
-            // A failed write closes the channel, which the reader notices.
-            channel.writeAndFlush(ByteBuffer(bytes: request), promise: nil)
-            return channel
-        } catch {
-            job.step = "waiting for the link"
-            logger.debug("the copy waits for the link", metadata: ["error": "\(error)"])
-            return nil
-        }
-    }
-
     private static func isEmpty(_ endpoint: MonitoredGaleraNode) async throws(SQLError) -> Bool {
-        try await endpoint.control.run { session throws(SQLError) in
-            try SiteContents.read(session, withSizes: false).isEmpty
-        }
+        try await endpoint.connection.contents(withSizes: false).isEmpty
     }
 }
 

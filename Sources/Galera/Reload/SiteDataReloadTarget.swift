@@ -4,6 +4,7 @@ import MariaDBClient
 import Platform
 import Probes
 import Replication
+import WANLink
 
 /// The Galera cluster that a reload writes to: its current identity, and the steps that must reach all its nodes.
 @NodeLoop
@@ -18,8 +19,8 @@ struct SiteDataReloadTarget {
 
     /// Whether the cluster's UUID differs from the one in the membership.
     var isNew: Bool { bridge.site.galeraIdentity.map { $0.stateID != stateID } ?? false }
-    var login: SQLConfiguration { endpoint.login }
-    var nodes: [SQLConfiguration] { endpoints.map { $0.login } }
+    /// The addresses of all nodes, starting with that of ``endpoint``.
+    var addresses: [PeerAddress] { endpoints.map { $0.address } }
 
     /// Probes the site's cluster, which may have been bootstrapped again. All nodes must answer, because Galera does
     /// not replicate every part of a reload.
@@ -103,8 +104,8 @@ struct SiteDataReloadTarget {
 
     /// Writes the reload marker with a GTID above `sequence`, the log's last one in this cluster's domain.
     func begin(above sequence: UInt64) async throws {
-        try await endpoint.control.query(IncompleteReloadMarker.definition)
-        try await write(IncompleteReloadMarker.insertion, above: sequence)
+        try await endpoint.connection.commit(.createReloadTable)
+        try await setMarker(above: sequence)
     }
 
     /// The identity to record in the membership. It accepts the cluster's own writes through `last`, or all present
@@ -125,7 +126,7 @@ struct SiteDataReloadTarget {
 
     /// The GTID that the removal of the reload marker will get: the next one, because the site is fenced.
     func lastWrite() async throws -> GTID {
-        let number = try await write(IncompleteReloadMarker.insertion, above: 0)
+        let number = try await setMarker(above: 0)
         let seen = try await endpoint.observe(inSync: true)
         let server = seen.binlogState.position[domain]?.server ?? seen.serverID
         return GTID(domain: domain, server: server, sequence: number + 1)
@@ -145,21 +146,20 @@ struct SiteDataReloadTarget {
             where own.domain == domain || target[own.domain] != nil && !domains.contains(own.domain) {
                 target.advance(to: own)
             }
-            try await endpoint.control.query("SET GLOBAL gtid_slave_pos = '\(target)'", deadline: .seconds(15))
+            try await endpoint.connection.setReplicaPosition(target)
         }
         // The marker's table stays, because dropping it would take another GTID.
-        let number = try await endpoint.write(
-            "DELETE FROM \(IncompleteReloadMarker.table)", as: last.sequence)
+        let number = try await endpoint.connection.commit(.clearReloadMarker, as: last.sequence)
         guard number == last.sequence else {
             throw ServerControlError.wrongState("somebody has written at \(endpoint.name)")
         }
     }
 
-    /// Writes rows with a GTID above `sequence`. DDL would not carry that number to the other nodes, whose GTIDs would
+    /// Writes the marker row with a GTID above `sequence`. DDL would not carry that number to the other nodes, whose GTIDs would
     /// then diverge.
     @discardableResult
-    private func write(_ statement: String, above sequence: UInt64) async throws -> UInt64 {
+    private func setMarker(above sequence: UInt64) async throws -> UInt64 {
         let own = try await endpoint.observe(inSync: true).binlogState.position[domain]?.sequence ?? 0
-        return try await endpoint.write(statement, as: max(own, sequence) + 1)
+        return try await endpoint.connection.commit(.setReloadMarker, as: max(own, sequence) + 1)
     }
 }

@@ -67,7 +67,7 @@ struct FormerDomainCloser {
         guard let domain = nodes.first?.loggingDomain, nodes.allSatisfy({ $0.loggingDomain == domain }) else {
             return nil
         }
-        let states = try sessions.map { try GaleraProbe.observeInSync($0, channel: GaleraSurvey.bridgeChannel) }
+        let states = try sessions.map { try GaleraProbe.observeInSync($0, channel: ChannelSource.bridgeChannel) }
         let ends = Set(states.compactMap { $0.binlogPosition[domain] })
         guard ends.count > 1, let last = GTIDPosition(states.flatMap(\.binlogState.gtids))[domain] else { return nil }
         let writers = (ends + states.compactMap { $0.slavePosition[domain] }).map(\.server)

@@ -34,9 +34,6 @@ extension [SurveyedNode] {
 
 /// A read-only survey of a Galera cluster, which everything that sets a bridge up begins with. (I22) Blocks.
 struct GaleraSurvey {
-    /// The name of the bridge's replica channel. All other channels are native ones.
-    static let bridgeChannel: String = "wolfscale"
-
     /// How long a joining cluster is watched for commits.
     private static let writeWindowSeconds: TimeInterval = 2
 
@@ -49,7 +46,7 @@ struct GaleraSurvey {
         sessions = GaleraNodeSessions(from: addresses, login: login, initStatements: GaleraProbe.initStatements)
         for node in sessions.nodes {
             do throws(SQLError) {
-                let seen = try GaleraProbe.observe(node.session, channel: Self.bridgeChannel)
+                let seen = try GaleraProbe.observe(node.session, channel: ChannelSource.bridgeChannel)
                 let settings = try DatabaseProbe.variables(node.session, RequiredGaleraSetting.variables)
                 let events = seen.runsEvents || !seen.isReady ? [] : try Self.enabledEvents(node.session)
                 nodes.append(SurveyedNode(name: node.name, settings: settings, seen: seen, dormantEvents: events))
@@ -96,7 +93,7 @@ struct GaleraSurvey {
         guard watchingForWrites, summary.isWritable, !summary.contents.isEmpty else { return summary }
         // A native channel may deliver transactions in the same domain, but under another server id.
         func lastWrite() throws(SQLError) -> GTID? {
-            try GaleraProbe.observeInSync(session, channel: Self.bridgeChannel).binlogState.gtids.first {
+            try GaleraProbe.observeInSync(session, channel: ChannelSource.bridgeChannel).binlogState.gtids.first {
                 $0.domain == node.seen.domain && $0.server == node.seen.native.loggedServerID
             }
         }

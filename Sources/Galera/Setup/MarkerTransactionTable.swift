@@ -24,7 +24,7 @@ enum MarkerTransactionTable {
     }
 
     /// How far the GTID sequence jumps: further than nodes can have drifted apart, or clients can write meanwhile.
-    private static let sequenceGap: UInt64 = 1_000_000
+    static let sequenceGap: UInt64 = 1_000_000
 
     /// Makes all nodes continue with the same GTID sequence number, above `floor` and above their present ones. Galera
     /// replicates the number with a row write, but not with DDL.

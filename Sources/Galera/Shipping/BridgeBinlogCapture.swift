@@ -102,7 +102,9 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
         try await site.advanceSequence(at: endpoint, seen, after: logged)
         detach()
         shippedDomain = domain
-        try await intake.attach(site.binlogSource(endpoint, after: start), logged: logged, acknowledging: nil)
+        try await intake.attach(at: start, logged: logged, acknowledging: nil) { [start] in
+            try await endpoint.connection.streamBinlog(after: start, to: $0)
+        }
         applyBackpressure()
         if let partial = site.memory.partialTransaction {
             logger.error("this site becomes the primary with an incomplete transaction: \(partial)")

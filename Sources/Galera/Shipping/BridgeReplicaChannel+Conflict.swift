@@ -21,7 +21,7 @@ extension BridgeReplicaChannel {
         let runner = SQLRunner(endpoint.login, deadline: .seconds(25), name: "conflict")
         defer { runner.close() }
         let channel = try await runner.queryChannels("SHOW ALL SLAVES STATUS").dictionaries.first {
-            $0["Connection_name"] == GaleraSite.channelName
+            $0["Connection_name"] == ChannelSource.bridgeChannel
         }
         guard let error = channel?["Last_SQL_Error"]?.shortened(to: 2_000), !error.isEmpty else { return nil }
         let held = try await site.channelStart(after: site.observe(endpoint, inSync: false).position)

@@ -15,7 +15,7 @@ import WANLink
 @NodeLoop
 final class BridgeReplicaChannel: GaleraSiteComponent {
     let comparator: SiteGTIDHistoryCheck
-    private let relayServer: BinlogServer
+    private let relayServer: any RelayListener
     private let relayAddress: PeerAddress
     private var loginCount: UInt64 = 0
     /// The node that has, or may have, the replica channel.
@@ -32,7 +32,7 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
     private static let overstated: String = "a filtered native channel has advanced gtid_slave_pos"
     private static let pollInterval = Duration.milliseconds(20)
 
-    init(_ comparator: SiteGTIDHistoryCheck, relayServer: BinlogServer) throws {
+    init(_ comparator: SiteGTIDHistoryCheck, relayServer: any RelayListener) throws {
         self.comparator = comparator
         self.relayServer = relayServer
         relayAddress = try Self.relayAddress(comparator.configuration, port: relayServer.localPort)
@@ -139,7 +139,7 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
         let taken = colliding.union(sites.flatMap { $0.replicas.map(\.serverID) + $0.channels.map(\.sourceServerID) })
         var id = Self.firstSpareServerID + UInt32(identity.number.rawValue)
         while taken.contains(id) { id += 1 }
-        try await endpoint.setServerID(id)
+        try await endpoint.connection.setServerID(id)
         let text =
             "changed the server_id of \(endpoint.name) from \(seen.serverID) to \(id), so that it skips no write of the other site"
         logger.notice("\(text)")
@@ -150,23 +150,14 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
         async throws
     {
         revokeLogin()
-        let (name, login, settings) = (GaleraSite.channelName, relayServer.credentials, configuration.relay)
-        let target = GTIDPosition(slavePosition.gtids + start.gtids)
-        try await endpoint.control.run(deadline: .seconds(15)) { [relayAddress] session throws(SQLError) in
-            if target != slavePosition { try session.query("SET GLOBAL gtid_slave_pos = '\(target)'") }
-            // All TLS options are explicit, because their defaults changed in MariaDB 11.4.
-            let withTLS =
-                "MASTER_SSL=1, MASTER_SSL_CA='\(try session.escape(settings.tlsCA ?? ""))', "
-                + "MASTER_SSL_VERIFY_SERVER_CERT=\(settings.tls == .verify ? 1 : 0)"
-            try session.queryChannels(
-                """
-                CHANGE MASTER '\(name)' TO MASTER_HOST='\(try session.escape(relayAddress.host))', \
-                MASTER_PORT=\(relayAddress.port), MASTER_USER='\(login.user)', MASTER_PASSWORD='\(login.password)', \
-                MASTER_CONNECT_RETRY=1, MASTER_HEARTBEAT_PERIOD=1, MASTER_USE_GTID=slave_pos, \
-                \(settings.tls == .off ? ReplicaStatusRow.withoutTLS : withTLS)
-                """)
-            try session.query("START SLAVE '\(name)'")
+        var source = ChannelSource(address: relayAddress, login: relayServer.credentials)
+        if case let settings = configuration.relay, settings.tls != .off {
+            source.encryption = .tls(authority: settings.tlsCA ?? "", verifiesServer: settings.tls == .verify)
         }
+        let target = GTIDPosition(slavePosition.gtids + start.gtids)
+        if target != slavePosition { try await endpoint.connection.setReplicaPosition(target) }
+        try await endpoint.connection.createChannel(ChannelSource.bridgeChannel, from: source)
+        try await endpoint.connection.startChannel(ChannelSource.bridgeChannel)
     }
 
     /// The batcher for a channel that is about to start on this node; nil if `galera.batch_apply` is off.

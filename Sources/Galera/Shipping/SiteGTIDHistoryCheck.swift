@@ -15,6 +15,8 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
     /// An upper bound of what was sent to this site's replica channels before this agent started.
     private(set) var sentAtMost = GTIDPosition()
 
+    private static let partlyLoaded: String =
+        "this site holds only a part of the other site's data. Run `wolfscale bridge reload` here if loading does not resume automatically"
     private static let notAdopted: String =
         "this site joined with data or channels of its own. If it replicates the primary site, `wolfscale bridge adopt` takes it "
         + "over without a copy. Otherwise `wolfscale bridge reload` replaces its data"
@@ -26,9 +28,7 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
     func compare(_ endpoint: MonitoredGaleraNode, through lsn: LSN) async throws -> SiteToLogComparison {
         let domain = try site.requireDomain()
         var seen = try await site.observe(endpoint, inSync: true)
-        if try await IncompleteReloadMarker.isUnfinished(at: endpoint) {
-            return .needsCopy(reason: IncompleteReloadMarker.unfinished)
-        }
+        if try await endpoint.connection.hasReloadMarker() { return .needsCopy(reason: Self.partlyLoaded) }
         if site.awaitsAdoption { return .needsCopy(reason: Self.notAdopted) }
         if lsn == .zero {
             if site.memory.otherSites == nil { await cluster.awaitFirstReports() }

@@ -62,7 +62,7 @@ extension GaleraSite {
             logger.warning(
                 "cannot set read_only or replication at \(endpoint.name); check the grants of the agent's account",
                 metadata: ["error": "\($0)"])
-            endpoint.control.abandon()
+            endpoint.connection.reconnect()
         }
     }
 
@@ -96,12 +96,7 @@ extension GaleraSite {
         }
         // The site may have been fenced while the node's watchdog was being armed.
         guard policy == .open else { return }
-        try await endpoint.control.run(deadline: MonitoredGaleraNode.controlDeadline) {
-            [isLeased] session throws(SQLError) in
-            if isLeased { return try GaleraFencingWatchdog.makeWritable(runsEvents: runsEvents, session) }
-            if runsEvents { try EventSchedulerControl.switchEvents(on: true, session) }
-            try session.query("SET GLOBAL read_only = OFF")
-        }
+        try await endpoint.connection.makeWritable(runsEvents: runsEvents, requiresLease: isLeased)
         endpoint.observation?.isReadOnly = false
         if runsEvents { endpoint.observation?.runsEvents = true }
     }
@@ -139,7 +134,7 @@ extension GaleraSite {
                         try await body(endpoint)
                         return nil
                     } catch {
-                        endpoint.control.abandon()
+                        await endpoint.connection.reconnect()
                         return (endpoint, "\(error)")
                     }
                 }

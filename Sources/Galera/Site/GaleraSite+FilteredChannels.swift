@@ -52,7 +52,7 @@ extension GaleraSite {
             }
             let position = GTIDPosition(
                 seen.slavePosition.gtids.filter { !otherDomains.contains($0.domain) } + proven.gtids)
-            try await node.control.query("SET GLOBAL gtid_slave_pos = '\(position)'", deadline: .seconds(15))
+            try await node.connection.setReplicaPosition(position)
             logger.warning("set gtid_slave_pos of \(node.name) back to \(position); a filtered channel had advanced it")
             isCorrected = true
         }

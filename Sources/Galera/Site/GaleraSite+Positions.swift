@@ -1,12 +1,9 @@
 import ClusterCore
-import Config
 import MariaDBClient
-import MariaDBWire
 import Platform
 import Probes
 import ReplicatedLog
 import Replication
-import WANLink
 
 /// Relates the GTIDs of the site's nodes to those of the replicated log.
 extension GaleraSite {
@@ -54,20 +51,6 @@ extension GaleraSite {
         BinlogRangeNeededByReader(after: position, domains: domains.union(position.gtids.map(\.domain)))
     }
 
-    /// How to read a node's binlog as a replica, from the transaction after `start`.
-    func binlogSource(_ endpoint: MonitoredGaleraNode, after start: GTIDPosition) -> BinlogClient.Configuration {
-        var source = BinlogClient.Configuration(
-            address: .tcp(host: endpoint.address.host, port: endpoint.address.port),
-            credentials: MariaDBCredentials(user: login.user, password: login.password ?? ""),
-            serverID: CaptureServerID.of(identity.number), start: start, semiSync: false,
-            fragmentBytesMax: configuration.wal.maxFragmentKB << 10, heartbeat: .milliseconds(500),
-            // The silence limit detects a connection that a firewall dropped. It is long, because the server needs a
-            // while to find the start position in a large binlog.
-            silenceMax: .seconds(60), connectTimeout: .seconds(3), logger: logger)
-        source.tls = login.makeCaptureTLS()
-        return source
-    }
-
     /// Moves the cluster's GTID sequence past the log's. A cluster that was created from a copy starts at the donor's
     /// number, so its new transactions would be mistaken for logged ones.
     ///
@@ -85,7 +68,7 @@ extension GaleraSite {
             )
         }
         for (index, node) in nodes.enumerated() {
-            try await node.write("FLUSH TABLES mysql.gtid_slave_pos", as: last + 1 + UInt64(index))
+            try await node.connection.commit(.flush, as: last + 1 + UInt64(index))
         }
     }
 }
@@ -111,55 +94,5 @@ extension GTIDState {
         return reached.min { $0.sequence < $1.sequence }.map {
             GTID(domain: gtid.domain, server: $0.server, sequence: gtid.sequence)
         }
-    }
-}
-
-extension GaleraClusterIdentity {
-    /// Reads the identity of the configured Galera cluster for the membership; nil if this node serves none.
-    package static func identify(_ configuration: Configuration) async throws -> GaleraClusterIdentity? {
-        try await survey(configuration)?.identity
-    }
-
-    /// Like ``identify(_:)``, and also returns all domains in the GTID positions of the cluster's nodes.
-    package static func survey(_ configuration: Configuration) async throws
-        -> (identity: GaleraClusterIdentity, domains: Set<UInt32>)?
-    {
-        guard configuration.replication.mode == .async, configuration.node.role.hasDatabase else { return nil }
-        let login = try SQLLogin(agentOf: configuration)
-        var reasons: [String] = []
-        var found: GaleraClusterIdentity?
-        var own = GTIDState()
-        var domains: Set<UInt32> = []
-        for endpoint in configuration.galera.endpoints.sorted(by: { $0.weight > $1.weight }) {
-            let name = "\(endpoint.host):\(endpoint.port)"
-            let runner = SQLRunner(
-                login.configuration(
-                    at: PeerAddress(host: endpoint.host, port: endpoint.port),
-                    initStatements: GaleraProbe.initStatements),
-                name: "identify")
-            defer { runner.close() }
-            do {
-                let seen = try await runner.run { session throws(SQLError) in
-                    try GaleraProbe.observeInSync(session, channel: GaleraSite.channelName)
-                }
-                let assessment = GaleraNodeAssessment(seen, expected: nil)
-                guard assessment.verdict.isSynced else {
-                    reasons.append("\(name) is \(assessment.verdict.rawValue): \(assessment.reason)")
-                    continue
-                }
-                if found == nil {
-                    found = GaleraClusterIdentity(stateID: seen.stateID, domain: seen.domain, baseline: "")
-                }
-                // The baseline covers only the cluster's own domain; others are node-local or third-party. Every node
-                // is asked, because after a state transfer a node's binlog begins at a GTID that nobody wrote.
-                own.advance(to: GTIDState(seen.binlogState.gtids.filter { $0.domain == found?.domain }))
-                domains.formUnion(seen.position.gtids.map(\.domain))
-            } catch { reasons.append("\(name): \(error)") }
-        }
-        found?.baseline = own.description
-        if let found { return (found, domains) }
-        throw AgentError(
-            "no healthy Galera node to start from: \(reasons.joined(separator: "; ")). A bridge must reach its cluster once to "
-                + "record its UUID. If the agent has no account there yet, run `wolfscale bridge prepare`")
     }
 }

@@ -75,12 +75,7 @@ extension GaleraSite {
             throw ServerControlError.wrongState(
                 "no Galera node of \(identity.nodeID) is ready: \(named(choice.reason))")
         }
-        // A long query on the control session would delay a fence.
-        let runner = SQLRunner(reader.login, deadline: Self.surveyDeadline, name: "survey")
-        defer { runner.close() }
-        let contents = try await runner.run { session throws(SQLError) in
-            try SiteContents.read(session, withSizes: withSizes)
-        }
+        let contents = try await reader.connection.contents(withSizes: withSizes)
         return SiteSummary(topology, contents: contents, nodes: observations)
     }
 
@@ -106,15 +101,16 @@ extension GaleraSite {
     /// Stops and deletes a native channel. Its source and position are logged first, so that it can be created again.
     func retire(_ channel: NativeChannel) async throws {
         let endpoint = try node(with: channel)
-        let runner = SQLRunner(endpoint.login, deadline: Self.surveyDeadline, name: "native-channel")
-        defer { runner.close() }
-        try await runner.query("STOP SLAVE \(channel.quotedName)")
-        let row = try await runner.query("SHOW SLAVE \(channel.quotedName) STATUS").dictionaries.first ?? [:]
-        let details = ["Master_User", "Using_Gtid", "Relay_Master_Log_File", "Exec_Master_Log_Pos"]
-        let text = "removing \(channel): " + details.map { "\($0)=\(row[$0] ?? "")" }.joined(separator: ", ")
-        logger.notice("\(text)")
-        history.record("site.adoption", text)
-        try await runner.queryChannels("RESET SLAVE \(channel.quotedName) ALL")
+        let (connection, deadline) = (endpoint.connection, Self.surveyDeadline)
+        try await connection.stopChannel(channel.name, deadline: deadline)
+        if let status = try await connection.channelStatus(channel.name, deadline: deadline) {
+            let text =
+                "removing \(channel): Master_User=\(status.user), Using_Gtid=\(status.gtidMode), "
+                + "Relay_Master_Log_File=\(status.appliedFile), Exec_Master_Log_Pos=\(status.appliedOffset)"
+            logger.notice("\(text)")
+            history.record("site.adoption", text)
+        }
+        try await connection.deleteChannel(channel.name, deadline: deadline)
         rememberReplication(of: endpoint, try await endpoint.observe(inSync: false))
     }
 }

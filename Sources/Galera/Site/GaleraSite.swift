@@ -38,6 +38,7 @@ extension GaleraSiteComponent {
 final class GaleraSite: NodeComponent {
     let consensus: Consensus
     let reconciler: RoleReconciler<BridgeRoleMachine>
+    let connector: any SiteConnector
     let login: SQLLogin
     weak var delegate: (any GaleraSiteDelegate)?
     private(set) lazy var lease = SiteWriteLeaseKeeper(self)
@@ -56,14 +57,14 @@ final class GaleraSite: NodeComponent {
     private lazy var settingsCheck = jobs.makeJob("checking the Galera nodes' settings")
     private var isPolling = false
 
-    nonisolated static let channelName = GaleraSurvey.bridgeChannel
     private static let eventsKey = "site_events"
     private static let memoryKey = "site_memory"
     /// The probe interval while no node is usable, so that the first to recover is found quickly.
     private static let searchInterval = Duration.milliseconds(100)
     private static let probePauseMin = Duration.milliseconds(20)
 
-    init(_ leadership: LeadershipCoordinator) throws {
+    init(_ leadership: LeadershipCoordinator, connector: any SiteConnector) throws {
+        self.connector = connector
         consensus = leadership.consensus
         reconciler = RoleReconciler(BridgeRoleMachine(), leadership: leadership, logger: leadership.logger)
         login = try SQLLogin(agentOf: leadership.configuration)
@@ -137,12 +138,10 @@ final class GaleraSite: NodeComponent {
         let begun = clock.now
         let sample: GaleraProbeResult
         do {
-            let (seen, startedReadOnly) = try await endpoint.probe.run {
-                [lastID = endpoint.observation?.nodeID] session throws(SQLError) in
-                let seen = try GaleraProbe.observe(session, channel: Self.channelName)
-                // The initial `read_only` is read once per start of the node, before the agent changes it.
-                return (seen, seen.nodeID == lastID ? nil : try GaleraProbe.startedReadOnly(session))
-            }
+            let seen = try await endpoint.connection.probe()
+            // The initial `read_only` is read once per start of the node, before the agent changes it.
+            let hasRestarted = seen.nodeID != endpoint.observation?.nodeID
+            let startedReadOnly = hasRestarted ? try await endpoint.connection.startedReadOnly() : nil
             if startedReadOnly == true { memory.startedWritable.remove(endpoint.name) }
             if startedReadOnly == false { memory.startedWritable.insert(endpoint.name) }
             endpoint.observation = seen
@@ -158,7 +157,6 @@ final class GaleraSite: NodeComponent {
             sample = .seen(assessment)
         } catch {
             sample = Self.sample(error)
-            endpoint.probe.abandon()
         }
         if Task.isCancelled { return }
         let before = endpoint.verdict
@@ -204,11 +202,9 @@ final class GaleraSite: NodeComponent {
 
     /// Checks the nodes' settings in the background. Each finding is logged once, and stays in `/status` until it is fixed.
     func checkSettings() {
-        let checks = GaleraSettingChecks(
-            configuration, ofRunningAgentAt: managedNodes.map(\.address),
-            correcting: cluster.knownMembership[identity.number]?.galera)
         settingsCheck.startIfDue { [self] in
-            let findings = try await threads.runIfActive { checks.run().filter { $0.result != .ok } }
+            let findings = try await connector.checkSettings(
+                at: managedNodes.map(\.address), of: cluster.knownMembership[identity.number]?.galera)
             for finding in findings where !settingFindings.contains(finding) {
                 logger.log(level: finding.result == .failed ? .error : .warning, "\(finding.message)")
                 history.record("galera.setting", finding.message)

@@ -1,14 +1,12 @@
 import ClusterCore
-import DataTransfer
 import Jobs
 import MariaDBClient
 import Platform
 import Probes
-import Reconciler
 import Replication
 import WANLink
 
-/// One Galera node: the sessions that probe and control it, and its last known state.
+/// One Galera node: the connection to it, and its last known state.
 @NodeLoop
 final class MonitoredGaleraNode {
     /// How the agent learned of a Galera node.
@@ -28,10 +26,9 @@ final class MonitoredGaleraNode {
     nonisolated let id: GaleraNodeID
     nonisolated let address: PeerAddress
     nonisolated let weight: Int
+    let connection: any SiteNode
+    /// The login for jobs that read or write tables in sessions of their own, such as copies and comparisons.
     nonisolated let login: SQLConfiguration
-    /// The session for probes. Its deadline is short, so that a hung node is noticed quickly.
-    nonisolated let probe: SQLRunner
-    nonisolated let control: SQLRunner
     let watchdog: GaleraFencingWatchdog
     let polling: Job
     /// Corrects the node's `read_only`, and removes a leftover replica channel.
@@ -52,11 +49,8 @@ final class MonitoredGaleraNode {
         self.weight = weight
         self.origin = origin
         login = site.login.configuration(at: address)
-        watchdog = GaleraFencingWatchdog(site.login, at: address, site.environment)
-        probe = SQLRunner(
-            site.login.configuration(at: address, initStatements: GaleraProbe.initStatements),
-            deadline: max(.milliseconds(400), site.probeInterval * 3 / 2), name: "probe-\(address)")
-        control = SQLRunner(login, deadline: .seconds(5), name: "control-\(address)")
+        connection = site.connector.node(at: address)
+        watchdog = GaleraFencingWatchdog(connection, at: address, site.environment)
         polling = site.jobs.makeJob("polling \(address)")
         repairing = site.jobs.makeJob("repairing \(address)")
         listedAt = site.clock.now
@@ -79,118 +73,44 @@ final class MonitoredGaleraNode {
     ///
     /// - Parameter inSync: First waits until the node has applied everything that its cluster has certified.
     func observe(inSync: Bool, deadline: Duration = controlDeadline) async throws(SQLError) -> GaleraObservation {
-        try await control.run(deadline: deadline) { session throws(SQLError) in
-            inSync
-                ? try GaleraProbe.observeInSync(session, channel: GaleraSite.channelName)
-                : try GaleraProbe.observe(session, channel: GaleraSite.channelName)
-        }
+        try await connection.observe(inSync: inSync, deadline: deadline)
     }
 
-    /// Sets `read_only`, and stops scheduled events, whose definers may be exempt from it.
     func fence() async throws(SQLError) {
-        try await control.run(deadline: Self.controlDeadline) { session throws(SQLError) in
-            try EventSchedulerControl.switchEvents(on: false, session)
-            try session.query("SET SESSION lock_wait_timeout=6")
-            try session.query("SET GLOBAL read_only = ON")
-        }
+        try await connection.fence()
         observation?.isReadOnly = true
         observation?.runsEvents = false
-    }
-
-    /// Changes `server_id` until the node restarts. The server allows that only without `wsrep_gtid_mode`, so the site
-    /// must be fenced. The compound statement restores the mode even if the agent is killed.
-    func setServerID(_ id: UInt32) async throws(SQLError) {
-        try await control.run(deadline: Self.controlDeadline) { session throws(SQLError) in
-            try session.between("SET SESSION sql_mode = 0", and: "SET SESSION sql_mode = DEFAULT") {
-                () throws(SQLError) in
-                try session.query(
-                    """
-                    BEGIN NOT ATOMIC
-                      DECLARE was_on BOOL DEFAULT @@GLOBAL.wsrep_gtid_mode;
-                      DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN SET GLOBAL wsrep_gtid_mode = was_on; RESIGNAL; END;
-                      SET GLOBAL wsrep_gtid_mode = OFF;
-                      SET GLOBAL server_id = \(id);
-                      SET GLOBAL wsrep_gtid_mode = was_on;
-                    END
-                    """)
-            }
-        }
     }
 
     /// Stops and deletes the bridge's replica channel. After this returns, the channel applies nothing.
     /// - Returns: The node's state between the channel's stop and its removal; nil unless the applier had failed.
     @discardableResult
     func removeChannel(deadline: Duration = .seconds(10)) async throws(SQLError) -> GaleraObservation? {
-        let name = GaleraSite.channelName
-        return try await control.run(deadline: deadline) { session throws(SQLError) in
-            // Stopping a stopped channel causes only a warning, ER_SLAVE_NOT_RUNNING.
-            let noSuchChannel: UInt32 = 1617
-            try session.attempt("STOP SLAVE '\(name)'", tolerating: noSuchChannel)
-            let channels = try session.queryChannels("SHOW ALL SLAVES STATUS").dictionaries.map { ReplicaStatusRow($0) }
-            let hasFailed = channels.contains { $0.name == name && $0.sqlFailure != nil }
-            let seen = hasFailed ? try GaleraProbe.observe(session, channel: name) : nil
-            do throws(SQLError) { try session.queryChannels("RESET SLAVE '\(name)' ALL") } catch {
-                guard error.errno == noSuchChannel else { throw error }
-            }
-            return seen
-        }
+        let name = ChannelSource.bridgeChannel
+        try await connection.stopChannel(name, deadline: deadline)
+        let hasFailed = try await connection.channelStatus(name, deadline: deadline)?.sqlFailure != nil
+        let seen = hasFailed ? try await observe(inSync: false, deadline: deadline) : nil
+        try await connection.deleteChannel(name, deadline: deadline)
+        return seen
     }
 
-    /// Runs `statement` with the GTID sequence number `sequence`, or a higher one if the cluster is already past it. That
-    /// can be so although its binlogs are not, because transactions that changed nothing take a number too.
-    ///
-    /// - Returns: The sequence number that the transaction got.
-    @discardableResult
-    func write(_ statement: String, as sequence: UInt64) async throws(SQLError) -> UInt64 {
-        try await control.run(deadline: .seconds(60)) { session throws(SQLError) in
-            try session.write(statement, as: sequence)
-        }
+    /// Makes all nodes continue with the same GTID sequence number, above `floor` and above their present ones.
+    func alignSequence(above floor: UInt64) async throws(SQLError) {
+        try await connection.commit(.createMarkerTable)
+        let last = max(floor, try await connection.lastSequence())
+        try await connection.commit(.marker, as: last + MarkerTransactionTable.sequenceGap)
+    }
+
+    /// Throws a ``MissingPrivilegesError`` unless the agent's account can use the feature on this node.
+    func require(_ feature: BridgeFeature) async throws {
+        guard let obstacle = try await connection.privilegeObstacle(to: feature) else { return }
+        throw MissingPrivilegesError(description: "\(name): \(obstacle)")
     }
 
     func close() {
         polling.cancel()
         watchdog.close()
         repairing.cancel()
-        probe.close()
-        control.close()
-    }
-}
-
-extension SQLSession {
-    /// The blocking part of ``MonitoredGaleraNode/write(_:as:)``.
-    func write(_ statement: String, as sequence: UInt64) throws(SQLError) -> UInt64 {
-        var (number, step): (UInt64, UInt64) = (sequence, 1)
-        while true {
-            do throws(SQLError) {
-                try query("SET SESSION wsrep_gtid_seq_no = \(number)")
-                break
-            } catch {
-                // Error 1231 means that the sequence number is not above the cluster's current one.
-                guard error.errno == 1231, step < 1 << 40 else { throw error }
-                (number, step) = (number + step, step * 2)
-            }
-        }
-        try query(statement)
-        return number
-    }
-}
-
-/// A marker row that keeps every agent from replicating into a partly loaded site.
-enum IncompleteReloadMarker {
-    static let unfinished =
-        "this site holds only a part of the other site's data. Run `wolfscale bridge reload` here if loading does not resume automatically"
-
-    static let table = "mysql.wolfscale_reload"
-    static let definition: String =
-        "CREATE TABLE IF NOT EXISTS \(table) (id TINYINT PRIMARY KEY, mark CHAR(36)) ENGINE=InnoDB"
-    static let insertion: String = "REPLACE INTO \(table) VALUES (1, UUID())"
-
-    @NodeLoop static func isUnfinished(at endpoint: MonitoredGaleraNode) async throws(SQLError) -> Bool {
-        try await endpoint.control.run { session throws(SQLError) in try isUnfinished(session) }
-    }
-
-    static func isUnfinished(_ session: SQLSession) throws(SQLError) -> Bool {
-        // The marker table does not exist if the site was never reloaded.
-        try session.rowsIfTableExists("SELECT COUNT(*) FROM \(table)").map { $0 != [["0"]] } ?? false
+        connection.close()
     }
 }

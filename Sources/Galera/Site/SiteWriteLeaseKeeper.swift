@@ -16,6 +16,7 @@ final class SiteWriteLeaseKeeper: GaleraSiteComponent {
     /// How long a clean shutdown waits for the announcement of its restart to be committed.
     private static let announcementWait = Duration.seconds(3)
     private static let updateInterval = Duration.milliseconds(100)
+    private static let pollInterval: Duration = .milliseconds(10)
 
     init(_ site: GaleraSite) {
         lease = SiteWriteLease(electionTimeout: .milliseconds(site.configuration.cluster.electionTimeoutMinMs))
@@ -79,7 +80,7 @@ final class SiteWriteLeaseKeeper: GaleraSiteComponent {
         case .held(let expiry):
             // A node whose probes time out is renewed too: if it is merely slow, it should stay writable.
             for endpoint in site.ownNodes {
-                endpoint.watchdog.renew(until: expiry, every: duration / GaleraFencingWatchdog.renewalsPerLease)
+                endpoint.watchdog.renew(until: expiry, every: duration / LeaseTimer.renewalsPerLease)
             }
         case .notRequired:
             for endpoint in site.ownReachableNodes where endpoint.watchdog.expiry > now { endpoint.watchdog.disarm() }
@@ -97,7 +98,7 @@ final class SiteWriteLeaseKeeper: GaleraSiteComponent {
             update()
             switch status {
             case .held, .notRequired: return
-            case .heldBy, .missing: try await clock.sleep(for: GaleraFencingWatchdog.pollInterval)
+            case .heldBy, .missing: try await clock.sleep(for: Self.pollInterval)
             }
         }
     }
@@ -122,7 +123,7 @@ final class SiteWriteLeaseKeeper: GaleraSiteComponent {
             {
                 propose(changed)
             }
-            guard clock.now < limit, (try? await clock.sleep(for: GaleraFencingWatchdog.pollInterval)) != nil else {
+            guard clock.now < limit, (try? await clock.sleep(for: Self.pollInterval)) != nil else {
                 break
             }
         }

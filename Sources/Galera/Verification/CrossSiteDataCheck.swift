@@ -194,9 +194,9 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
     /// Writes a transaction that every site can apply. `bridge prepare` creates and fills the table at each site separately, so
     /// another site may lack it or hold other rows.
     private func mark(_ endpoint: MonitoredGaleraNode) async throws(SQLError) {
-        if !hasSentMarksTable { try await endpoint.control.query(MarkerTransactionTable.definition) }
+        if !hasSentMarksTable { try await endpoint.connection.commit(.createMarkerTable) }
         hasSentMarksTable = true
-        try await endpoint.control.run { session throws(SQLError) in try MarkerTransactionTable.write(session) }
+        try await endpoint.connection.commit(.marker)
     }
 
     /// The other site will not answer this request, for example because it runs an earlier release.

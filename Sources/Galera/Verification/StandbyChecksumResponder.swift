@@ -90,10 +90,10 @@ final class StandbyChecksumResponder: UsesBridgeActionExecutor {
         }
         consensus.relay.limit = max(held, lsn)
         let endpoint = site[holder]
-        var applied = ""
+        var applied = GTIDPosition()
         while consensus.relay.limit != nil {
-            applied = try await endpoint.control.query("SELECT @@global.gtid_binlog_pos").scalar ?? ""
-            if GTIDPosition(applied)?.covers(gtid) == true {
+            applied = try await endpoint.connection.binlogPosition()
+            if applied.covers(gtid) {
                 let opened = try await ConsistentReadSession(endpoint.login)
                 let seen = opened.position[gtid.domain]
                 if seen == gtid {

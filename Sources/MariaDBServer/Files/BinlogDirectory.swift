@@ -22,7 +22,7 @@ private let magicBytes: UInt64 = 4
 /// Reads a managed server's binlog files directly from its data directory.
 package struct BinlogDirectory: Sendable {
     let directory: String
-    let threads: NIOThreadPool
+    let threads: any BlockingWorkPool
     let logger: Logger
 
     /// The transactions in a server's binlog that carry its own server ID.

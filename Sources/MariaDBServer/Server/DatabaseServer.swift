@@ -1,5 +1,6 @@
 import MariaDBClient
 import NIOPosix
+import Platform
 
 /// A MariaDB server that either the agent or the administrator runs.
 package protocol DatabaseServer: ReplaceableDataDirectory {
@@ -77,7 +78,7 @@ extension DatabaseServer {
 
     /// Runs `body` on a pool thread, with a new administrative session.
     func withSession<Value: Sendable>(
-        on threads: NIOThreadPool, _ body: @escaping @Sendable (SQLSession) throws -> Value
+        on threads: any BlockingWorkPool, _ body: @escaping @Sendable (SQLSession) throws -> Value
     ) async throws -> Value {
         try await threads.runIfActive {
             let session = try SQLSession(administration)
@@ -86,7 +87,7 @@ extension DatabaseServer {
         }
     }
 
-    func attemptLogin(_ threads: NIOThreadPool) async -> MariaDBLoginOutcome {
+    func attemptLogin(_ threads: any BlockingWorkPool) async -> MariaDBLoginOutcome {
         var configuration = administration
         configuration.connectTimeout = .seconds(2)
         configuration.readTimeout = .seconds(2)
@@ -97,5 +98,5 @@ extension DatabaseServer {
     }
 
     /// Whether the server accepts the agent's login.
-    func answers(_ threads: NIOThreadPool) async -> Bool { await attemptLogin(threads) == .succeeded }
+    func answers(_ threads: any BlockingWorkPool) async -> Bool { await attemptLogin(threads) == .succeeded }
 }

@@ -14,7 +14,7 @@ package struct ManagedMariaDB: DatabaseServer {
     /// The application's user name, from `database.user`.
     let application: String
     let logger: Logger
-    let threads: NIOThreadPool
+    let threads: any BlockingWorkPool
     let clock: any NodeClock
 
     package let errorLog: ErrorLogTailer?
@@ -28,7 +28,7 @@ package struct ManagedMariaDB: DatabaseServer {
 
     init(
         options: MariaDBOptionFileBuilder, account: AgentAccount, application: String, logger: Logger,
-        threads: NIOThreadPool,
+        threads: any BlockingWorkPool,
         clock: any NodeClock
     ) {
         self.options = options

@@ -16,7 +16,7 @@ package struct UnmanagedMariaDB: DatabaseServer, RunningMariaDBHandle {
     let startCommand: String
     let fenceCommand: String
     let logger: Logger
-    let threads: NIOThreadPool
+    let threads: any BlockingWorkPool
     let clock: any NodeClock
 
     private static let startTimeout = Duration.seconds(120)
@@ -24,7 +24,8 @@ package struct UnmanagedMariaDB: DatabaseServer, RunningMariaDBHandle {
 
     /// Returns nil if the node has a managed server, a Galera site or no database.
     package init?(
-        _ configuration: Configuration, number: NodeNumber, clock: any NodeClock, threads: NIOThreadPool, logger: Logger
+        _ configuration: Configuration, number: NodeNumber, clock: any NodeClock, threads: any BlockingWorkPool,
+        logger: Logger
     ) throws {
         let database = configuration.database
         guard !database.managed, configuration.replication.mode == .quorum, configuration.node.role.hasDatabase else {

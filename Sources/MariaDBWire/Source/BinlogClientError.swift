@@ -44,7 +44,7 @@ public struct BinlogClientError: Error, Sendable, Equatable, CustomStringConvert
     /// The server's ERR packet, if it sent one.
     public let server: MySQLErrorPacket?
 
-    init(_ code: Code, _ message: String, server: MySQLErrorPacket? = nil) {
+    package init(_ code: Code, _ message: String, server: MySQLErrorPacket? = nil) {
         self.code = code
         self.message = message
         self.server = server

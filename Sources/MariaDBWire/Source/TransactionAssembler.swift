@@ -21,6 +21,19 @@ public struct CapturedTransaction: Sendable, Equatable {
     /// When the read that completed this part happened.
     public let receivedAt: NIODeadline
 
+    package init(
+        gtid: GTID, part: Part, file: String, endOffset: UInt64, ackWanted: Bool, events: ByteBuffer,
+        receivedAt: NIODeadline
+    ) {
+        self.gtid = gtid
+        self.part = part
+        self.file = file
+        self.endOffset = endOffset
+        self.ackWanted = ackWanted
+        self.events = events
+        self.receivedAt = receivedAt
+    }
+
     /// Whether this is a DDL statement, or the first part of one.
     public var isDDL: Bool { (part == .whole || part == .first) && GTIDEvent(events)?.flags.contains(.ddl) == true }
 }

@@ -77,6 +77,11 @@ public struct ReplicaStatusRow: Sendable, Hashable {
     public var receivedPosition: GTIDPosition?
     /// `Gtid_Slave_Pos`: the position that the channel has applied.
     public var appliedPosition: GTIDPosition?
+    /// `Using_Gtid`: No, Slave_Pos or Current_Pos.
+    public var gtidMode: String
+    /// `Relay_Master_Log_File` and `Exec_Master_Log_Pos`: how far the channel has applied its source's binlog.
+    public var appliedFile: String
+    public var appliedOffset: UInt64
 
     public var isRunning: Bool { io == .running && isApplying }
     /// The lag as a `Double`. `map(Double.init)` would pick `init(bitPattern:)` and turn 12 s into 6e-323 s.
@@ -94,6 +99,9 @@ public struct ReplicaStatusRow: Sendable, Hashable {
         secondsBehind = row["Seconds_Behind_Master"].flatMap { UInt64($0) }
         receivedPosition = row["Gtid_IO_Pos"].flatMap { GTIDPosition($0) }
         appliedPosition = row["Gtid_Slave_Pos"].flatMap { GTIDPosition($0) }
+        gtidMode = row["Using_Gtid"] ?? ""
+        appliedFile = row["Relay_Master_Log_File"] ?? ""
+        appliedOffset = row["Exec_Master_Log_Pos"].flatMap { UInt64($0) } ?? 0
     }
 
     private static func failure(_ errno: String?, _ message: String?) -> Failure? {

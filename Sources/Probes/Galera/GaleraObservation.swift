@@ -75,6 +75,18 @@ public struct GaleraObservation: Sendable, Hashable {
     }
 }
 
+extension GaleraObservation {
+    /// A read-only node without transactions that is Synced with the primary component of the cluster `stateID`.
+    package init(syncedIn stateID: String, domain: UInt32) {
+        self.init(
+            isPrimaryComponent: true, clusterStatus: "Primary", localState: 4, localStateComment: "Synced",
+            isReady: true, isConnected: true, isDesynced: false, rejectsQueries: "NONE", donorRejectsQueries: false,
+            stateID: stateID, confID: 1, clusterSize: 1, nodeID: "", nodeName: "", receiveQueue: 0,
+            flowControlPausedNs: 0, lastCommitted: 0, serverID: 1, domain: domain, slavePosition: GTIDPosition(),
+            binlogPosition: GTIDPosition(), binlogState: GTIDState(), isReadOnly: true)
+    }
+}
+
 /// A row of `mysql.wsrep_cluster_members`.
 public struct GaleraMember: Sendable, Hashable {
     /// The member's `wsrep_gcomm_uuid`, which may change when it restarts.
@@ -82,6 +94,12 @@ public struct GaleraMember: Sendable, Hashable {
     public var name: String
     /// `wsrep_node_incoming_address`: `host:port`, or `AUTO` if the node could not determine it.
     public var address: String
+
+    package init(id: String, name: String, address: String) {
+        self.id = id
+        self.name = name
+        self.address = address
+    }
 
     /// garbd has a vote, but no data and no address for clients.
     public var isArbitrator: Bool { address.isEmpty }

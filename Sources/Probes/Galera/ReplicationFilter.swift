@@ -29,7 +29,7 @@ public struct ReplicationFilter: Sendable, Hashable {
         return find(in: values, channel: channel ?? [:])
     }
 
-    static func find(in values: [String: String], channel: [String: String]) -> [Self] {
+    package static func find(in values: [String: String], channel: [String: String]) -> [Self] {
         let ofChannel = Dictionary(channel.map { ($0.key.lowercased(), $0.value) }) { first, _ in first }
         return variables.compactMap { name, safe in
             if let value = values[name], value.uppercased() != safe {

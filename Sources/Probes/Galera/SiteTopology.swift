@@ -67,6 +67,8 @@ public struct SiteContents: Sendable, Hashable, Codable {
     /// The server's estimate for rows and indexes; 0 unless sizes were read.
     public var bytes: UInt64 = 0
 
+    package static let empty: SiteContents = SiteContents()
+
     public var isEmpty: Bool { tables == 0 && programs == 0 }
 
     private static let databasesMax: Int = 20

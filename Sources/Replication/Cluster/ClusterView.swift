@@ -39,12 +39,12 @@ package final class ClusterView: @NodeLoop ReadOnlyRaftState {
     var listeningSince = ClusterCore.Instant.zero
 
     let clock: any NodeClock
-    let threads: NIOThreadPool
+    let threads: any BlockingWorkPool
     var appendTime = LogAppendTimeCache()
     let replica: ReplicatedLog
     private var subscribers: [@NodeLoop (ClusterEvent) -> Void] = []
 
-    init(_ replica: ReplicatedLog, clock: any NodeClock, threads: NIOThreadPool) {
+    init(_ replica: ReplicatedLog, clock: any NodeClock, threads: any BlockingWorkPool) {
         self.replica = replica
         self.clock = clock
         self.threads = threads

@@ -16,7 +16,7 @@ package final class NodeEnvironment {
     package let logger: Logger
     package nonisolated let clock: any NodeClock
     /// The pool for blocking work, such as file I/O.
-    package let threads: NIOThreadPool
+    package let threads: any BlockingWorkPool
     package let cluster: ClusterView
     package let peers: PeerMessenger
     package let history: NodeEventAndStateWriter
@@ -25,7 +25,7 @@ package final class NodeEnvironment {
 
     package init(
         configuration: Configuration, identity: MemberIdentity, replica: ReplicatedLog, store: NodeStateStore,
-        transport: any PeerTransport, clock: any NodeClock, threads: NIOThreadPool, logger: Logger
+        transport: any PeerTransport, clock: any NodeClock, threads: any BlockingWorkPool, logger: Logger
     ) {
         self.configuration = configuration
         self.identity = identity
@@ -54,7 +54,7 @@ extension NodeComponent {
     package var identity: MemberIdentity { environment.identity }
     package var logger: Logger { environment.logger }
     package var clock: any NodeClock { environment.clock }
-    package var threads: NIOThreadPool { environment.threads }
+    package var threads: any BlockingWorkPool { environment.threads }
     package var cluster: ClusterView { environment.cluster }
     package var peers: PeerMessenger { environment.peers }
     package var history: NodeEventAndStateWriter { environment.history }

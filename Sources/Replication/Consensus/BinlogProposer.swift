@@ -11,8 +11,8 @@ import ReplicatedLog
 package final class BinlogProposer {
     private let consensus: Consensus
     package var gate: SemiSyncCommitGate
-    package private(set) var source: BinlogClient?
-    /// The current dump connection. Events from earlier connections are ignored.
+    package private(set) var source: (any BinlogStream)?
+    /// The receiver of the current dump connection.
     private var attachment: BinlogDumpReceiver?
     /// Receives the transactions of one socket read. The capture selects and proposes them.
     package var onTransactions: (@NodeLoop ([CapturedTransaction]) throws -> Void)?
@@ -45,17 +45,21 @@ package final class BinlogProposer {
 
     /// Opens the dump connection. ``SemiSyncCommitGate/attach(at:logged:end:in:acknowledging:)`` describes the parameters.
     package func attach(
-        _ configuration: BinlogClient.Configuration, logged: GTIDPosition,
-        acknowledging committed: SourceBinlogPosition?
+        at start: GTIDPosition, logged: GTIDPosition, acknowledging committed: SourceBinlogPosition?,
+        connect: @NodeLoop (BinlogDumpReceiver) async throws -> any BinlogStream
     ) async throws {
         disconnect()
         guard consensus.replica.failure == nil else { throw ServerControlError.wrongState("the log cannot be written") }
         gate.attach(
-            at: configuration.start, logged: logged, end: consensus.raft.last, in: consensus.raft.term,
+            at: start, logged: logged, end: consensus.raft.last, in: consensus.raft.term,
             acknowledging: committed)
-        let attachment = BinlogDumpReceiver(self)
+        let attachment = BinlogDumpReceiver { [weak self] in
+            self?.take($0)
+        } onClose: { [weak self] error in
+            self?.end(error.map { "\($0)" } ?? "the server closed the dump connection")
+        }
         self.attachment = attachment
-        let source = try await BinlogClient.connect(configuration, on: NodeLoop.eventLoop, delegate: attachment).get()
+        let source = try await connect(attachment)
         // The connection may have closed or been replaced during the await.
         guard self.attachment === attachment, !source.isClosed else {
             source.close()
@@ -68,7 +72,7 @@ package final class BinlogProposer {
 
     /// Closes the dump connection, and drops transactions that were not proposed yet.
     func disconnect() {
-        attachment = nil
+        attachment.take()?.cancel()
         source?.close()
         source = nil
         gathered.removeAll(keepingCapacity: true)
@@ -82,14 +86,8 @@ package final class BinlogProposer {
         gate.detach()
     }
 
-    fileprivate func take(_ transactions: [CapturedTransaction], from attachment: BinlogDumpReceiver) {
-        guard self.attachment === attachment else { return }
+    private func take(_ transactions: [CapturedTransaction]) {
         do { try onTransactions?(transactions) } catch { end("a transaction can't be proposed: \(error)") }
-    }
-
-    fileprivate func closed(_ error: BinlogClientError?, from attachment: BinlogDumpReceiver) {
-        guard self.attachment === attachment else { return }
-        end(error.map { "\($0)" } ?? "the server closed the dump connection")
     }
 
     package func end(_ reason: String) {
@@ -166,23 +164,6 @@ package final class BinlogProposer {
     package func hold(_ hold: SemiSyncCommitGate.PauseReasons, _ isOn: Bool) { setReading(gate.hold(hold, isOn)) }
 
     private func setReading(_ on: Bool?) { if let on { source?.setReading(on) } }
-}
-
-/// The delegate of one dump connection. Its events may arrive before `connect` has returned.
-private final class BinlogDumpReceiver: BinlogClientDelegate {
-    @NodeLoop private weak var intake: BinlogProposer?
-
-    @NodeLoop init(_ intake: BinlogProposer) { self.intake = intake }
-
-    func binlogSource(_ source: BinlogClient, captured transactions: [CapturedTransaction]) {
-        NodeLoop.assumeIsolated { intake?.take(transactions, from: self) }
-    }
-
-    func binlogSourceAlive(_ source: BinlogClient) {}
-
-    func binlogSourceClosed(_ source: BinlogClient, error: BinlogClientError?) {
-        NodeLoop.assumeIsolated { intake?.closed(error, from: self) }
-    }
 }
 
 extension RaftLogEntry {

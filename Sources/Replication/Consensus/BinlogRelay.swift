@@ -49,14 +49,16 @@ package final class BinlogRelay: NodeComponent {
     package var sentEntries: UInt64 { feeds.values.reduce(endedEntries) { $0 + $1.sentEntries } }
     package var sentBytes: UInt64 { feeds.values.reduce(endedBytes) { $0 + $1.sentBytes } }
 
-    private func end(_ session: BinlogReplicaSession) {
+    /// Stops sending to a replica whose connection has closed.
+    package func end(_ session: any RelayReplicaConnection) {
         guard let feed = feeds.removeValue(forKey: ObjectIdentifier(session)) else { return }
         sentBefore.advance(to: feed.sent)
         endedEntries += feed.sentEntries
         endedBytes += feed.sentBytes
     }
 
-    private func open(_ session: BinlogReplicaSession, at position: GTIDPosition) {
+    /// Starts sending the transactions after `position` to a replica.
+    package func open(_ session: any RelayReplicaConnection, at position: GTIDPosition) {
         let feed = RelayBinlogSender(
             session: session, log: cluster.log, threads: threads, position: position, skipped: skipped,
             batcher: batcher, clock: clock
@@ -69,7 +71,7 @@ package final class BinlogRelay: NodeComponent {
         feed.begin(committed: end)
     }
 
-    private func failed(_ session: BinlogReplicaSession, _ error: any Error) {
+    private func failed(_ session: any RelayReplicaConnection, _ error: any Error) {
         end(session)
         session.close(error: 1236, sqlState: "HY000", message: "wolfscale: \(error)")
         if case WALError.positionPurged = error {
@@ -80,6 +82,16 @@ package final class BinlogRelay: NodeComponent {
         }
     }
 }
+
+/// The port at which replicas log in to the ``BinlogRelay``. `BinlogServer` documents the requirements.
+@NodeLoop
+package protocol RelayListener: AnyObject, Sendable {
+    var localPort: Int { get }
+    var credentials: MariaDBCredentials { get set }
+    func disconnectAll()
+}
+
+extension BinlogServer: RelayListener {}
 
 /// The tables whose row changes this server must not apply.
 @NodeLoop

@@ -6,10 +6,12 @@ import Platform
 import ReplicatedLog
 
 /// The connection to which a ``RelayBinlogSender`` writes binlog events.
-protocol RelayReplicaConnection: AnyObject {
+@NodeLoop
+package protocol RelayReplicaConnection: AnyObject, Sendable {
     var isWritable: Bool { get }
     func send(events: ByteBuffer)
     func flush()
+    func close(error code: UInt16, sqlState: String, message: String)
 }
 
 extension BinlogReplicaSession: RelayReplicaConnection {}
@@ -29,7 +31,7 @@ final class RelayBinlogSender {
     private let session: any RelayReplicaConnection
     private let log: Log
     private let clock: any NodeClock
-    private let threads: NIOThreadPool
+    private let threads: any BlockingWorkPool
     private let skipped: ReplicaIgnoredTables
     private let failed: @NodeLoop (any Error) -> Void
     /// The replica's starting position. Transactions up to it are skipped.
@@ -60,7 +62,7 @@ final class RelayBinlogSender {
     private var isTurnOver: Bool { sentBytes - turnStart >= Self.turnBytesMax }
 
     init(
-        session: any RelayReplicaConnection, log: Log, threads: NIOThreadPool, position: GTIDPosition,
+        session: any RelayReplicaConnection, log: Log, threads: any BlockingWorkPool, position: GTIDPosition,
         skipped: ReplicaIgnoredTables = ReplicaIgnoredTables(), batcher: RowTransactionMerger? = nil,
         clock: any NodeClock = SystemClock(),
         failed: @escaping @NodeLoop (any Error) -> Void

@@ -56,7 +56,9 @@ package final class SemiSyncBinlogCapture: LeaderBinlogCapture {
         async throws
     {
         dropDeferred()
-        try await intake.attach(configuration, logged: logged, acknowledging: committed)
+        try await intake.attach(at: configuration.start, logged: logged, acknowledging: committed) {
+            try await $0.connect(configuration)
+        }
         arrivals += 1
     }
 

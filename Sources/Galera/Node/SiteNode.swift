@@ -1,0 +1,116 @@
+import ClusterCore
+import MariaDBClient
+import NIOCore
+import Platform
+import Probes
+import Replication
+import WANLink
+
+/// The agent's connection to one database server of its site. (Decision 54)
+///
+/// An implementation executes requests and decides nothing. `SQLGaleraNode` talks to a real Galera node, and the
+/// simulator has a model of one. `SiteNodeContract` tests that they behave alike.
+///
+/// A call that throws an error with an unknown outcome may still take effect later. So may one that is cancelled.
+@NodeLoop
+package protocol SiteNode: NodeObserving, NodeFencing, NodeChannelControl, NodeBinlogReading, NodeWriting {
+    /// The session for backups and restores, which need arbitrary statements; nil if the node takes none.
+    var runner: SQLRunner? { get }
+    /// Drops the connection for control statements, because it may hang. The next call opens a new one.
+    func reconnect()
+    /// Closes all connections. Lease timers and replica channels keep running on the node.
+    func close()
+}
+
+/// Connects the agent to the nodes of its site.
+@NodeLoop
+package protocol SiteConnector: Sendable {
+    /// Returns at once. The node is first contacted by a call.
+    func node(at address: PeerAddress) -> any SiteNode
+    /// Corrects the dynamic settings of the nodes that belong to `cluster`, and returns what is still wrong.
+    func checkSettings(at addresses: [PeerAddress], of cluster: GaleraClusterIdentity?) async throws
+        -> [DiagnosticCheck]
+}
+
+/// Reads a node's state.
+@NodeLoop
+package protocol NodeObserving: AnyObject, Sendable {
+    /// Reads the node's state with a short deadline. It never waits for another call, or for the cluster.
+    func probe() async throws(SQLError) -> GaleraObservation
+    /// Whether the node started with `read_only` on; nil if the setting was changed since. It runs like a probe.
+    func startedReadOnly() async throws(SQLError) -> Bool?
+    /// Reads the node's state after all earlier control statements.
+    ///
+    /// - Parameter inSync: First waits until the node has applied everything that its cluster has certified.
+    func observe(inSync: Bool, deadline: Duration) async throws(SQLError) -> GaleraObservation
+    func contents(withSizes: Bool) async throws(SQLError) -> SiteContents
+    /// Whether the site holds only a part of a copy.
+    func hasReloadMarker() async throws(SQLError) -> Bool
+    /// The node's scheduled events; nil if it is read-only.
+    func scheduledEvents() async throws(SQLError) -> SiteEventSchedulerState.Node?
+    /// The number of connections that applications have open.
+    func clientCount() async throws(SQLError) -> Int
+    /// Why the agent's account cannot use the feature on this node; nil if it can.
+    func privilegeObstacle(to feature: BridgeFeature) async throws(SQLError) -> String?
+}
+
+/// Decides whether applications can write at a node.
+@NodeLoop
+package protocol NodeFencing: AnyObject, Sendable {
+    /// Sets `read_only`, and stops scheduled events, whose definers may be exempt from it.
+    func fence() async throws(SQLError)
+    /// - Parameter requiresLease: Fails unless a lease timer is running to fence the node again, however late the
+    ///   request arrives.
+    func makeWritable(runsEvents: Bool, requiresLease: Bool) async throws(SQLError)
+    /// The time since 1970 on the node's clock.
+    func readClock() async throws(SQLError) -> Duration
+    /// Returns when the timer is running on the node.
+    func start(_ timer: LeaseTimer) async throws(SQLError)
+}
+
+/// Controls a node's replica channels by their `Connection_name`.
+@NodeLoop
+package protocol NodeChannelControl: AnyObject, Sendable {
+    /// Sets `gtid_slave_pos` on this node only. Fails while any of its channels runs.
+    func setReplicaPosition(_ position: GTIDPosition) async throws(SQLError)
+    /// Changes `server_id` until the node restarts. The site must be fenced.
+    func setServerID(_ id: UInt32) async throws(SQLError)
+    /// Creates a stopped channel that replicates from `gtid_slave_pos`.
+    func createChannel(_ name: String, from source: ChannelSource) async throws(SQLError)
+    func startChannel(_ name: String) async throws(SQLError)
+    /// After this returns, the channel applies nothing. It need not exist.
+    func stopChannel(_ name: String, deadline: Duration) async throws(SQLError)
+    /// Deletes a stopped channel. It need not exist.
+    func deleteChannel(_ name: String, deadline: Duration) async throws(SQLError)
+    /// Nil if the channel does not exist.
+    func channelStatus(_ name: String, deadline: Duration) async throws(SQLError) -> ReplicaStatusRow?
+}
+
+/// Reads a node's binary logs. A position that they lack causes a `BinlogClientError`.
+@NodeLoop
+package protocol NodeBinlogReading: AnyObject, Sendable {
+    /// The node's `gtid_binlog_pos`.
+    func binlogPosition() async throws(SQLError) -> GTIDPosition
+    /// Delivers the transactions after `start`, and each new one, until the stream is closed.
+    func streamBinlog(after start: GTIDPosition, to receiver: BinlogDumpReceiver) async throws -> any BinlogStream
+    /// Writes the transactions after `start` to binlog files in `directory`, except those through `skipped`.
+    func exportBinlog(after start: GTIDPosition, skipping skipped: GTIDPosition, to directory: String) async throws
+}
+
+/// Commits the agent's own transactions, which reach the whole cluster. `read_only` does not stop them.
+@NodeLoop
+package protocol NodeWriting: AnyObject, Sendable {
+    func commit(_ write: BookkeepingWrite) async throws(SQLError)
+    /// Commits with the GTID sequence number `sequence`, or a higher one if the cluster is already past it. That can be
+    /// so although its binlogs are not, because transactions that changed nothing take a number too.
+    ///
+    /// - Returns: The sequence number that the transaction got.
+    @discardableResult
+    func commit(_ write: BookkeepingWrite, as sequence: UInt64) async throws(SQLError) -> UInt64
+    /// The node's GTID counter, once it has applied everything certified.
+    func lastSequence() async throws(SQLError) -> UInt64
+    /// Enables the events, given as `schema.name`, on this node only. Returns a message for each failure.
+    func enableEvents(_ names: Set<String>) async throws(SQLError) -> [String]
+    /// Reverses binlog transactions, all of them or none. Returns why that is impossible; nil on success.
+    func undo(_ transactions: [ByteBuffer], isDryRun: Bool) async throws(SQLError) -> String?
+}

@@ -1,0 +1,58 @@
+import MariaDBWire
+import WANLink
+
+/// A timer that runs on a node, also when the agent is dead, frozen or cut off. When it expires, it fences the node,
+/// unless one that was issued later is still running. (B7)
+package struct LeaseTimer: Sendable, Equatable {
+    /// An earlier reading of the node's clock. The timer counts from there, so a delay on its way does not extend it.
+    package var issuedAt: Duration
+    package var duration: Duration
+    /// False for a timer that only supersedes the earlier ones.
+    package var fences: Bool
+
+    /// How many timers the agent starts during one lease.
+    static let renewalsPerLease: Int = 4
+
+    package init(issuedAt: Duration, duration: Duration, fences: Bool = true) {
+        self.issuedAt = issuedAt
+        self.duration = duration
+        self.fences = fences
+    }
+}
+
+/// Where a replica channel fetches its transactions.
+package struct ChannelSource: Sendable {
+    package enum Encryption: Sendable {
+        case off
+        /// - Parameter authority: The path of the CA certificates on the node; empty for none.
+        case tls(authority: String, verifiesServer: Bool)
+    }
+
+    package var address: PeerAddress
+    package var login: MariaDBCredentials
+    package var encryption: Encryption = .off
+    package var ignoredDomain: UInt32?
+
+    /// The name of the channel by which a standby site fetches the log from its agent.
+    package static let bridgeChannel: String = "wolfscale"
+
+    package init(address: PeerAddress, login: MariaDBCredentials) {
+        self.address = address
+        self.login = login
+    }
+}
+
+/// A transaction of the agent that changes no application's data.
+///
+/// Galera replicates a chosen GTID sequence number with a row write. With DDL or FLUSH, only the one node takes it.
+package enum BookkeepingWrite: Sendable {
+    /// A FLUSH statement, which needs no table privilege.
+    case flush
+    case createMarkerTable
+    /// A row write that leaves its table as it was, so that every site can apply it.
+    case marker
+    case createReloadTable
+    /// A row write that keeps every agent from replicating into a partly loaded site.
+    case setReloadMarker
+    case clearReloadMarker
+}

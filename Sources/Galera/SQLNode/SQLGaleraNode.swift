@@ -1,0 +1,294 @@
+import ClusterCore
+import Config
+import DataTransfer
+import Logging
+import MariaDBClient
+import MariaDBWire
+import NIOCore
+import Orphans
+import Platform
+import Probes
+import Reconciler
+import Replication
+import WANLink
+
+/// The ``SiteNode`` of a real Galera node: translates each request into SQL, or into a replication connection.
+@NodeLoop
+package final class SQLGaleraNode: SiteNode {
+    private let address: PeerAddress
+    private let site: SQLSiteConnector
+    /// The session for probes. Its deadline is short, so that a hung node is noticed quickly.
+    private let probes: SQLRunner
+    /// The session for everything that must happen in order.
+    private let control: SQLRunner
+    private let timers: SQLLeaseTimers
+
+    private static let fenceDeadline: Duration = .seconds(8)
+    private static let channelDeadline: Duration = .seconds(30)
+    private static let writeDeadline: Duration = .seconds(60)
+    /// Reading the sizes of very many tables takes this long.
+    private static let surveyDeadline: Duration = .seconds(120)
+    private static let undoDeadline: Duration = .seconds(3_600)
+    private static let noSuchChannel: UInt32 = 1617
+
+    init(at address: PeerAddress, of site: SQLSiteConnector) {
+        self.address = address
+        self.site = site
+        probes = SQLRunner(
+            site.login.configuration(at: address, initStatements: GaleraProbe.initStatements),
+            deadline: .milliseconds(max(400, site.configuration.galera.probeIntervalMs * 3 / 2)),
+            name: "probe-\(address)")
+        control = SQLRunner(site.login.configuration(at: address), deadline: .seconds(5), name: "control-\(address)")
+        timers = SQLLeaseTimers(site.login, at: address, clock: site.clock, logger: site.logger)
+    }
+
+    package var runner: SQLRunner? { control }
+    package func reconnect() { control.abandon() }
+
+    package func close() {
+        timers.close()
+        probes.close()
+        control.close()
+    }
+
+    /// Runs `body` in a session of its own. A long statement in the control session would delay a fence.
+    private func withNewSession<Value: Sendable>(
+        deadline: Duration, _ body: @escaping @Sendable (SQLSession) throws(SQLError) -> Value
+    ) async throws(SQLError) -> Value {
+        let runner = SQLRunner(site.login.configuration(at: address), deadline: deadline, name: "node-\(address)")
+        defer { runner.close() }
+        return try await runner.run(body)
+    }
+
+    private func withProbeSession<Value: Sendable>(
+        _ body: @escaping @Sendable (SQLSession) throws(SQLError) -> Value
+    ) async throws(SQLError) -> Value {
+        do { return try await probes.run(body) } catch {
+            probes.abandon()
+            throw error
+        }
+    }
+
+    // MARK: Observing
+
+    package func probe() async throws(SQLError) -> GaleraObservation {
+        try await withProbeSession { session throws(SQLError) in
+            try GaleraProbe.observe(session, channel: ChannelSource.bridgeChannel)
+        }
+    }
+
+    package func startedReadOnly() async throws(SQLError) -> Bool? {
+        try await withProbeSession(GaleraProbe.startedReadOnly)
+    }
+
+    package func observe(inSync: Bool, deadline: Duration) async throws(SQLError) -> GaleraObservation {
+        try await control.run(deadline: deadline) { session throws(SQLError) in
+            if inSync { try GaleraProbe.awaitCertified(session) }
+            return try GaleraProbe.observe(session, channel: ChannelSource.bridgeChannel)
+        }
+    }
+
+    package func contents(withSizes: Bool) async throws(SQLError) -> SiteContents {
+        try await withNewSession(deadline: Self.surveyDeadline) { session throws(SQLError) in
+            try SiteContents.read(session, withSizes: withSizes)
+        }
+    }
+
+    package func hasReloadMarker() async throws(SQLError) -> Bool {
+        try await control.run(IncompleteReloadMarker.isUnfinished)
+    }
+
+    package func scheduledEvents() async throws(SQLError) -> SiteEventSchedulerState.Node? {
+        let rows = try await control.query("SELECT CONCAT(db, '.', name), status FROM mysql.event").rows
+        let state = try await control.query("SELECT @@GLOBAL.event_scheduler, \(SQLSession.isReadOnly)").rows.first
+        guard let state, state[1] == "0" else { return nil }
+        let pairs = rows.compactMap { row in row[0].flatMap { name in row[1].map { (name, $0) } } }
+        return SiteEventSchedulerState.Node(runs: state[0] == "ON", statuses: Dictionary(pairs) { first, _ in first })
+    }
+
+    package func clientCount() async throws(SQLError) -> Int {
+        try await control.query(
+            """
+            SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE USER NOT IN ('system user', 'event_scheduler') \
+            AND USER <> SUBSTRING_INDEX(CURRENT_USER(), '@', 1) AND COMMAND NOT LIKE 'Binlog Dump%'
+            """
+        ).scalar.flatMap { Int($0) } ?? 0
+    }
+
+    package func privilegeObstacle(to feature: BridgeFeature) async throws(SQLError) -> String? {
+        // An older session may belong to an account that has been dropped since.
+        let obstacle: String? = try await withNewSession(deadline: Self.fenceDeadline) { session throws(SQLError) in
+            try AccountPrivileges(session).obstacle(to: feature)
+        }
+        if let obstacle { return obstacle }
+        try await control.run(deadline: Self.fenceDeadline) { session throws(SQLError) in
+            // A session keeps the global privileges of its login. SET ROLE reloads them, unless its account is gone.
+            let role: String? = try session.query("SELECT CURRENT_ROLE()").scalar
+            _ = try? session.query("SET ROLE \(role.map { SQLSession.quoted($0) } ?? "NONE")")
+        }
+        return nil
+    }
+
+    // MARK: Fencing
+
+    package func fence() async throws(SQLError) {
+        try await control.run(deadline: Self.fenceDeadline) { session throws(SQLError) in
+            try EventSchedulerControl.switchEvents(on: false, session)
+            try session.query("SET SESSION lock_wait_timeout=6")
+            try session.query("SET GLOBAL read_only = ON")
+        }
+    }
+
+    package func makeWritable(runsEvents: Bool, requiresLease: Bool) async throws(SQLError) {
+        try await control.run(deadline: Self.fenceDeadline) { session throws(SQLError) in
+            if requiresLease { return try SQLLeaseTimers.makeWritable(runsEvents: runsEvents, session) }
+            if runsEvents { try EventSchedulerControl.switchEvents(on: true, session) }
+            try session.query("SET GLOBAL read_only = OFF")
+        }
+    }
+
+    package func readClock() async throws(SQLError) -> Duration { try await timers.readClock() }
+    package func start(_ timer: LeaseTimer) async throws(SQLError) { try await timers.start(timer) }
+
+    // MARK: Replica channels
+
+    package func setReplicaPosition(_ position: GTIDPosition) async throws(SQLError) {
+        try await control.query("SET GLOBAL gtid_slave_pos = '\(position)'", deadline: Self.channelDeadline)
+    }
+
+    /// The server allows the change only without `wsrep_gtid_mode`. The compound statement restores the mode even if
+    /// the agent is killed.
+    package func setServerID(_ id: UInt32) async throws(SQLError) {
+        try await control.run(deadline: Self.fenceDeadline) { session throws(SQLError) in
+            try session.between("SET SESSION sql_mode = 0", and: "SET SESSION sql_mode = DEFAULT") {
+                () throws(SQLError) in
+                try session.query(
+                    """
+                    BEGIN NOT ATOMIC
+                      DECLARE was_on BOOL DEFAULT @@GLOBAL.wsrep_gtid_mode;
+                      DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN SET GLOBAL wsrep_gtid_mode = was_on; RESIGNAL; END;
+                      SET GLOBAL wsrep_gtid_mode = OFF;
+                      SET GLOBAL server_id = \(id);
+                      SET GLOBAL wsrep_gtid_mode = was_on;
+                    END
+                    """)
+            }
+        }
+    }
+
+    package func createChannel(_ name: String, from source: ChannelSource) async throws(SQLError) {
+        try await control.run(deadline: Self.channelDeadline) { session throws(SQLError) in
+            // All TLS options are explicit, because their defaults changed in MariaDB 11.4.
+            var options = ReplicaStatusRow.withoutTLS
+            if case .tls(let authority, let verifiesServer) = source.encryption {
+                options =
+                    "MASTER_SSL=1, MASTER_SSL_CA='\(try session.escape(authority))', "
+                    + "MASTER_SSL_VERIFY_SERVER_CERT=\(verifiesServer ? 1 : 0)"
+            }
+            if let domain = source.ignoredDomain { options += ", IGNORE_DOMAIN_IDS=(\(domain))" }
+            try session.queryChannels(
+                """
+                CHANGE MASTER '\(try session.escape(name))' TO MASTER_HOST='\(try session.escape(source.address.host))', \
+                MASTER_PORT=\(source.address.port), MASTER_USER='\(try session.escape(source.login.user))', \
+                MASTER_PASSWORD='\(try session.escape(source.login.password))', \
+                MASTER_CONNECT_RETRY=1, MASTER_HEARTBEAT_PERIOD=1, MASTER_USE_GTID=slave_pos, \(options)
+                """)
+        }
+    }
+
+    package func startChannel(_ name: String) async throws(SQLError) {
+        try await control.run(deadline: Self.channelDeadline) { session throws(SQLError) in
+            try session.query("START SLAVE '\(try session.escape(name))'")
+        }
+    }
+
+    package func stopChannel(_ name: String, deadline: Duration) async throws(SQLError) {
+        let stop: @Sendable (SQLSession) throws(SQLError) -> Void = {
+            [errno = Self.noSuchChannel] session throws(SQLError) in
+            // Stopping a stopped channel causes only a warning.
+            try session.attempt("STOP SLAVE '\(try session.escape(name))'", tolerating: errno)
+        }
+        // A native channel may run at a writable site, where nothing must delay a fence.
+        guard name == ChannelSource.bridgeChannel else { return try await withNewSession(deadline: deadline, stop) }
+        try await control.run(deadline: deadline, stop)
+    }
+
+    package func deleteChannel(_ name: String, deadline: Duration) async throws(SQLError) {
+        do throws(SQLError) {
+            try await control.run(deadline: deadline) { session throws(SQLError) in
+                try session.queryChannels("RESET SLAVE '\(try session.escape(name))' ALL")
+            }
+        } catch {
+            guard error.errno == Self.noSuchChannel else { throw error }
+        }
+    }
+
+    package func channelStatus(_ name: String, deadline: Duration) async throws(SQLError) -> ReplicaStatusRow? {
+        try await control.run(deadline: deadline) { session throws(SQLError) in
+            try session.queryChannels("SHOW ALL SLAVES STATUS").dictionaries.map { ReplicaStatusRow($0) }
+        }.first { $0.name == name }
+    }
+
+    // MARK: The binary log
+
+    package func binlogPosition() async throws(SQLError) -> GTIDPosition {
+        let text: String = try await control.query("SELECT @@GLOBAL.gtid_binlog_pos").scalar ?? ""
+        if let position = GTIDPosition(text) { return position }
+        throw SQLError(kind: .client, message: "the server gives '\(text)' for gtid_binlog_pos")
+    }
+
+    package func streamBinlog(after start: GTIDPosition, to receiver: BinlogDumpReceiver) async throws
+        -> any BinlogStream
+    {
+        try await receiver.connect(binlogSource(after: start))
+    }
+
+    package func exportBinlog(after start: GTIDPosition, skipping skipped: GTIDPosition, to directory: String)
+        async throws
+    {
+        var source = binlogSource(after: start)
+        source.gtidStrictMode = false
+        _ = try await OrphanBinlogDumper.read(source, skipping: skipped, to: directory)
+    }
+
+    private func binlogSource(after start: GTIDPosition) -> BinlogClient.Configuration {
+        var source = BinlogClient.Configuration(
+            address: .tcp(host: address.host, port: address.port),
+            credentials: MariaDBCredentials(user: site.login.user, password: site.login.password ?? ""),
+            serverID: CaptureServerID.of(site.member), start: start, semiSync: false,
+            fragmentBytesMax: site.configuration.wal.maxFragmentKB << 10, heartbeat: .milliseconds(500),
+            // The silence limit detects a connection that a firewall dropped. It is long, because the server needs a
+            // while to find the start position in a large binlog.
+            silenceMax: .seconds(60), connectTimeout: .seconds(3), logger: site.logger)
+        source.tls = site.login.makeCaptureTLS()
+        return source
+    }
+
+    // MARK: Writing
+
+    package func commit(_ write: BookkeepingWrite) async throws(SQLError) {
+        try await control.run(deadline: Self.writeDeadline) { session throws(SQLError) in try session.commit(write) }
+    }
+
+    package func commit(_ write: BookkeepingWrite, as sequence: UInt64) async throws(SQLError) -> UInt64 {
+        try await control.run(deadline: Self.writeDeadline) { session throws(SQLError) in
+            try session.commit(write, as: sequence)
+        }
+    }
+
+    package func lastSequence() async throws(SQLError) -> UInt64 {
+        try await control.run(deadline: Self.writeDeadline, MarkerTransactionTable.lastSequence)
+    }
+
+    package func enableEvents(_ names: Set<String>) async throws(SQLError) -> [String] {
+        try await control.run(deadline: Self.writeDeadline) { session throws(SQLError) in
+            try EventSchedulerControl.enableEvents(session) { event, _ in names.contains(event) }
+        }
+    }
+
+    package func undo(_ transactions: [ByteBuffer], isDryRun: Bool) async throws(SQLError) -> String? {
+        try await withNewSession(deadline: Self.undoDeadline) { session throws(SQLError) in
+            try OrphanTransactionUndo.undo(transactions, isDryRun: isDryRun, session)
+        }
+    }
+}

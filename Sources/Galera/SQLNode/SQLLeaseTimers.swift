@@ -1,0 +1,171 @@
+import ClusterCore
+import Foundation
+import Logging
+import MariaDBClient
+import Platform
+import Probes
+import WANLink
+
+/// Runs each ``LeaseTimer`` as a statement that sleeps on the node. The statements outlive their connections.
+@NodeLoop
+final class SQLLeaseTimers {
+    /// One session for each lease statement that is still sleeping.
+    private let sleepers: SQLPool
+    private let runner: SQLRunner
+    private let address: PeerAddress
+    private let clock: any NodeClock
+    private let logger: Logger
+    /// The timer that is being started, and the error with which its statement has ended.
+    private var starting: (timer: LeaseTimer, failure: SQLError?)?
+    /// Counts how often the agent has dropped the sessions itself, which makes their statements report an error.
+    private var generation: Int = 0
+    private var nextWarning: ClusterCore.Instant = .zero
+
+    private static let deadline: Duration = .seconds(2)
+    private static let pollInterval: Duration = .milliseconds(10)
+    private static let warningInterval: Duration = .seconds(60)
+
+    init(_ login: SQLLogin, at address: PeerAddress, clock: any NodeClock, logger: Logger) {
+        // Without wsrep, the statements also run outside the primary component, and while queries are rejected.
+        let settings =
+            "SET SESSION wsrep_on = OFF, sql_mode = '', time_zone = '+00:00', "
+            + "max_statement_time = 0, lock_wait_timeout = 1"
+        let configuration = login.configuration(at: address, initStatements: [settings])
+        sleepers = SQLPool(configuration, size: LeaseTimer.renewalsPerLease + 2, name: "lease-\(address)")
+        runner = SQLRunner(configuration, deadline: Self.deadline, name: "lease-\(address)")
+        self.address = address
+        self.clock = clock
+        self.logger = logger
+    }
+
+    func close() {
+        generation += 1
+        sleepers.close(interrupting: true)
+        runner.close()
+    }
+
+    func readClock() async throws(SQLError) -> Duration {
+        do throws(SQLError) {
+            let text = try await runner.query("SELECT CAST(UNIX_TIMESTAMP(SYSDATE(6)) * 1000000 AS SIGNED)").scalar
+            if let microseconds = text.flatMap({ Int64($0) }) { return .microseconds(microseconds) }
+            throw SQLError(kind: .client, message: "the node's clock is outside the range of UNIX_TIMESTAMP()")
+        } catch {
+            reconnect()
+            throw error
+        }
+    }
+
+    func start(_ timer: LeaseTimer) async throws(SQLError) {
+        starting = (timer, nil)
+        defer { starting = nil }
+        do throws(SQLError) {
+            try sleepers.enqueue { [weak self, generation] session in
+                do throws(SQLError) { try session.get().query(Self.statement(for: timer)) } catch {
+                    NodeLoop.enqueue { [self] in if self?.generation == generation { self?.failed(timer, error) } }
+                }
+            }
+            try await awaitStatement(of: timer)
+        } catch {
+            reconnect()
+            throw error
+        }
+    }
+
+    /// Returns when the timer's statement is in the node's process list.
+    private func awaitStatement(of timer: LeaseTimer) async throws(SQLError) {
+        let search = "SELECT 1 \(Self.running) AND \(Self.issueTime) = '\(Self.unixTime(timer.issuedAt))'"
+        let limit = clock.now + Self.deadline
+        repeat {
+            if let failure = starting?.failure { throw failure }
+            guard clock.now < limit else {
+                throw SQLError(kind: .timeout, message: "the lease statement did not start")
+            }
+            do { try await clock.sleep(for: Self.pollInterval) } catch {
+                throw SQLError(kind: .cancelled, message: "the renewal was cancelled")
+            }
+        } while try await runner.query(search).scalar == nil
+    }
+
+    private func failed(_ timer: LeaseTimer, _ error: SQLError) {
+        if starting?.timer == timer {
+            starting?.failure = error
+        } else if clock.now >= nextWarning {
+            nextWarning = clock.now + Self.warningInterval
+            logger.warning(
+                """
+                a lease statement on \(address) has ended early: \(error). If a tool kills long queries there, exempt \
+                the agent's account, because the node cannot fence itself without these statements
+                """)
+        }
+    }
+
+    /// Drops all sessions after a failure: the node may have restarted, or its connections may hang.
+    private func reconnect() {
+        generation += 1
+        runner.abandon()
+        sleepers.reset(interrupting: true)
+    }
+
+    // MARK: The statements
+
+    /// The FROM and WHERE clauses that select the sleeping lease statements. Other accounts cannot imitate them.
+    private nonisolated static let running: String = """
+        FROM information_schema.PROCESSLIST WHERE USER = SUBSTRING_INDEX(USER(), '@', 1) \
+        AND INFO LIKE 'DO ''wolfscale lease %'
+        """
+    /// Unix time with microseconds has 17 characters, so it sorts as text.
+    private nonisolated static let issueTime: String = "SUBSTRING(INFO, 21, 17)"
+
+    private nonisolated static func unixTime(_ time: Duration) -> String {
+        String(format: "%ld.%06ld", time.components.seconds, time.components.attoseconds / 1_000_000_000_000)
+    }
+
+    /// `SET GLOBAL read_only` waits for running writes and table locks. After a second, their connections are killed.
+    private nonisolated static func statement(for timer: LeaseTimer) -> String {
+        let (nodeTime, milliseconds) = (unixTime(timer.issuedAt), Int(timer.duration / .milliseconds(1)))
+        let left = "\(nodeTime) + \(milliseconds) / 1000 - UNIX_TIMESTAMP(SYSDATE(6))"
+        return """
+            BEGIN NOT ATOMIC
+              DECLARE rejects TEXT;
+              DECLARE superseded BOOL DEFAULT FALSE;
+              DECLARE CONTINUE HANDLER FOR SQLEXCEPTION BEGIN END;
+              WHILE \(left) > 0 DO
+                DO 'wolfscale lease \(nodeTime)', SLEEP(GREATEST(0, \(left)));
+              END WHILE;
+              SET superseded = EXISTS (SELECT 1 \(running) AND \(issueTime) > '\(nodeTime)');
+              IF \(timer.fences) AND superseded IS NOT TRUE THEN
+                SET GLOBAL read_only = ON;
+                IF NOT \(SQLSession.isReadOnly) THEN
+                  SET rejects = @@GLOBAL.wsrep_reject_queries;
+                  SET GLOBAL wsrep_reject_queries = ALL_KILL;
+                  REPEAT SET GLOBAL read_only = ON; DO SLEEP(0.05); UNTIL \(SQLSession.isReadOnly) END REPEAT;
+                  SET GLOBAL wsrep_reject_queries = rejects;
+                END IF;
+                SET GLOBAL event_scheduler = OFF;
+              END IF;
+            END
+            """
+    }
+
+    /// Makes the node writable only while a lease statement is running to fence it again, however late this arrives.
+    nonisolated static func makeWritable(runsEvents: Bool, _ session: SQLSession) throws(SQLError) {
+        try session.query("SET SESSION sql_mode = ''")
+        defer { _ = try? session.query("SET SESSION sql_mode = DEFAULT") }
+        try session.query(
+            """
+            BEGIN NOT ATOMIC
+              -- The event scheduler may be disabled in the option file.
+              DECLARE CONTINUE HANDLER FOR 1290 BEGIN END;
+              IF EXISTS (SELECT 1 \(running)) THEN
+                SET GLOBAL read_only = OFF;
+                \(runsEvents ? "SET GLOBAL event_scheduler = ON;" : "")
+              END IF;
+              IF NOT EXISTS (SELECT 1 \(running)) THEN
+                SET GLOBAL read_only = ON;
+                SET GLOBAL event_scheduler = OFF;
+                SIGNAL SQLSTATE '45000' SET MESSAGE_TEXT = 'the lease has expired';
+              END IF;
+            END
+            """)
+    }
+}
