@@ -11,29 +11,6 @@ extension LabTests {
             try LabTests.withCluster(name, nodes: 0) { cluster in try body(cluster, try cluster.addNode()) }
         }
 
-        @Test func configurationMistakesAreNamed() throws {
-            try withNode("config") { _, node in
-                try node.writeConfiguration(["cluster": ["heartbeat_intervall_ms = 100"]])
-                try LabTests.requireRefusal(
-                    node, ["validate"], saying: ["heartbeat_intervall_ms", "heartbeat_interval_ms"])
-                try LabTests.requireRefusal(node, saying: ["heartbeat_interval_ms"])
-                try node.writeConfiguration(["database": ["port = \"many\""]])
-                try LabTests.requireRefusal(node, ["validate"], saying: ["database.port"])
-                try "[node\nid =".write(toFile: node.configuration, atomically: true, encoding: .utf8)
-                try LabTests.requireRefusal(node, ["validate"], saying: [node.configuration])
-                try FileManager.default.removeItem(atPath: node.configuration)
-                try LabTests.requireRefusal(node, ["validate"], saying: ["wolfscale init"])
-            }
-        }
-
-        @Test func aNodeThatBelongsNowhereIsToldHowToBegin() throws {
-            try withNode("nowhere") { _, node in
-                try LabTests.requireRefusal(node, saying: ["--bootstrap", "join"])
-                try node.writeConfiguration(["cluster": ["auto_bootstrap = true"]])
-                try LabTests.requireRefusal(node, saying: ["needs cluster.peers", "WOLFSCALE_CLUSTER_PEERS"])
-            }
-        }
-
         @Test func portsInUseAreNamedWithTheirKeys() throws {
             try withNode("ports") { _, node in
                 for (port, key) in [

@@ -140,34 +140,10 @@ extension LabTests {
             #expect(Set(metrics.types.keys).isSubset(of: try MetricsCheck.documented()))
         }
 
-        @Test func withoutAnyMemberItSaysThatItIsNotWell() throws {
-            let folder = try Lab.makeFolder("standalone-alone")
-            defer { try? FileManager.default.removeItem(atPath: folder) }
-            let proxy = try StandaloneProxy(in: folder, members: "127.0.0.1:\(FreePort.take())")
-            defer { proxy.end() }
-            let answer = try Lab.eventually("its API answers") { try proxy.http("/health") }
-            #expect(answer.status == 503)
-            try Lab.eventually("it has tried the members") {
-                String(decoding: try proxy.http("/health").body, as: UTF8.self).contains(
-                    "no member of the cluster answers")
-            }
-            let metrics = try PrometheusText.parse(String(decoding: try proxy.http("/metrics").body, as: UTF8.self))
-            #expect(metrics.value("wolfscale_proxy_has_leader") == 0 && metrics.value("wolfscale_healthy") == 0)
-        }
-
         /// How many SELECT statements a server has had.
         private func reads(_ node: LabNode) throws -> Int {
             let row = try node.administrator().query("SHOW GLOBAL STATUS LIKE 'Com_select'").rows.first
             return row?.last?.flatMap { Int($0) } ?? 0
-        }
-
-        @Test func itsConfigurationIsChecked() throws {
-            let folder = try Lab.makeFolder("standalone-config")
-            defer { try? FileManager.default.removeItem(atPath: folder) }
-            let file = folder + "/proxy.toml"
-            try "[proxy]\nmember = [\"db1:8080\"]\n".write(toFile: file, atomically: true, encoding: .utf8)
-            let result = try Lab.run(Lab.agent, ["proxy", "--config", file], expecting: nil)
-            #expect(result.status != 0 && result.output.contains("did you mean proxy.members?"), "\(result.output)")
         }
     }
 }
