@@ -9,7 +9,7 @@ extension LabTests {
             let settings = LabCluster.quickElections.merging(AgentStep.settings) { $1 }
             try LabTests.withCluster("steps", settings: settings) { cluster in
                 try Workload.prepare(cluster)
-                let workload = Workload(cluster: cluster, clients: 4)
+                let workload = Workload(cluster: cluster, clients: 4, restMicroseconds: 2_000)
                 workload.start()
                 defer { workload.stop() }
                 let injector = FaultInjector(cluster: cluster, network: nil, seed: 1)
