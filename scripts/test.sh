@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
 # Installs what is missing, builds, and runs tests. CONTRIBUTING.md describes the tiers.
 #   scripts/test.sh                             lint, all module tests, short simulations, and the main tests with real servers
-#   scripts/test.sh --all                       the same, and then everything else
-#   scripts/test.sh --slow                      only what --all adds
+#   scripts/test.sh --slow                      what CI runs after that: most tests with real servers, on the optimised agent
+#   scripts/test.sh --extended                  what CI does not run: the longest tests, faults, client drivers, containers
+#   scripts/test.sh --all                       all three tiers; run it before a release
 #   scripts/test.sh [--release] FILTER          the tests whose names match; --release tests the optimised agent
 #   scripts/test.sh --mariadb 11.8 [FILTER]     the cluster, bridge and proxy tests, on the servers of that release
 set -euo pipefail
@@ -10,16 +11,18 @@ set -euo pipefail
 . "$(dirname "$0")/lib/setup.sh"
 cd "$root"
 . scripts/lib/tests.sh
+. scripts/lib/tiers.sh
 . scripts/lib/test-tools.sh
 . scripts/lib/tree.sh
 . scripts/lib/containers.sh
 
-usage() { sed -n '3,7s/^# *//p' scripts/test.sh; }
+usage() { sed -n '3,8s/^# *//p' scripts/test.sh; }
 tiers=(quick) filter='' series='' release=no
 while [ $# -gt 0 ]; do
     case "$1" in
-    --all) tiers=(quick slow) ;;
+    --all) tiers=(quick slow extended) ;;
     --slow) tiers=(slow) ;;
+    --extended) tiers=(extended) ;;
     --release) release=yes ;;
     --mariadb) shift; series=${1:?--mariadb needs a release, as 11.8} ;;
     -h | --help) usage; exit ;;
@@ -32,16 +35,15 @@ done
 test_program=("$quick_build/wolfscalePackageTests.xctest" --testing-library swift-testing)
 export WOLFSCALE_BINARY=$quick_build/wolfscale WOLFSCALE_LAB_BINARY=$quick_build/wolfscale-lab
 seed=${WOLFSCALE_CHAOS_SEED:-20261123}
-quick=$(without_comments Tests/quick-tests.txt | paste -sd'|')
-quick="[./]($quick)[/(]"
 # These measure time or traffic, or run many programs of their own, so no other test with servers runs beside them.
 drivers=/DriverMatrixTests/
 exclusive="$drivers|/(PacketWANTests/|TCPRelayTests/|theLogCrossesOnce)"
 # These test commands, messages and pages, or mostly wait for Galera. They use the quick build, while the release build runs.
-beside_build='/(BadInputTests/|ConsolePageTests/|ServiceTests/|StoryTests/|(Bridge)?UpgradeTests/|aSiteThatWasSetBack|whatStopsTheApplier'
+beside_build='/(BadInputTests/|ConsolePageTests/|ServiceTests/|StoryTests/|UpgradeTests/|aSiteThatWasSetBack|whatStopsTheApplier'
 beside_build+='|theNewPrimarySiteStaysOpen|withAWitnessTheOtherSite)'
-# These take a minute or more, so they start before the others.
-longest='/(AdoptionEquivalenceTests|KeyRotationTests|ProductionAdviceTests|ImportTests|LongLogTests|PrivilegedClientTests|SelfHealingTests|ServerOptionsTests|VerificationTests)/|Bridge'
+# These take half a minute or more, so they start before the others.
+longest='/(AdoptionEquivalence|Copy|Import|KeyRotation|LongLog|PartialTransaction|PrivilegedClient|ProductionAdvice|Recovery'
+longest+='|SelfHealing|ServerOptions|Step|Throttle|Trap|Verification)Tests/|Bridge|OrphanTests'
 # The latest commit in Tests/Fixtures. The rolling upgrades start from it.
 previous_release=152e3e66
 upgrades=agentsOfAnEarlierRelease
@@ -57,13 +59,8 @@ install_packages() {
 build_tests() {
     build_quickly --build-tests
     "${test_program[@]}" --list-tests | grep -v 'Benchmarks/' | sort -u >"$logs/tests"
-    local name
-    while read -r name; do
-        grep -qE "^LabTests.*[./]${name}[/(]" "$logs/tests" || die "Tests/quick-tests.txt names $name, and there is no such test"
-    done < <(without_comments Tests/quick-tests.txt)
+    check_tier_lists
 }
-
-lab_tests() { grep '^LabTests\.' "$logs/tests"; }
 
 # Starts a job for each test on standard input. Tests that share a cluster are one job.
 run_lab_tests() {
@@ -81,9 +78,14 @@ run_lab_tests() {
 
 lint() {
     job "swift format" swift format lint --strict --recursive --parallel Package.swift Sources Tests
-    job "module structure" scripts/structure.py
     job shellcheck shellcheck -x .ci/run scripts/*.sh scripts/{lib,quickstart}/*.sh topologies/*/*.sh Tests/Support/bin/* \
         Tests/{Scripts,Deploy,Deploy/kubernetes}/*.sh deploy/compose/bridge/galera/*.sh packaging/{setup-proxy,restart-agent,wolfscale-setup}
+}
+
+# The build leaves a core idle while it fetches the libraries.
+lint_and_build() {
+    lint
+    build_tests
 }
 
 module_tests() {
@@ -92,6 +94,7 @@ module_tests() {
     while read -r module; do
         test_job "$module" --filter "^$module\\." --skip 'Benchmarks/'
     done < <(echo APITests; cut -d. -f1 "$logs/tests" | grep -vxE 'APITests|LabTests' | sort -ru)
+    job "module structure" scripts/structure.py
     job "the test runner" Tests/Scripts/runner-test.sh
     job "the demos' work directory" Tests/Scripts/demo-test.sh
     job "the package's restart of the agent" Tests/Scripts/restart-agent-test.sh
@@ -100,17 +103,73 @@ module_tests() {
 # One stage, so that the tests with servers use the cores while the last module tests wait for timeouts.
 quick_tests() {
     module_tests
-    run_lab_tests < <(lab_tests | grep -E "$quick")
+    run_lab_tests < <(tests_of quick)
 }
 
 quick_tier() {
-    stage lint lint
     stage "module tests, short simulations, and real servers: bridge, cluster, remote follower" quick_tests
-    grep -E "$quick" "$logs/tests" | require_results
+    tests_of quick | require_results
     grep -v '^LabTests\.' "$logs/tests" | require_results
 }
 
+# What the slow and extended tiers share
+
+chaos() { job "$1" "${@:2}" --no-build --seed "$seed"; } # name, command…
+
+# root_job NAME COMMAND…: a job that creates network namespaces.
+root_job() {
+    if [ "$(id -u)" = 0 ] && [ -e /dev/net/tun ]; then job "$@"; else record skipped "$1" "needs root and /dev/net/tun"; fi
+}
+
+use_release_agent() { export WOLFSCALE_BINARY=$root/.build/release/wolfscale; }
+
+# release_build_beside FUNCTION: builds the optimised agent. The function's jobs use the cores that the optimiser leaves idle.
+release_build_beside() {
+    local jobs_max=$(((jobs_max + 1) / 2))
+    job_seconds_max=3600 job "release build" "${swift_build[@]}" "${optimised[@]}" --product wolfscale
+    "$1"
+    wait_for_jobs 0
+    has_passed "release build" || die "the release build failed"
+    use_release_agent
+}
+
+tests_beside_build() { run_lab_tests < <(tests_of "$1" | grep -E "$beside_build" | grep -vE "$exclusive"); } # tier
+exclusive_tests() { jobs_max=1 run_lab_tests < <(tests_of "$1" | grep -E "$exclusive"); } # tier
+
+# The longest jobs start first, so that no slot stays empty until the end.
+remaining_tests() { # tier
+    run_lab_tests < <(tests_of "$1" | grep -vE "$exclusive|$beside_build" | grep -E "$longest")
+    run_lab_tests < <(tests_of "$1" | grep -vE "$exclusive|$beside_build|$longest")
+}
+
 # The slow tier
+
+slow_tests_beside_build() {
+    need_slow_test_tools
+    # Early, so that it finds no release build and takes the quick one, as it does for a newcomer.
+    job quickstart env WOLFSCALE_BINARY= scripts/quickstart.sh
+    root_job "the bridge's setup page, command by command" topologies/galera-bridge/follow-readme.sh
+    tests_beside_build slow
+    job "alert rules" promtool test rules dashboards/alerts*.test.yml
+    job "the seeds that once found a bug" "$quick_build/Simulator" --regressions
+}
+
+slow_server_tests() {
+    # Few of these tests keep a core busy, so more of them fit.
+    local jobs_max=$((jobs_max * 5 / 4))
+    root_job "a few faults under load" scripts/chaos.sh --no-build --seed "$seed" --faults 6 --rest 5000
+    job "a bridge is added to a cluster in production" scripts/chaos.sh install --no-build --seed 8
+    remaining_tests slow
+}
+
+slow_tier() {
+    stage "release build; quickstart, commands" release_build_beside slow_tests_beside_build
+    stage "real servers: measured traffic" exclusive_tests slow
+    stage "real servers: all subjects" slow_server_tests
+    tests_of slow | require_results
+}
+
+# The extended tier
 
 build_previous_release() {
     if [ -n "${WOLFSCALE_LAB_PREVIOUS:-}" ]; then return; fi
@@ -123,20 +182,11 @@ build_previous_release() {
     fi
 }
 
-use_release_agent() { export WOLFSCALE_BINARY=$root/.build/release/wolfscale; }
-
-prepare_slow_tests() {
-    {
-        need_slow_test_tools
-        need_minio || true
-        if [ "$(id -u)" = 0 ]; then with_cache_lock need_base_tree; fi
-    } &
-    local installation=$!
-    build_previous_release
-    wait $installation
-    # This time they only set the variables.
+need_extended_test_tools() {
     need_slow_test_tools
+    need_client_drivers
     need_minio || true
+    if [ "$(id -u)" = 0 ]; then with_cache_lock need_base_tree; fi
 }
 
 # The quick tier runs a tenth of their rounds. With a job for each module, they use both cores once the release is built.
@@ -149,38 +199,20 @@ fuzzers() {
     done
 }
 
-# The optimiser uses one core for most of the build, so two jobs at a time share the other core.
-release_build_and_examples() {
-    local jobs_max=3
-    job_seconds_max=3600 job "release build" "${swift_build[@]}" "${optimised[@]}" --product wolfscale
-    prepare_slow_tests
-    # Early, so that it finds no release build and takes the quick one, as it does for a newcomer.
-    job quickstart env WOLFSCALE_BINARY= scripts/quickstart.sh
-    examples
-    run_lab_tests < <(lab_tests | grep -E "$beside_build" | grep -vE "$quick|$exclusive")
+extended_tests_beside_build() {
+    need_extended_test_tools
+    build_previous_release
+    topologies
+    tests_beside_build extended
     fuzzers
-    wait_for_jobs 0
-    has_passed "release build" || die "the release build failed"
-    use_release_agent
 }
 
 simulations() {
     low_priority_job "20 seeds of each simulation" scripts/simulate.sh --seed 1 --seeds 20
     low_priority_job "the simulator detects injected bugs" scripts/simulate.sh --no-build --sabotage
-    low_priority_job "the seeds that once found a bug" scripts/simulate.sh --no-build --regressions
 }
 
-exclusive_tests() {
-    test_job DriverMatrixTests --no-parallel --filter "$drivers"
-    run_lab_tests < <(lab_tests | grep -E "$exclusive" | grep -v "$drivers")
-}
-
-chaos() { job "$1" "${@:2}" --no-build --seed "$seed"; } # name, command…
-
-# root_job NAME COMMAND…: a job that creates network namespaces.
-root_job() {
-    if [ "$(id -u)" = 0 ] && [ -e /dev/net/tun ]; then job "$@"; else record skipped "$1" "needs root and /dev/net/tun"; fi
-}
+extended_exclusive_tests() { exclusive_tests extended; }
 
 faults() {
     if [ "$(id -u)" = 0 ] && losetup --find >/dev/null 2>&1; then
@@ -196,8 +228,8 @@ faults() {
     chaos "faults and administrators' mistakes" scripts/chaos.sh --acts --faults 16
     chaos "faults of a bridge" scripts/chaos.sh bridge --rest 40000 --faults 5 --restores 2 \
         --only sourceKilled,targetFrozen,agentAKilled,linkHangs,donor
-    # An empty site, and two circular pairs, with steps in a wrong order.
-    job "a bridge is added to clusters in production" scripts/chaos.sh install --no-build --seed 8 --seeds 3
+    # With the slow tier's seed: an empty site, and two circular pairs, with steps in a wrong order.
+    job "a bridge is added to clusters in production" scripts/chaos.sh install --no-build --seed 9 --seeds 2
     chaos "faults during DDL" scripts/chaos.sh --definitions --switchovers --rest 100000 --faults 6
     root_job "faults of WAN links" scripts/chaos.sh --no-build --seed "$seed" --wan --faults 5
     if need_minio; then
@@ -207,13 +239,11 @@ faults() {
     fi
 }
 
-examples() {
-    root_job "the bridge's setup page, command by command" topologies/galera-bridge/follow-readme.sh
+topologies() {
     job "topology two-sites" topologies/two-sites/run-local.sh --no-build
     job "topology galera-bridge" topologies/galera-bridge/run-local.sh --demo --no-build
     job "topology standard-ha" topologies/standard-ha/run-local.sh --demo --no-build
     root_job "topology remote-follower" topologies/remote-follower/run-local.sh --demo --no-build
-    job "alert rules" promtool test rules dashboards/alerts*.test.yml
 }
 
 # container_job NAME COMMAND…: a job that runs the image or the package in containers.
@@ -230,20 +260,18 @@ deployments() {
     container_job "Compose: a cluster" Tests/Deploy/compose-test.sh cluster
 }
 
-# One stage, the longest jobs first, so that no slot stays empty until the end.
-remaining_server_tests() {
+extended_server_tests() {
     faults
-    run_lab_tests < <(lab_tests | grep -vE "$quick|$exclusive|$beside_build" | grep -E "$longest")
-    run_lab_tests < <(lab_tests | grep -vE "$quick|$exclusive|$beside_build|$longest")
+    remaining_tests extended
 }
 
-slow_tier() {
-    stage "release builds; quickstart, topologies, upgrades, fuzzers" release_build_and_examples
+extended_tier() {
+    stage "release builds; topologies, upgrades, fuzzers" release_build_beside extended_tests_beside_build
     # The exclusive tests mostly wait, so the simulator is built and runs beside them.
-    stage "client drivers, emulated links; long simulations" side_by_side exclusive_tests simulations
+    stage "client drivers, emulated links; long simulations" side_by_side extended_exclusive_tests simulations
     stage "containers: Compose, Helm, Ansible" deployments
-    stage "real servers: faults and all other tests" remaining_server_tests
-    lab_tests | grep -vE "$quick" | require_results
+    stage "real servers: faults and the longest tests" extended_server_tests
+    tests_of extended | require_results
 }
 
 # Selected tests
@@ -252,7 +280,8 @@ slow_tier() {
 select_tests() {
     grep -P -- "$1" "$logs/tests" >"$logs/selected" || die "no test matches \"$1\"; \`swift test list\` prints all names"
     mv "$logs/selected" "$logs/tests"
-    if lab_tests | grep -vE "$quick" >/dev/null; then stage "install drivers and tools" need_slow_test_tools; fi
+    if lab_tests | grep -vE "$(tier_pattern quick)" >/dev/null; then stage "install tools" need_slow_test_tools; fi
+    if grep -q $drivers "$logs/tests"; then stage "install drivers" need_client_drivers; fi
     if grep -q DeleteMarkers "$logs/tests"; then need_minio || true; fi
     if grep -q $upgrades "$logs/tests"; then stage "build the previous release" build_previous_release; fi
     if [ $release = yes ]; then
@@ -288,7 +317,7 @@ mixed_releases() {
 
 begin_run
 stage "install packages" install_packages
-stage build build_tests
+if [ "${tiers[0]}" = quick ] && [ -z "$filter$series" ]; then stage "lint and build" lint_and_build; else stage build build_tests; fi
 if [ -n "$series" ]; then
     stage "install MariaDB $series" need_tree "$series"
     [ -n "$filter" ] || release=yes

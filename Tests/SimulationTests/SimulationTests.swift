@@ -2,7 +2,7 @@ import Testing
 
 @testable import Simulator
 
-/// One seed of each system. The slow tier runs many more with the optimised simulator, and the seeds that once found a bug.
+/// One seed of each system. The slow tier adds the seeds that once found a bug, and the extended tier many more.
 @Suite struct SimulationTests {
     @Test(arguments: [SimulatedSystem.logs, .sites, .leases, .formation])
     func theInvariantsHoldWhateverFails(system: SimulatedSystem) async throws {

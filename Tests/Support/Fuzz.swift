@@ -2,7 +2,7 @@ import ClusterCore
 import Foundation
 
 /// How long randomized tests run. Unoptimised code is slow, so they run a tenth of their rounds unless `WOLFSCALE_FUZZ=full` is
-/// set. The slow tier sets it for every test file that uses this type.
+/// set. The extended tier sets it for every test file that uses this type.
 public enum Fuzz {
     private static let isFull = ProcessInfo.processInfo.environment["WOLFSCALE_FUZZ"] == "full"
 

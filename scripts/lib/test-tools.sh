@@ -1,21 +1,19 @@
-# Installs what only the slow tests need: client drivers, a browser, other servers, and the previous release.
+# Installs what only the slow and extended tiers need: client drivers, a browser, other servers, and the previous release.
 # shellcheck shell=bash
 : "${root:?}"
 
 need_slow_test_tools() {
     need_packages sysbench iproute2 nftables faketime strace e2fsprogs chromium galera-arbitrator-4 openssh-client
-    need_client_drivers
+    need_python_clients
     need_unpacked nginx usr/sbin/nginx
     need_unpacked prometheus usr/bin/promtool
     export WOLFSCALE_NGINX=$root/.build/nginx/usr/sbin/nginx
     PATH=$PATH:$root/.build/prometheus/usr/bin
 }
 
-# Debian's drivers, PyPI's in a virtual environment, and a newer Connector/C.
-need_client_drivers() {
-    need_packages libdbd-mysql-perl libdbd-mariadb-perl php-cli php-mysql python3-venv python3-dev gcc \
-        default-jre-headless ecj libmariadb-java golang-go golang-github-go-sql-driver-mysql-dev ruby ruby-mysql2 \
-        nodejs node-mysql
+# PyPI's drivers and frameworks, in a virtual environment.
+need_python_clients() {
+    need_packages python3-venv python3-dev gcc
     local environment=$root/.build/clients
     if [ ! -e "$environment/complete" ]; then
         say "installing Python's drivers"
@@ -26,6 +24,12 @@ need_client_drivers() {
         touch "$environment/complete"
     fi
     export WOLFSCALE_PYTHON=$environment/bin/python
+}
+
+# The other drivers of DriverMatrixTests: Debian's, and a newer Connector/C.
+need_client_drivers() {
+    need_packages libdbd-mysql-perl libdbd-mariadb-perl php-cli php-mysql default-jre-headless ecj libmariadb-java \
+        golang-go golang-github-go-sql-driver-mysql-dev ruby ruby-mysql2 nodejs node-mysql
     # Debian 12 has 3.3. Releases from 3.4 on verify the server's certificate, and 3.4.2 is the strictest of them.
     if need_conda_package connector-c mariadb-connector-c=3.4.2; then
         export WOLFSCALE_CONNECTOR_C=$root/.build/connector-c
