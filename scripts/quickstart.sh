@@ -73,7 +73,7 @@ finish() {
     trap - EXIT
     # Ends the writer.
     touch "$dir/stop"
-    [ $status = 0 ] || [ $status = 130 ] || find "$dir" -maxdepth 3 -name '*.log' -exec tail -v -n 12 {} +
+    [ $status = 0 ] || [ $status = 130 ] || "$root/scripts/lib/diagnose.sh" "$dir" || true
     if [ $keep = no ] || [ $status != 0 ]; then
         kill_everything
         wait

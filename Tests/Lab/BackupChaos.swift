@@ -27,7 +27,10 @@ struct BackupChaos: ParsableCommand {
             name: "chaos-backup", settings: LabCluster.patientProxied.merging(["backup": backup]) { $1 })
         progress("folder \(cluster.folder)")
         var failed = true
-        defer { cluster.remove(keep: failed) }
+        defer {
+            if failed { cluster.printLogs() }
+            cluster.remove(keep: failed)
+        }
         try cluster.start(3)
         let journal = try Journal(cluster)
         journal.start()

@@ -46,13 +46,11 @@ struct BridgeChaos: ParsableCommand {
         progress("folder \(lab.folder)")
         var failed = true
         defer {
+            if failed { installation.printLogs() }
             installation.remove(keep: keep || failed)
             if let backups, !keep, !failed { try? FileManager.default.removeItem(atPath: backups) }
         }
-        do { try installation.startBridge() } catch {
-            progress(installation.diagnostics)
-            throw error
-        }
+        try installation.startBridge()
         try BridgeWorkload.prepare(lab.a)
         // An early failover would otherwise lose counters that the workload relies on.
         try lab.waitUntilEqualPositions(from: lab.a)

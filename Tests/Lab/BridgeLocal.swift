@@ -12,7 +12,11 @@ struct BridgeLocal: ParsableCommand {
     func run() throws {
         say("starting two Galera clusters of three nodes")
         let lab = try BridgeLab(name: "bridge-local", witness: witness)
-        defer { lab.remove() }
+        var failed: Bool = true
+        defer {
+            if failed { lab.printLogs() }
+            lab.remove()
+        }
         try lab.startClusters()
         say("starting an agent beside each" + (witness ? ", and the witness" : ""))
         try lab.startAgents()
@@ -36,6 +40,7 @@ struct BridgeLocal: ParsableCommand {
         try lab.waitUntilEqualPositions(from: source)
         let rows = try lab.requireEqual()
         say("\(workload.acknowledgedCount) writes acknowledged; \(rows) rows, the same on every node")
+        failed = false
     }
 
     private func show(_ lab: BridgeLab, _ workload: BridgeWorkload) throws {

@@ -39,7 +39,7 @@ struct Chaos: ParsableCommand {
         progress("folder \(cluster.folder)")
         var failed = true
         defer {
-            for node in cluster.nodes where failed { progress("--- \(node.id)\n\(cluster.tail(node, lines: 40))") }
+            if failed { cluster.printLogs() }
             cluster.remove(keep: keep || failed)
         }
         for host in 1...nodes {

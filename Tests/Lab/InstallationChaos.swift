@@ -37,12 +37,13 @@ struct InstallationChaos: ParsableCommand {
             try lab.load.waitForWrites()
             try lab.stopLoadAndCheck()
         } catch {
-            printLine("\(lab.diagnostics)\nseed \(seed) FAILED: \(error)")
+            lab.printLogs()
+            printLine("seed \(seed) FAILED: \(error)")
             if keep { printLine("its files are in \(lab.bridge.folder)") }
             lab.remove(keep: keep)
             return false
         }
-        if verbose { printLine(lab.diagnostics) }
+        if verbose { lab.printLogs() }
         lab.remove()
         printLine("seed \(seed) passed in \(Int(Workload.now - begun)) s")
         return true

@@ -32,7 +32,10 @@ struct StarvedHost: ParsableCommand {
         let cluster = try LabCluster(name: "starved", settings: LabCluster.proxy)
         progress("folder \(cluster.folder)")
         var failed = true
-        defer { cluster.remove(keep: failed) }
+        defer {
+            if failed { cluster.printLogs() }
+            cluster.remove(keep: failed)
+        }
         try cluster.start(3)
         try Workload.prepare(cluster)
         let leader = try cluster.leader()

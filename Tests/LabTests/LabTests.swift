@@ -6,7 +6,7 @@ import Testing
 /// Everything here runs clusters of real servers, so one at a time.
 @Suite(.serialized)
 struct LabTests {
-    /// Runs `body` on a cluster and takes it away whatever happens; on failure the ends of the agents' logs are printed.
+    /// Runs `body` on a cluster and removes it whatever happens. A failure prints the logs and the status of its nodes.
     static func withCluster(
         _ name: String, nodes: Int = 3, settings: [String: [String]] = LabCluster.patientElections, tls: Bool = false,
         _ body: (LabCluster) throws -> Void
@@ -31,12 +31,6 @@ struct LabTests {
             hasFailed.withLock { $0 = true }
             return false
         }
-    }
-
-    /// A file of the corpus beside this one.
-    static func corpus(_ name: String) throws -> String {
-        let folder = URL(fileURLWithPath: #filePath).deletingLastPathComponent().appendingPathComponent("Corpus")
-        return try String(contentsOf: folder.appendingPathComponent(name), encoding: .utf8)
     }
 
     /// Runs a command that must end with one clear message.

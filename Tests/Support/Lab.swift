@@ -54,8 +54,18 @@ public enum Lab {
 
     static func server(of host: String) -> String { (programs(of: host) ?? "/usr/sbin") + "/mariadbd" }
 
-    /// For whoever watches the run.
-    static func tell(_ text: String) { FileHandle.standardError.write(Data("lab: \(text)\n".utf8)) }
+    /// Prints a line without buffering, so that it survives a crash of the test.
+    public static func tell(_ text: String) { FileHandle.standardError.write(Data("lab: \(text)\n".utf8)) }
+
+    /// Prints the logs and the status of all agents and servers whose files are in `folder`. Call it while they still run.
+    public static func printDiagnostics(of folder: String) {
+        let script: String = repository + "/scripts/lib/diagnose.sh"
+        do {
+            tell("diagnostics\n" + (try run(script, [folder], expecting: nil, within: .seconds(120)).output))
+        } catch {
+            tell("cannot print the logs in \(folder): \(error)")
+        }
+    }
 
     /// Returns what `condition` gives as soon as it gives something; it may throw meanwhile.
     ///

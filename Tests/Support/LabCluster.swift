@@ -248,14 +248,8 @@ public final class LabCluster: @unchecked Sendable {
         return String(decoding: data, as: UTF8.self).split(separator: "\n").suffix(lines).joined(separator: "\n")
     }
 
-    /// Prints the end of each agent's log. A crash report is longer than that, so its beginning is printed too.
-    public func printLogs() {
-        for node in nodes {
-            let lines = tail(node, lines: .max).split(separator: "\n")
-            let crash = lines.dropLast(30).drop { !$0.contains("Fatal error") && !$0.contains("*** Signal") }
-            print((["--- \(node.id)"] + crash.prefix(30) + lines.suffix(30)).joined(separator: "\n"))
-        }
-    }
+    /// Prints the log and the status of each agent and server.
+    public func printLogs() { Lab.printDiagnostics(of: folder) }
 
     /// Kills what still runs and removes the folder, unless `keep`.
     public func remove(keep: Bool = false) {

@@ -49,6 +49,7 @@ public final class MariaDBServer: Sendable {
             ])
             try await server.launch(options: options)
         } catch {
+            Lab.printDiagnostics(of: server.directory)
             await server.remove()
             throw error
         }
@@ -65,6 +66,7 @@ public final class MariaDBServer: Sendable {
             await server.remove()
             return result
         } catch {
+            Lab.printDiagnostics(of: server.directory)
             await server.remove()
             throw error
         }

@@ -40,11 +40,11 @@ public struct PowerLab {
     }
 
     public func remove(keepingLogs: Bool) {
+        if keepingLogs { cluster.printLogs() }
         for node in cluster.nodes where keepingLogs {
             try? FileManager.default.copyItem(
                 atPath: node.dataDirectory + "/mariadbd.err", toPath: node.folder + "/mariadbd.err")
         }
-        if keepingLogs { cluster.printLogs() }
         cluster.remove(keep: keepingLogs)
         store.remove()
         try? FileManager.default.removeItem(at: URL(fileURLWithPath: store.mountPoint).deletingLastPathComponent())

@@ -35,7 +35,7 @@ begin_container_test() { # the script's arguments
     use_storage "$work/storage" "$container_cache/storage"
     podman tag "$image" wolfscale:latest
     trap end_container_test EXIT
-    trap 'exit 130' INT TERM
+    trap 'exit 130' INT TERM ABRT
 }
 
 run_in_namespaces() {
@@ -50,8 +50,10 @@ run_in_namespaces() {
     WOLFSCALE_CONTAINER_WORK=$(mktemp -d /tmp/wolfscale-containers.XXXXXX)
     export WOLFSCALE_CONTAINER_BUILD WOLFSCALE_CONTAINER_WORK
     trap 'rm -rf "$WOLFSCALE_CONTAINER_WORK"' EXIT
+    # The test runner aborts a stalled job. Only the inner script may end at that, because it prints the containers' logs.
+    trap : ABRT
     # The script is process 1 there, so the kernel ends everything that it leaves behind.
-    unshare --net --mount --pid --mount-proc --kill-child "$BASH" "$0" "$@"
+    env --ignore-signal=ABRT unshare --net --mount --pid --mount-proc --kill-child env --default-signal=ABRT "$BASH" "$0" "$@"
     exit
 }
 

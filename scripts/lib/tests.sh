@@ -47,15 +47,20 @@ end_run() {
     exit $?
 }
 
+# The seconds for which the average core has been idle since the machine started.
+idle_seconds() { awk '/^cpu / { ticks = $5 + $6 } /^cpu[0-9]/ { cores++ } END { print int(ticks / 100 / cores) }' /proc/stat; }
+
 # stage TITLE COMMAND…: runs the command, waits for the jobs that it started, and prints the duration.
 stage() {
-    local begun=$SECONDS
+    local begun=$SECONDS idle
+    idle=$(idle_seconds)
     current_stage=$1
     shift
     say "$current_stage"
     "$@"
     wait_for_jobs 0
-    printf '%8s  %s\n' "$(duration $((SECONDS - begun)))" "$current_stage" | tee -a "$logs/stages"
+    printf '%8s  %s (cores idle for %d s)\n' "$(duration $((SECONDS - begun)))" "$current_stage" $(($(idle_seconds) - idle)) |
+        tee -a "$logs/stages"
 }
 
 # Results
@@ -145,16 +150,12 @@ run_job() { # command|tests, name, command…
     shift 2
     log=$logs/$job_count-${name//[^[:alnum:].]/-}.log
     mkdir -m 755 "$folder"
+    echo "\$ ${*@Q}" >"$log"
     [ "$kind" = command ] || set -- "$@" --event-stream-version 0 --event-stream-output-path "$folder/events"
-    # A stalled job gets SIGABRT, on which a Swift program prints the stacks of its threads.
-    # shellcheck disable=SC2016  # the new session's shell expands it
     WOLFSCALE_LAB_DIR=$folder SWIFT_BACKTRACE=$backtrace_options \
-        setsid --wait bash -c 'echo $$ >"$0"; exec "$@"' "$log.session" \
-        timeout --signal=ABRT --kill-after=120 $job_seconds_max "$@" >"$log" 2>&1 </dev/null || status=$?
-    if [ $((SECONDS - begun)) -ge $job_seconds_max ]; then
-        echo "✘ $name did not end within $job_seconds_max s. These processes are running:"
-        ps -eo pid,ppid,etime,stat,wchan:20,args --forest | cut -c1-200
-    fi >>"$log"
+        setsid --wait "$root/scripts/lib/supervise.sh" "$log.session" $job_seconds_max "$@" >>"$log" 2>&1 </dev/null || status=$?
+    # A job that crashed has neither reported on its servers nor stopped them.
+    [ $status = 0 ] || timeout --signal=KILL 120 "$root/scripts/lib/diagnose.sh" "$folder" >>"$log" 2>&1 </dev/null || true
     # Managed servers leave the session, but their command lines name the folder.
     pkill -KILL --session "$(cat "$log.session")" || true
     pkill -KILL -f "$folder/" || true
@@ -175,17 +176,37 @@ run_job() { # command|tests, name, command…
     [ -n "${WOLFSCALE_LAB_KEEP:-}" ] || rm -rf "$folder" 2>/dev/null || true
 }
 
+# Prints a failed job's output. From the middle of a very long one, it keeps only failures and seeds.
+failure_output() { # log
+    grep -avE '^(◇|✔)' "$1" | cut -c1-2000 | awk '
+        { lines[NR] = $0 }
+        END {
+            for (n = 1; n <= NR; n++) {
+                if (n <= 1000 || n > NR - 1000) print lines[n]
+                else if (lines[n] ~ /✘|Fatal|FAILED|seed [0-9]/ && kept++ < 100) print lines[n]
+                if (n == 1000 && NR > 2000) print "[of the next " NR - 2000 " lines, only failures and seeds are shown]"
+            }
+        }'
+}
+
+# Prints a failed job's command, its seeds, and its first errors.
+failure_summary() { # log
+    head -n 1 "$1"
+    grep -aE -m 5 '^(lab: )?seed [0-9]' "$1" || true
+    grep -aE -m 5 -A 8 '✘|Fatal|FAILED|^[Ee]rror: |^\*\*\* ' "$1" || tail -n 15 "$1"
+}
+
 report_job() { # name, log, results, seconds
     local outcome=ok tests
     cat "$3" >>"$logs/results"
     grep -q ^passed "$3" || outcome=skipped
     if grep -q ^failed "$3"; then
         outcome=FAILED
-        grep -vE '^(◇|✔)' "$2" | tail -n 300 | cut -c1-1000
+        failure_output "$2"
         # Once more at the end of the run, where people look.
         {
             echo "--- $1 (${2#"$root"/})"
-            { grep -m 5 -A 8 -E '✘|Fatal|\*\*\*' "$2" || tail -n 15 "$2"; } | cut -c1-400
+            failure_summary "$2" | cut -c1-400
         } >>"$logs/failures"
     fi
     tests=$(wc -l <"$3")

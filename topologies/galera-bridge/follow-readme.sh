@@ -32,7 +32,7 @@ chmod 755 "$dir"
 declare -A site
 finish() {
     local status=$? pids
-    [ $status = 0 ] || tail -n 20 "$dir"/?/agent.log "$dir"/?/?/error.log 2>/dev/null || true
+    [ $status = 0 ] || "$root/scripts/lib/diagnose.sh" "$dir" || true
     # Whatever was started inside, by the network that it has.
     for name in "${!site[@]}"; do
         pids=$(for process in /proc/[0-9]*; do

@@ -80,13 +80,7 @@ finish() {
     trap - EXIT INT TERM
     touch "$dir/stop"
     [ -z "$writer" ] || wait "$writer" 2>/dev/null || true
-    if [ $status -ne 0 ] && [ $status -ne 130 ]; then
-        for name in "${nodes[@]}"; do
-            [ -f "$dir/$name/agent.log" ] || continue
-            echo "--- the end of $dir/$name/agent.log"
-            tail -n 15 "$dir/$name/agent.log"
-        done
-    fi
+    [ $status = 0 ] || [ $status = 130 ] || "$root/scripts/lib/diagnose.sh" "$dir" || true
     for name in "${nodes[@]}"; do kill_node "$name"; done
     # A server's folder can be removed when the server is gone.
     for name in "${nodes[@]}"; do

@@ -55,7 +55,7 @@ extension LabTests {
                 #expect((2...3).contains(copies.count) && copies.dropLast().contains { $0.contains(first) }, "\(list)")
 
                 let seed = UInt64.random(in: 0 ... .max)
-                print("seed \(seed)")
+                Lab.tell("seed \(seed)")
                 var generator = SplitMix64(seed: seed)
                 let chosen = (0..<Self.restores).compactMap { _ in moments.randomElement(using: &generator) }
                 for (index, moment) in ([moments[0]] + chosen).enumerated() {

@@ -13,7 +13,7 @@ import Testing
     ) throws {
         let lab = try InstallationLab(name: "install", scenario: InstallationScenario(a: a, b: b, standby: standby))
         defer { lab.remove() }
-        try LabTests.run(onFailure: { print(lab.diagnostics) }) {
+        try LabTests.run(onFailure: lab.printLogs) {
             try lab.startProduction()
             try body(lab)
         }

@@ -16,7 +16,7 @@ import Testing
         scenario.satisfyNativeReplication()
         let lab: InstallationLab = try InstallationLab(name: "migrate", scenario: scenario)
         defer { lab.remove() }
-        try LabTests.run(onFailure: { print(lab.diagnostics) }) {
+        try LabTests.run(onFailure: lab.printLogs) {
             try lab.startProduction()
             try Self.moveToTheBridge(lab)
             for node in [lab.native.source, lab.native.target] {

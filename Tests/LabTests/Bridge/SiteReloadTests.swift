@@ -9,7 +9,10 @@ extension BridgeTests {
         let lab = try BridgeLab(
             name: "site-copy", nodes: 2, timeouts: GaleraCluster.patient,
             wan: Line(delay: .milliseconds(10), bytesPerSecond: 4_000_000))
-        defer { lab.remove() }
+        try Self.run(lab) { try loadEmptySite(of: lab) }
+    }
+
+    private func loadEmptySite(of lab: BridgeLab) throws {
         try lab.startClusters()
         try BridgeWorkload.prepare(lab.a)
         try Self.makeExistingData(lab.a)
@@ -67,10 +70,7 @@ extension BridgeTests {
         }
         // What the copy wrote is nothing that the other site needs, and what comes after it is.
         try lab.switchOver(to: lab.agentB, at: lab.agentA)
-        do { try lab.waitUntil(lab.agentB, is: "primary") } catch {
-            for agent in lab.agents { print("--- \(agent.id)\n\(lab.tail(agent, lines: 60))") }
-            throw error
-        }
+        try lab.waitUntil(lab.agentB, is: "primary")
         try lab.b.nodes[0].client().query("INSERT INTO appends VALUES (9000001, 'b1', 'after the copy')")
         try lab.waitUntilEqualPositions(from: lab.b)
         #expect(try lab.requireEqual() > 20_000)

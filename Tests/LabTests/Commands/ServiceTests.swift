@@ -42,22 +42,22 @@ extension LabTests {
         }
 
         @Test func saysWhenItIsReadyAndWhenItStops() throws {
-            let cluster = try LabCluster(name: "service")
-            defer { cluster.remove() }
-            let node = try cluster.addNode()
-            let listener = try NotifySocket(path: cluster.folder + "/notify")
-            try node.start(.bootstrap, environment: ["NOTIFY_SOCKET": listener.path])
-            let ready = try Lab.eventually("READY=1", within: .seconds(120)) { try listener.next() }
-            #expect(ready.contains("READY=1"))
-            // Units ordered after it find an API that answers.
-            #expect(try node.http("GET", "/status").status == 200)
-            // A server that inherited the socket would have sent its own state by now.
-            try cluster.waitUntilWritable()
-            node.signalAgent(SIGTERM)
-            let stopping = try Lab.eventually("STOPPING=1") { try listener.next() }
-            #expect(stopping.contains("STOPPING=1"))
-            node.endAgent()
-            #expect(node.exitStatus == 0 && node.databasePID == nil)
+            try LabTests.withCluster("service", nodes: 0, settings: [:]) { cluster in
+                let node = try cluster.addNode()
+                let listener = try NotifySocket(path: cluster.folder + "/notify")
+                try node.start(.bootstrap, environment: ["NOTIFY_SOCKET": listener.path])
+                let ready = try Lab.eventually("READY=1", within: .seconds(120)) { try listener.next() }
+                #expect(ready.contains("READY=1"))
+                // Units ordered after it find an API that answers.
+                #expect(try node.http("GET", "/status").status == 200)
+                // A server that inherited the socket would have sent its own state by now.
+                try cluster.waitUntilWritable()
+                node.signalAgent(SIGTERM)
+                let stopping = try Lab.eventually("STOPPING=1") { try listener.next() }
+                #expect(stopping.contains("STOPPING=1"))
+                node.endAgent()
+                #expect(node.exitStatus == 0 && node.databasePID == nil)
+            }
         }
 
         @Test func theServersLogsAreRotated() throws {
@@ -124,21 +124,21 @@ extension LabTests {
         }
 
         @Test func leavesTheFilesOfOtherServersAlone() throws {
-            let cluster = try LabCluster(name: "neighbours")
-            defer { cluster.remove() }
-            let shared = cluster.folder + "/tmp"
-            let table = shared + "/#sql-temptable-99-1-0.MAI"
-            try FileManager.default.createDirectory(atPath: shared, withIntermediateDirectories: true)
-            try "a neighbour's".write(toFile: table, atomically: true, encoding: .utf8)
-            let pamHelper = ["--format=%U, changed %z", "/usr/lib/mysql/plugin/auth_pam_tool_dir"]
-            let ownerBefore = try Lab.run("stat", pamHelper).output
-            let node = try cluster.addNode()
-            // This PATH has the real `mariadb-install-db`.
-            let path = try #require(ProcessInfo.processInfo.environment["PATH"])
-            try node.start(.bootstrap, environment: ["TMPDIR": shared, "PATH": path])
-            _ = try cluster.waitUntilWritable()
-            #expect(FileManager.default.fileExists(atPath: table))
-            #expect(try Lab.run("stat", pamHelper).output == ownerBefore)
+            try LabTests.withCluster("neighbours", nodes: 0, settings: [:]) { cluster in
+                let shared = cluster.folder + "/tmp"
+                let table = shared + "/#sql-temptable-99-1-0.MAI"
+                try FileManager.default.createDirectory(atPath: shared, withIntermediateDirectories: true)
+                try "a neighbour's".write(toFile: table, atomically: true, encoding: .utf8)
+                let pamHelper = ["--format=%U, changed %z", "/usr/lib/mysql/plugin/auth_pam_tool_dir"]
+                let ownerBefore = try Lab.run("stat", pamHelper).output
+                let node = try cluster.addNode()
+                // This PATH has the real `mariadb-install-db`.
+                let path = try #require(ProcessInfo.processInfo.environment["PATH"])
+                try node.start(.bootstrap, environment: ["TMPDIR": shared, "PATH": path])
+                _ = try cluster.waitUntilWritable()
+                #expect(FileManager.default.fileExists(atPath: table))
+                #expect(try Lab.run("stat", pamHelper).output == ownerBefore)
+            }
         }
     }
 }

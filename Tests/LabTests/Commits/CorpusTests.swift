@@ -7,6 +7,8 @@ extension LabTests {
     /// What applications do to a database arrives at every node as it was.
     @Suite struct CorpusTests {
         @Test func everyKindOfStatementArrives() throws {
+            let file: String = Lab.repository + "/Tests/LabTests/Corpus/statements.sql"
+            let corpus: String = try String(contentsOfFile: file, encoding: .utf8)
             try LabTests.withCluster("corpus") { cluster in
                 let leader = try cluster.leader()
                 let servers = cluster.nodes.map(\.databasePID)
@@ -15,7 +17,7 @@ extension LabTests {
                     .write(toFile: data, atomically: true, encoding: .utf8)
                 try Lab.run(
                     "mariadb", ["--socket=\(leader.socket)", "--local-infile=1"],
-                    input: try LabTests.corpus("statements.sql") + """
+                    input: corpus + """
 
                         CREATE TABLE corpus.loaded (id INT PRIMARY KEY, t VARCHAR(40), n INT);
                         LOAD DATA LOCAL INFILE '\(data)' INTO TABLE corpus.loaded FIELDS TERMINATED BY ',';

@@ -18,7 +18,7 @@ extension LabTests {
                 let rows = 60_000
                 try fill(cluster, rows: rows)
                 let seed = UInt64.random(in: 0 ... .max)
-                print("seed \(seed)")
+                Lab.tell("seed \(seed)")
                 var generator = SplitMix64(seed: seed)
                 for round in 0..<Self.cuts {
                     let cut = Cut.allCases[round % Cut.allCases.count]

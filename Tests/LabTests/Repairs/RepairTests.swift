@@ -66,37 +66,37 @@ extension LabTests {
 
         /// A recovery that is interrupted begins again. The server listens only when it is over.
         @Test func aServerThatRecoversForLongIsLeftAlone() throws {
-            let cluster = try LabCluster(name: "recovery", settings: LabCluster.quickElections)
-            defer { cluster.remove() }
-            let node = try cluster.addNode()
-            let folder = cluster.folder + "/programs"
-            try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
-            let script = """
-                #!/bin/sh
-                case "$*" in *--version* | *--help*) ;; *)
-                    if [ -e \(folder)/slow ]; then
-                        echo >>\(folder)/starts
-                        while [ -e \(folder)/slow ]; do sleep 0.1; done
-                    fi ;;
-                esac
-                exec \(node.programs ?? "/usr/sbin")/mariadbd "$@"
+            try LabTests.withCluster("recovery", nodes: 0, settings: LabCluster.quickElections) { cluster in
+                let node = try cluster.addNode()
+                let folder = cluster.folder + "/programs"
+                try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
+                let script = """
+                    #!/bin/sh
+                    case "$*" in *--version* | *--help*) ;; *)
+                        if [ -e \(folder)/slow ]; then
+                            echo >>\(folder)/starts
+                            while [ -e \(folder)/slow ]; do sleep 0.1; done
+                        fi ;;
+                    esac
+                    exec \(node.programs ?? "/usr/sbin")/mariadbd "$@"
 
-                """
-            try Lab.writeScript(script, to: folder + "/mariadbd")
-            node.programs = folder
-            try node.start(.bootstrap)
-            // The agent's GRANT may still wait for its quorum. It is confirmed once a later write is.
-            try cluster.waitUntilWritable().client().query("CREATE TABLE t (id INT PRIMARY KEY)")
-            try "".write(toFile: folder + "/slow", atomically: true, encoding: .utf8)
-            node.signalDatabase(SIGKILL)
-            func starts() -> Int { FileManager.default.contents(atPath: folder + "/starts")?.count ?? 0 }
-            try Lab.eventually("the server starts again") { starts() == 1 }
-            try Lab.eventually("the agent says that it waits") {
-                cluster.tail(node, lines: .max).contains("mariadbd is still starting")
+                    """
+                try Lab.writeScript(script, to: folder + "/mariadbd")
+                node.programs = folder
+                try node.start(.bootstrap)
+                // The agent's GRANT may still wait for its quorum. It is confirmed once a later write is.
+                try cluster.waitUntilWritable().client().query("CREATE TABLE t (id INT PRIMARY KEY)")
+                try "".write(toFile: folder + "/slow", atomically: true, encoding: .utf8)
+                node.signalDatabase(SIGKILL)
+                func starts() -> Int { FileManager.default.contents(atPath: folder + "/starts")?.count ?? 0 }
+                try Lab.eventually("the server starts again") { starts() == 1 }
+                try Lab.eventually("the agent says that it waits") {
+                    cluster.tail(node, lines: .max).contains("mariadbd is still starting")
+                }
+                try FileManager.default.removeItem(atPath: folder + "/slow")
+                try cluster.waitUntilWritable()
+                #expect(starts() == 1)
             }
-            try FileManager.default.removeItem(atPath: folder + "/slow")
-            try cluster.waitUntilWritable()
-            #expect(starts() == 1)
         }
     }
 }

@@ -12,7 +12,7 @@ extension LabTests {
         @Test func whateverAnAdministratorDoesIsPutRight() throws {
             try LabTests.withCluster("acts", settings: LabCluster.quickElections) { cluster in
                 let seed = UInt64.random(in: 0 ... .max)
-                print("seed \(seed)")
+                Lab.tell("seed \(seed)")
                 var generator = SplitMix64(seed: seed)
                 try AdministratorAct.prepare(cluster)
                 let only = ProcessInfo.processInfo.environment["WOLFSCALE_LAB_ACTS"]?.split(separator: ",").map(

@@ -34,7 +34,7 @@ extension LabTests {
                 #expect(second.contains("all members hold the same rows"), "\(second)")
 
                 let seed = UInt64.random(in: 0 ... .max)
-                print("seed \(seed)")
+                Lab.tell("seed \(seed)")
                 var generator = SplitMix64(seed: seed)
                 let follower = try #require(cluster.followers().randomElement(using: &generator))
                 let session = try follower.administrator()

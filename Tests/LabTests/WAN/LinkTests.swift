@@ -79,7 +79,7 @@ extension LabTests {
         @Test func aLineCutAtRandomLosesAndDoublesNothing() throws {
             let cuts = Int(ProcessInfo.processInfo.environment["WOLFSCALE_LAB_CUTS"] ?? "") ?? 20
             let seed = UInt64.random(in: 0 ... .max)
-            print("seed \(seed)")
+            Lab.tell("seed \(seed)")
             var generator = SplitMix64(seed: seed)
             let settings = ["link": ["streams = 3", "window_mb = 4"], "wal": ["max_fragment_kb = 64"]]
             let line = Line.wan(roundTrip: .milliseconds(10), megabits: 50)
@@ -110,7 +110,7 @@ extension LabTests {
         @Test func aLineCutInItsHandshakesLosesAndDoublesNothing() throws {
             let cuts = Int(ProcessInfo.processInfo.environment["WOLFSCALE_LAB_CUTS"] ?? "") ?? 8
             let seed = UInt64.random(in: 0 ... .max)
-            print("seed \(seed)")
+            Lab.tell("seed \(seed)")
             var generator = SplitMix64(seed: seed)
             let settings = ["link": ["streams = 2"], "wal": ["max_fragment_kb = 64"]]
             let line = Line.wan(roundTrip: .milliseconds(10), megabits: 50)

@@ -81,7 +81,7 @@ extension LabTests {
 
         @Test func aLearnerComesBackAfterCutsAtRandomMoments() throws {
             let seed = UInt64.random(in: 0 ... .max)
-            print("seed \(seed)")
+            Lab.tell("seed \(seed)")
             var generator = SplitMix64(seed: seed)
             let cuts = Int(ProcessInfo.processInfo.environment["WOLFSCALE_LAB_CUTS"] ?? "") ?? 10
             let settings = ["link": ["timeout_ms = 1000"], "wal": ["max_fragment_kb = 64"]]

@@ -219,11 +219,8 @@ public final class BridgeLab: @unchecked Sendable {
         return String(decoding: data, as: UTF8.self).split(separator: "\n").suffix(lines).joined(separator: "\n")
     }
 
-    /// Prints the end of each agent's log and of each server's.
-    public func printLogs() {
-        for agent in agents { print("--- \(agent.id)\n\(tail(agent, lines: 40))") }
-        for node in clusters.flatMap(\.nodes) { print("--- \(node.name)\n\(node.tail())") }
-    }
+    /// Prints the log and the status of each agent and server.
+    public func printLogs() { Lab.printDiagnostics(of: folder) }
 
     public func remove(keep: Bool = false) {
         for agent in agents {

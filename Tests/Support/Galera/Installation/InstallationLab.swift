@@ -162,26 +162,10 @@ public final class InstallationLab {
 
     // MARK: The end
 
-    /// The transcript, each agent's status, each server's positions and channels, and the end of every log.
-    public var diagnostics: String {
-        var parts: [String] = dba.transcript
-        for site in [BridgeOperator.Site.a, .b] {
-            parts += ["--- \(dba.agent(site).id)", (try? dba.status(site)) ?? "", bridge.tail(dba.agent(site))]
-        }
-        for node in bridge.a.nodes + bridge.b.nodes + native.servers {
-            let query: String =
-                "SELECT CONCAT('binlog state ', @@gtid_binlog_state, '; slave position ', @@gtid_slave_pos)"
-            parts.append("--- \(node.name) at \(node.address): \((try? node.execute(query).scalar) ?? "offline")")
-            for channel in (try? node.execute("SHOW ALL SLAVES STATUS").dictionaries) ?? [] {
-                let keys: [String] = [
-                    "Connection_name", "Master_Port", "Slave_IO_Running", "Slave_SQL_Running", "Last_IO_Error",
-                    "Last_SQL_Error",
-                ]
-                parts.append(keys.map { "\($0)=\(channel[$0] ?? "")" }.joined(separator: " "))
-            }
-            parts.append(node.tail())
-        }
-        return parts.joined(separator: "\n")
+    /// Prints the commands that were run, and the log and the status of each agent and server.
+    public func printLogs() {
+        Lab.tell("transcript\n" + dba.transcript.joined(separator: "\n"))
+        bridge.printLogs()
     }
 
     public func remove(keep: Bool = false) {
