@@ -84,15 +84,9 @@ struct BridgeChaos: ParsableCommand {
             if restores > 0, index % 3 == 1 { _ = try lab.agentA.http("POST", "/backup") }
             let mark = Workload.now
             let before = workload.acknowledgedCount
-            do {
-                try injector.inflict(fault)
-                try Lab.eventually("writes go on after \(fault)") {
-                    workload.acknowledgedCount > before + 20
-                }
-            } catch {
-                for agent in lab.agents { progress("--- \(agent.id)\n\(lab.tail(agent, lines: 40))") }
-                for node in lab.clusters.flatMap(\.nodes) { progress("--- \(node.name)\n\(node.tail())") }
-                throw error
+            try injector.inflict(fault)
+            try Lab.eventually("writes go on after \(fault)") {
+                workload.acknowledgedCount > before + 20
             }
             let gap = Int((workload.longestGap(since: mark) * 1_000).rounded())
             if json {

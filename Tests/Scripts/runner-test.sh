@@ -74,7 +74,7 @@ expect "${one_failure[@]}" start_job tests crashes "$folder/lab" 'kill -SEGV $$'
 printed "${evidence[@]}"
 # Like the topologies, this job removes its files when it is aborted.
 expect "${one_failure[@]}" eval "job_seconds_max=15 job stalls '$folder/lab' 'trap \"rm -r agent.log data\" EXIT; sleep 600'"
-printed "${evidence[@]}" "did not end within 15 s" "exit status 124"
+printed "${evidence[@]}" "did not end within 15 s" "_ sleep 600" "exit status 124"
 expect "${one_failure[@]}" job "reports for itself" "$folder/lab" "'$root/scripts/lib/diagnose.sh' .; exit 1"
 printed "${evidence[@]}"
 [ "$(grep -c '^--- log .*agent.log' <<<"$output")" = 1 ] || die "a log was printed twice:"$'\n'"$output"

@@ -7,8 +7,9 @@ echo $$ >"$1"
 # The report comes before the signal, which ends the job's servers, and makes scripts remove their files.
 {
     sleep "$2"
-    echo "✘ The job did not end within $2 s. These processes are running:"
-    ps -eo pid,ppid,etime,stat,wchan:20,args --forest | awk '$2 != 2' | cut -c1-200
+    echo "✘ The job did not end within $2 s. Its processes are:"
+    # Managed servers leave the session, but their command lines name the folder.
+    ps -o pid,ppid,etime,stat,wchan:20,args --forest --sid $$ --pid "$(pgrep -d, -f "$WOLFSCALE_LAB_DIR/" || echo $$)" | cut -c1-200
     timeout --signal=KILL 120 "$(dirname "$0")/diagnose.sh" "${WOLFSCALE_LAB_DIR:?}"
     # This makes `timeout` expire.
     kill -ALRM $$
