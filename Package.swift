@@ -21,7 +21,6 @@ let deques: Target.Dependency = .product(name: "DequeModule", package: "swift-co
 
 let package = Package(
     name: "wolfscale",
-    platforms: [.macOS(.v15)],
     products: [
         .executable(name: "wolfscale", targets: ["CLI"])
     ],
@@ -81,7 +80,8 @@ let package = Package(
                 "CChecksum", "CZstd", "Channels", "ClusterCore", "Cryptography", "TLS", nioCore, nioPosix, logging,
             ],
             swiftSettings: strict),
-        .target(name: "Probes", dependencies: ["ClusterCore", "MariaDBClient", logging], swiftSettings: strict),
+        .target(
+            name: "Probes", dependencies: ["CLinux", "ClusterCore", "MariaDBClient", logging], swiftSettings: strict),
 
         // What the HTTP API is asked and answers. Most modules need these types, and not the server.
         .target(name: "APIModel", dependencies: ["ClusterCore"], swiftSettings: strict),
@@ -108,7 +108,7 @@ let package = Package(
         .target(
             name: "Platform",
             dependencies: [
-                "CLinux", "CSQLite", "ClusterCore", "Probes", "ReplicatedLog", "WANLink", logging, nioCore, nioPosix,
+                "CLinux", "ClusterCore", logging, nioCore, nioPosix,
             ], swiftSettings: strict),
         .target(
             name: "Config",
@@ -125,8 +125,8 @@ let package = Package(
         .target(
             name: "Replication",
             dependencies: [
-                "APIModel", "ClusterCore", "Config", "DataTransfer", "Jobs", "MariaDBClient", "MariaDBWire", "Platform",
-                "Probes", "ReplicatedLog", "WANLink", deques,
+                "APIModel", "CSQLite", "ClusterCore", "Config", "DataTransfer", "Jobs", "MariaDBClient", "MariaDBWire",
+                "Platform", "Probes", "ReplicatedLog", "WANLink", deques,
             ], swiftSettings: strict),
 
         // The control plane that both backends share.
@@ -165,9 +165,15 @@ let package = Package(
         .target(
             name: "Backups",
             dependencies: [
-                "APIModel", "CCurl", "CExpat", "ClusterCore", "Config", "Cryptography", "DataTransfer", "Galera",
-                "Jobs", "MariaDBClient",
-                "MariaDBServer", "Platform", "Probes", "Reconciler", "ReplicatedLog", "Replication", "WANLink",
+                "APIModel", "CCurl", "CExpat", "ClusterCore", "Config", "Cryptography", "DataTransfer", "Jobs",
+                "MariaDBClient", "Platform", "Probes", "Reconciler", "ReplicatedLog", "Replication", "WANLink",
+            ], swiftSettings: strict),
+        // The commands that build a database of either backend from a backup. No running agent uses them.
+        .target(
+            name: "Restore",
+            dependencies: [
+                "Backups", "ClusterCore", "Config", "DataTransfer", "Galera", "MariaDBClient", "MariaDBServer",
+                "Platform", "Probes", "ReplicatedLog", "Replication", "WANLink",
             ], swiftSettings: strict),
         .target(
             name: "Importer",
@@ -211,7 +217,7 @@ let package = Package(
             dependencies: [
                 "API", "APIModel", "AccessControl", "Agent", "Backups", "ClusterCore", "Config", "Cryptography",
                 "Galera", "MariaDBClient", "MariaDBServer", "MariaDBWire", "Platform", "Probes", "ReplicatedLog",
-                "Replication", "WANLink", argumentParser,
+                "Replication", "Restore", "WANLink", argumentParser,
             ],
             swiftSettings: strict),
 
@@ -285,7 +291,7 @@ let package = Package(
                 "Replication",
             ], swiftSettings: strict),
         .testTarget(
-            name: "PlatformTests", dependencies: ["ClusterCore", "Platform", "ReplicatedLog", "Replication"],
+            name: "PlatformTests", dependencies: ["ClusterCore", "Platform"],
             swiftSettings: strict),
         .testTarget(
             name: "ConfigTests", dependencies: ["ClusterCore", "Config", "Cryptography", "LabSupport"],
@@ -321,7 +327,7 @@ let package = Package(
             dependencies: [
                 "APIModel", "Backups", "ClusterCore", "Config", "ControlPlaneSupport", "Cryptography", "DataTransfer",
                 "Jobs", "LabSupport", "MariaDBClient", "MariaDBServer", "Platform", "Probes", "Reconciler",
-                "ReplicatedLog", "Replication", "WANLink",
+                "ReplicatedLog", "Replication", "Restore", "WANLink",
             ],
             swiftSettings: strict),
         .testTarget(
@@ -360,7 +366,7 @@ let package = Package(
             name: "CLITests",
             dependencies: [
                 "API", "APIModel", "AccessControl", "CLI", "ClusterCore", "Config", "DataTransfer", "LabSupport",
-                "Platform", "Probes", "Replication", "Verification", "WANLink",
+                "MariaDBServer", "Platform", "Probes", "Replication", "Verification", "WANLink",
             ], swiftSettings: strict),
         .testTarget(
             name: "LabTests", dependencies: ["ClusterCore", "LabSupport", "MariaDBClient", "Probes"],

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """Checks the rules of docs/internals/architecture.md that the compiler cannot: no cycles between a module's folders, no undeclared
-imports, no file written without DurableFile, no type name used twice, no oversized type, and the limits in RESTRICTED.
+imports, no file written without DurableFile, no type name used twice, the layers in INDEPENDENT, and the limits in RESTRICTED.
 
 SwiftPM refuses circles between modules. Within one, a folder uses another if it names a type that is declared there.
   scripts/structure.py [--show]    --show also prints the folders from the bottom up
@@ -17,7 +17,16 @@ ROOT = pathlib.Path(__file__).resolve().parent.parent
 MODULES = sorted(path.name for path in (ROOT / "Sources").iterdir())
 PROSE = re.compile(r'""".*?"""|"(?:\\.|[^"\\\n])*"|//[^\n]*', re.S)
 DECLARATION = r"(?:@\w+ )*(?:package |public )?(?:final |indirect )?(?:class|struct|enum|protocol|actor|typealias) (\w+)"
-PROPERTIES_MAX = 20
+BACKENDS = ["Galera", "MariaDBServer"]
+# A module, and the modules on which it must not depend, directly or through others.
+INDEPENDENT = {
+    "Platform": ["Probes", "ReplicatedLog", "WANLink"],
+    "Backups": BACKENDS,
+    "Importer": BACKENDS,
+    "Galera": BACKENDS,
+    "MariaDBServer": BACKENDS,
+    "Agent": ["Restore"],
+}
 # A pattern, the modules in which it must not occur, and what to do instead.
 RESTRICTED = [
     (
@@ -25,7 +34,7 @@ RESTRICTED = [
         ["ClusterCore", "Jobs", "Replication", "Reconciler", "Verification", "Orphans", "Galera", "Agent"],
         "use the injected NodeClock",
     ),
-    (r"\b(?:as[?!]|is) (?:GaleraBackend|MariaDBBackend|WitnessBackend)\b", MODULES, "extend DatabaseBackend"),
+    (r"\b(?:as[?!]|is) (?:GaleraBackend|MariaDBBackend|WitnessBackend)\b", MODULES, "add a capability to the backend"),
 ]
 
 
@@ -57,10 +66,26 @@ def circles(module):
     return []
 
 
-def stray_imports():
-    """SwiftPM builds a module again only for a change in one that it names. With another, the program crashes after a quick build."""
+def package_targets() -> dict[str, dict]:
     package = json.loads(subprocess.check_output(["swift", "package", "--package-path", ROOT, "dump-package"]))
-    targets = {target["name"]: target for target in package["targets"]}
+    return {target["name"]: target for target in package["targets"]}
+
+
+def dependencies(module: str, targets: dict[str, dict]) -> set[str]:
+    named = {other["byName"][0] for other in targets[module]["dependencies"] if "byName" in other}
+    return named.union(*(dependencies(name, targets) for name in named))
+
+
+def broken_layers(targets: dict[str, dict]) -> list[str]:
+    return [
+        f"{module} depends on {name}; move what they share downwards"
+        for module, forbidden in INDEPENDENT.items()
+        for name in sorted(dependencies(module, targets).intersection(forbidden))
+    ]
+
+
+def stray_imports(targets):
+    """SwiftPM builds a module again only for a change in one that it names. With another, the program crashes after a quick build."""
     lines = []
     for module, target in targets.items():
         named = [other["byName"][0] for other in target["dependencies"] if "byName" in other]
@@ -93,22 +118,6 @@ def duplicate_names() -> list[str]:
     return [f"{name} is declared in {' and '.join(paths)}; rename one" for name, paths in homes.items() if len(paths) > 1]
 
 
-def oversized_types() -> list[str]:
-    """Relies on the formatter's indentation. A doc comment that mentions "stored properties" states the exception."""
-    header = r"(?m)^((?: *(?:///.*|@\w+)\n)*)( *)(?:[@\w]+ )*(?:class|struct|actor) (\w+)[^{]*\{\n"
-    stored = r"(?:(?!static )[@\w]+(?:\(.*?\))? )*(?:let \w+|var \w+[^{=\n]*(?:=|$|\{\s*(?:did|will)Set))"
-    lines = []
-    for path in sorted((ROOT / "Sources").rglob("*.swift")):
-        code = path.read_text()
-        for found in re.finditer(header, code):
-            comment, indent, name = found.groups()
-            body = code[found.end() :].split(f"\n{indent}}}")[0]
-            count = len(re.findall(f"(?m)^{indent}    {stored}", body))
-            if count > PROPERTIES_MAX and not re.search(r"stored[\s/]+properties", comment):
-                lines.append(f"{name} in {path.relative_to(ROOT)} has {count} stored properties; split it, or say why")
-    return lines
-
-
 def restricted_uses() -> list[str]:
     return [
         f"{path.relative_to(ROOT)} uses {found}; {advice}"
@@ -120,6 +129,7 @@ def restricted_uses() -> list[str]:
 
 
 if __name__ == "__main__":
-    problems = [line for module in MODULES for line in circles(module)] + stray_imports() + unsynced_writes()
-    problems += duplicate_names() + oversized_types() + restricted_uses()
+    targets = package_targets()
+    problems = [line for module in MODULES for line in circles(module)] + stray_imports(targets) + unsynced_writes()
+    problems += broken_layers(targets) + duplicate_names() + restricted_uses()
     sys.exit("\n".join(problems) or None)

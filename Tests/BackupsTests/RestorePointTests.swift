@@ -2,6 +2,7 @@ import ClusterCore
 import Foundation
 import NIOCore
 import ReplicatedLog
+import Restore
 import Testing
 
 @testable import Backups

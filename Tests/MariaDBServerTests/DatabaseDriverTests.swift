@@ -1,5 +1,6 @@
 import ClusterCore
 import ControlPlaneSupport
+import DataTransfer
 import Foundation
 import MariaDBClient
 import Platform

@@ -190,11 +190,4 @@ import Testing
     func truncation(_ text: String, _ truncates: Bool) throws {
         #expect(try #require(ServerVersion(text)).truncatesUnacknowledgedTail == truncates)
     }
-
-    @Test("Disk space of a path")
-    func disk() throws {
-        let space = try DiskSpace(of: "/")
-        #expect(space.totalBytes > 0 && space.availableBytes <= space.totalBytes)
-        #expect(throws: DiskSpace.Failure.self) { try DiskSpace(of: "/no/such/path") }
-    }
 }

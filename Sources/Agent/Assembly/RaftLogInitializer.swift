@@ -189,13 +189,13 @@ struct AgentStartupChecks {
 
     private func checkPorts() throws {
         if configuration.api.enabled, let bind = PeerAddress(configuration.api.bindAddress),
-            case .taken(let reason) = FreePortProbe.tryBinding(bind)
+            case .taken(let reason) = FreePortProbe.tryBinding(host: bind.host, port: bind.port)
         {
             throw AgentError(
                 "the HTTP API can't listen on \(bind): \(reason); stop what uses it, or set api.bind_address")
         }
         if configuration.proxy.enabled, let bind = PeerAddress(configuration.proxy.bindAddress),
-            case .taken(let reason) = FreePortProbe.tryBinding(bind)
+            case .taken(let reason) = FreePortProbe.tryBinding(host: bind.host, port: bind.port)
         {
             throw AgentError(
                 "the proxy can't listen on \(bind): \(reason); stop what uses it, or set proxy.bind_address, or "
@@ -207,7 +207,9 @@ struct AgentStartupChecks {
             !MariaDBProcess.isRunning(pidFile: paths.pidFile, marker: paths.marker)
         else { return }
         for address in configuration.databaseAddresses {
-            guard case .taken(let reason) = FreePortProbe.tryBinding(address) else { continue }
+            guard case .taken(let reason) = FreePortProbe.tryBinding(host: address.host, port: address.port) else {
+                continue
+            }
             throw AgentError(
                 "MariaDB can't listen on \(address): \(reason); stop what uses it, or correct database.host and database.port"
             )

@@ -8,6 +8,7 @@ import Logging
 import NIOCore
 import NIOPosix
 import Platform
+import Probes
 import Proxy
 import ReplicatedLog
 import ServiceLifecycle

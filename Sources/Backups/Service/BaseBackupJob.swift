@@ -5,7 +5,6 @@ import DataTransfer
 import Foundation
 import Jobs
 import Logging
-import MariaDBServer
 import NIOPosix
 import Platform
 import Probes

@@ -2,7 +2,6 @@ import Config
 import Foundation
 import Jobs
 import Logging
-import MariaDBServer
 import Platform
 import Probes
 import Replication

@@ -2,7 +2,6 @@ import Config
 import Cryptography
 import DataTransfer
 import Foundation
-import MariaDBServer
 import Platform
 
 /// The layout of a backup destination: base backups ("copies"), and the archived log from the oldest of them on.
@@ -95,6 +94,10 @@ package struct BackupCatalog: Sendable {
 
     func copy(_ id: String) -> StoredBaseBackup { StoredBaseBackup(store: store, folder: "copies/\(id)/") }
 
+    package func data(of backup: BaseBackupMetadata) -> any BlockingByteReader {
+        copy(backup.id).source(parts: backup.parts)
+    }
+
     func finish(_ record: BaseBackupMetadata, retry: BackupStoreRetry = BackupStoreRetry(for: .zero)) throws {
         // Somebody may have deleted parts of the backup while it was unfinished.
         let parts = try retry.run { try store.list("copies/\(record.id)/").count }
@@ -113,6 +116,10 @@ package struct BackupCatalog: Sendable {
 
     func put(_ end: ArchivedLogEnd) throws { try save(end, as: Self.endName) }
     func storedEnd() throws -> ArchivedLogEnd? { try load(Self.endName) }
+
+    package func recordTrial(of backup: BaseBackupMetadata, at time: Date, on node: String) throws {
+        try put(TrialRestoreRecord(at: time, copy: backup.id, node: node))
+    }
 
     func put(_ trial: TrialRestoreRecord) throws { try save(trial, as: Self.trialName) }
     func lastTrial() throws -> TrialRestoreRecord? { try load(Self.trialName) }

@@ -59,10 +59,10 @@ struct BackupLineage {
 }
 
 /// A range of log entries that is archived as one object.
-struct ArchivedLogRange: Sendable, Equatable, Comparable {
+package struct ArchivedLogRange: Sendable, Equatable, Comparable {
     var era: UInt64
     var first: LSN
-    var last: LSN
+    package var last: LSN
     /// The last entry of the object, if only a part of it is used.
     var storedLast: LSN?
 }
@@ -88,7 +88,7 @@ extension ArchivedLogRange {
         (self.era, self.first, self.last) = (era, LSN(first), LSN(last))
     }
 
-    static func < (a: ArchivedLogRange, b: ArchivedLogRange) -> Bool {
+    package static func < (a: ArchivedLogRange, b: ArchivedLogRange) -> Bool {
         (a.first, a.last, a.era) < (b.first, b.last, b.era)
     }
 

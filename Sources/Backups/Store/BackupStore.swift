@@ -32,7 +32,7 @@ package struct BackupError: Error, CustomStringConvertible, Equatable {
     package var isUnreadable: Bool
     var missingKey: MasterKeyID?
 
-    init(_ description: String, isUnreadable: Bool = false) {
+    package init(_ description: String, isUnreadable: Bool = false) {
         self.description = description
         self.isUnreadable = isUnreadable
     }

@@ -6,12 +6,12 @@ package struct BaseBackupMetadata: Codable, Sendable, Equatable {
     /// The backup's start time in UTC, such as `20261217-140500`.
     package var id: String
     /// The log entry after which a restore of this backup starts replaying.
-    var position: RaftLogPosition
+    package var position: RaftLogPosition
     /// The GTID state at ``position``.
-    var state: GTIDState
+    package var state: GTIDState
     /// The copy may hold entries after ``position``, and none after this one.
     var end: LSN
-    var endState: GTIDState
+    package var endState: GTIDState
     var finishedAt: Date
     /// When the entry ``end`` was written, by the leader's clock; earlier releases did not record it.
     var endTime: Date?
@@ -24,11 +24,11 @@ package struct BaseBackupMetadata: Codable, Sendable, Equatable {
     /// The id of the member that took the backup.
     package var node: String
     /// Nil for a copy of the server's files.
-    var logical: Logical?
+    package var logical: Logical?
 
     /// The details of a backup that was read by SQL. It holds exactly the log through ``BaseBackupMetadata/end``.
-    struct Logical: Codable, Sendable, Equatable {
-        var settings: [String: String]
+    package struct Logical: Codable, Sendable, Equatable {
+        package var settings: [String: String]
         /// The source's ``LogicalBackupSource/unloggedWrites``.
         var unloggedWrites: String
         /// The backup's last transaction; nil if unknown. ``BaseBackupMetadata/endState`` has one for each site.

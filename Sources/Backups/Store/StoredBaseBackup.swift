@@ -1,8 +1,7 @@
 import DataTransfer
 import Foundation
-import MariaDBServer
 
-/// The data of one base backup: a stream of ``PhysicalCopyMessage``s or a ``LogicalBackup``, split into numbered objects.
+/// The data of one base backup: a stream of ``PhysicalCopyMessage``s or a logical dump, split into numbered objects.
 struct StoredBaseBackup {
     struct Size: Sendable, Equatable {
         var dataBytes: UInt64 = 0

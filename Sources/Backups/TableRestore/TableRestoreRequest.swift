@@ -83,7 +83,7 @@ extension TableName: CustomStringConvertible {
         return isQuoted || parts.contains(where: \.isEmpty) ? nil : parts
     }
 
-    var quoted: String { SQLSession.quoted(schema) + "." + SQLSession.quoted(name) }
+    package var quoted: String { SQLSession.quoted(schema) + "." + SQLSession.quoted(name) }
     public var description: String { "\(schema).\(name)" }
 }
 

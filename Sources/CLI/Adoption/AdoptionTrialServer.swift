@@ -6,6 +6,7 @@ import Glibc
 import MariaDBClient
 import MariaDBServer
 import Platform
+import Restore
 
 /// Starts a server as the agent would, but on a port and socket that no client knows, and stops it again.
 struct AdoptionTrialServer {

@@ -69,7 +69,9 @@ struct MariaDBAdoption {
             ("proxy", configuration.proxy.bindAddress),
         ]
         .compactMap { section, text in
-            guard let address = PeerAddress(text), case .taken(let reason) = FreePortProbe.tryBinding(address) else {
+            guard let address = PeerAddress(text),
+                case .taken(let reason) = FreePortProbe.tryBinding(host: address.host, port: address.port)
+            else {
                 return nil
             }
             return "the agent cannot listen on \(address): \(reason). Run this command with "

@@ -2,6 +2,7 @@ import ClusterCore
 import Foundation
 import Glibc
 import MariaDBClient
+import MariaDBServer
 import Platform
 import Probes
 

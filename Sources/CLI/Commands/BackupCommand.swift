@@ -4,6 +4,7 @@ import Backups
 import Config
 import Foundation
 import Platform
+import Restore
 
 struct BackupCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(

@@ -7,6 +7,7 @@ import Logging
 import MariaDBServer
 import Platform
 import ReplicatedLog
+import Replication
 
 struct ReleaseCommand: ParsableCommand {
     static let configuration = CommandConfiguration(

@@ -6,6 +6,7 @@ import Foundation
 import Logging
 import MariaDBClient
 import Platform
+import Restore
 import Synchronization
 
 struct RestoreCommand: AsyncParsableCommand {

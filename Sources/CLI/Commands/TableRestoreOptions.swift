@@ -9,6 +9,7 @@ import MariaDBClient
 import MariaDBWire
 import Platform
 import Probes
+import Restore
 import WANLink
 
 /// The options of `restore --table` and `restore --schema`, which restore tables from a backup beside the live ones.

@@ -140,7 +140,7 @@ struct HostPrerequisiteChecks {
             }
             // A running node holds its own ports. Binding port 0 still detects a wrong host.
             let isRunning = holder == .held || (one.key == "database.port" && isServerRunning)
-            switch FreePortProbe.tryBinding(isRunning ? PeerAddress(host: one.address.host, port: 0) : one.address) {
+            switch FreePortProbe.tryBinding(host: one.address.host, port: isRunning ? 0 : one.address.port) {
             case .free where isRunning: break
             case .free: checks.append(DiagnosticCheck("ports", .ok, "\(one.key): \(one.address) is free"))
             case .taken(let reason):

@@ -1,3 +1,4 @@
+import DataTransfer
 import MariaDBClient
 import NIOPosix
 import Platform

@@ -1,5 +1,6 @@
 import ClusterCore
 import Config
+import DataTransfer
 import Foundation
 import Logging
 import MariaDBClient

@@ -1,6 +1,5 @@
 import ClusterCore
 import Logging
-import Probes
 
 /// Detects when the disk under a directory hangs or fails writes. (I18)
 @NodeLoop

@@ -1,7 +1,6 @@
 import CLinux
 import CoreFoundation
 import Glibc
-import WANLink
 
 /// Tests whether a TCP port is available by binding it briefly.
 package enum FreePortProbe {
@@ -10,14 +9,13 @@ package enum FreePortProbe {
         case taken(String)
     }
 
-    package static func tryBinding(_ address: PeerAddress) -> Availability {
+    package static func tryBinding(host: String, port: Int) -> Availability {
         var hints = addrinfo()
         hints.ai_flags = AI_PASSIVE
         hints.ai_socktype = CInt(SOCK_STREAM.rawValue)
         var found: UnsafeMutablePointer<addrinfo>?
-        let host = address.host == "*" ? nil : address.host
-        guard getaddrinfo(host, String(address.port), &hints, &found) == 0, let first = found else {
-            return .taken("\(address.host) cannot be resolved")
+        guard getaddrinfo(host == "*" ? nil : host, String(port), &hints, &found) == 0, let first = found else {
+            return .taken("\(host) cannot be resolved")
         }
         defer { freeaddrinfo(found) }
         let descriptor = socket(first.pointee.ai_family, first.pointee.ai_socktype, first.pointee.ai_protocol)
@@ -34,7 +32,7 @@ package enum FreePortProbe {
     package static func freePort() throws(CLIError) -> Int {
         for _ in 0..<100 {
             let port = Int.random(in: 20_000..<32_000)
-            if tryBinding(PeerAddress(host: "127.0.0.1", port: port)) == .free { return port }
+            if tryBinding(host: "127.0.0.1", port: port) == .free { return port }
         }
         throw CLIError("there is no free port")
     }

@@ -1,5 +1,4 @@
 import Foundation
-import Probes
 
 /// Finds and runs MariaDB's executables on this machine.
 package enum MariaDBExecutable {
@@ -10,27 +9,6 @@ package enum MariaDBExecutable {
         let path = ProcessInfo.processInfo.environment["PATH"] ?? ""
         let folders = path.split(separator: ":").map(String.init) + fallback
         return folders.map { "\($0)/\(name)" }.first { FileManager.default.isExecutableFile(atPath: $0) }
-    }
-
-    package static func version(of server: String) -> ServerVersion? {
-        standardOutput(of: server, ["--version"]).flatMap { ServerVersion(programOutput: $0) }
-    }
-
-    package static func check(_ server: String) -> DiagnosticCheck {
-        guard let version = version(of: server) else {
-            return DiagnosticCheck("mariadbd", .failed, "\(server) --version gave no version of MariaDB")
-        }
-        return check(server, version)
-    }
-
-    static func check(_ server: String, _ version: ServerVersion) -> DiagnosticCheck {
-        guard version.truncatesUnacknowledgedTail else {
-            return DiagnosticCheck(
-                "mariadbd", .failed,
-                "\(server) is MariaDB \(version), which is too old: after a crash it keeps writes that no majority has. Install "
-                    + "10.6.19, 10.11.9, 11.4.3 or a later release")
-        }
-        return DiagnosticCheck("mariadbd", .ok, "\(server) is MariaDB \(version)")
     }
 
     /// The names of the options that mariadbd accepts without plugins.
@@ -56,7 +34,8 @@ package enum MariaDBExecutable {
         return line.flatMap { $0.split(separator: "[ERROR] ", maxSplits: 1).last.map(String.init) }
     }
 
-    private static func standardOutput(of program: String, _ arguments: [String]) -> String? {
+    /// What a program prints; nil if it fails.
+    package static func standardOutput(of program: String, _ arguments: [String]) -> String? {
         let result = try? ChildProcess.capture([program] + arguments, includesErrors: false)
         return result?.status == 0 ? result?.text : nil
     }

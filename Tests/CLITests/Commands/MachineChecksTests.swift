@@ -6,6 +6,7 @@ import Testing
 
 @testable import CLI
 @testable import Config
+@testable import MariaDBServer
 @testable import Platform
 
 @Suite struct MachineChecksTests {

@@ -1,5 +1,4 @@
 import ClusterCore
-import DataTransfer
 import Foundation
 
 /// The messages between the donor and the receiver of a physical copy.
@@ -17,9 +16,9 @@ package enum PhysicalCopyMessage: Equatable, Sendable {
 
 package struct PhysicalCopyRequest: Codable, Equatable, Sendable {
     /// The last log entry that the copy must contain.
-    var through: LSN
+    package var through: LSN
     /// The bandwidth limit for the copy; nil for none.
-    var bytesPerSecondMax: Int?
+    package var bytesPerSecondMax: Int?
 
     package init(through: LSN, bytesPerSecondMax: Int? = nil) {
         self.through = through
@@ -35,17 +34,29 @@ package struct PhysicalCopyHeader: Codable, Equatable, Sendable {
     package var dataBytes: UInt64
     /// The `@@version` of the donor's server.
     package var version: String
+
+    package init(dataBytes: UInt64, version: String) {
+        self.dataBytes = dataBytes
+        self.version = version
+    }
 }
 
 package struct PhysicalCopyTrailer: Codable, Equatable, Sendable {
     /// A copy of a primary has its position in the binlog info file; any other has it in `gtid_slave_pos`.
-    var wasPrimary: Bool
+    package var wasPrimary: Bool
     /// Tables that have no data file at the donor either; nil if that is not known.
-    var withoutData: [String]?
+    package var withoutData: [String]?
     /// The release in the donor's `mysql_upgrade_info`, a file that `mariadb-backup` does not copy.
-    var tables: String?
-    /// The GTID position that a follower's copy holds at least (``DonorBinlogEndFinder``). Earlier releases do not send it.
-    var binlogPosition: String?
+    package var tables: String?
+    /// The GTID position that a follower's copy holds at least. Earlier releases do not send it.
+    package var binlogPosition: String?
+
+    package init(wasPrimary: Bool, withoutData: [String]? = nil, tables: String? = nil, binlogPosition: String? = nil) {
+        self.wasPrimary = wasPrimary
+        self.withoutData = withoutData
+        self.tables = tables
+        self.binlogPosition = binlogPosition
+    }
 }
 
 /// Encodes and decodes ``PhysicalCopyMessage``s. Data is compressed chunk by chunk; the other payloads are JSON or text.
@@ -53,14 +64,14 @@ package enum PhysicalCopyCodec {
     private enum FrameKind: UInt8 { case request = 1, begin, data, end, failed }
 
     /// The largest chunk of data, before compression.
-    static let pieceBytesMax = 1 << 20
+    package static let pieceBytesMax = 1 << 20
     package static let headerBytes: Int = DataTransferFraming<FrameKind>.headerBytes
     private static let format = DataTransferFraming<FrameKind>(
         payloadBytesMax: 2 << 20,
         unreadable:
             "the other member sends a copy in a form that this release cannot read; run the same release on both")
 
-    static func encode(_ message: PhysicalCopyMessage) throws -> [UInt8] {
+    package static func encode(_ message: PhysicalCopyMessage) throws -> [UInt8] {
         switch message {
         case .request(let request): return format.frame(.request, try JSONEncoder().encode(request))
         case .begin(let header): return format.frame(.begin, try JSONEncoder().encode(header))
@@ -73,7 +84,7 @@ package enum PhysicalCopyCodec {
     }
 
     /// Reads the next message; nil if the connection has ended.
-    static func read(from source: any BlockingByteReader) throws -> PhysicalCopyMessage? {
+    package static func read(from source: any BlockingByteReader) throws -> PhysicalCopyMessage? {
         try format.read(from: source).map(message)
     }
 

@@ -1,3 +1,4 @@
+import Backups
 import Config
 import Foundation
 import Logging

@@ -4,28 +4,28 @@ import Synchronization
 
 /// Writes and syncs one block in a directory every second, on a thread of its own. A server whose disk hangs still
 /// answers queries, and an idle one writes nothing, so only a probe shows that the disk works.
-public final class DiskProbe: Sendable {
-    public struct Sample: Sendable {
+package final class DiskProbe: Sendable {
+    package struct Sample: Sendable {
         /// The sequence number of the probe write in flight; nil between two writes.
-        public var inFlight: UInt64?
+        package var inFlight: UInt64?
         /// The I/O error of the last write.
-        public var failure: String?
-        public var device: BlockDevice?
+        package var failure: String?
+        package var device: BlockDevice?
     }
 
-    public let directory: String
+    package let directory: String
     private let state = Mutex((sample: Sample(), isStopped: false))
 
-    public init(directory: String) {
+    package init(directory: String) {
         self.directory = directory
         let thread = Thread { self.run() }
         thread.name = "disk-probe"
         thread.start()
     }
 
-    public var sample: Sample { state.withLock { $0.sample } }
+    package var sample: Sample { state.withLock { $0.sample } }
 
-    public func stop() { state.withLock { $0.isStopped = true } }
+    package func stop() { state.withLock { $0.isStopped = true } }
 
     private func run() {
         var file: CInt = -1
@@ -55,11 +55,11 @@ public final class DiskProbe: Sendable {
 }
 
 /// The device under a file system, whose counters show whether it completes writes.
-public struct BlockDevice: Sendable {
+package struct BlockDevice: Sendable {
     private let statistics: String
 
     /// Nil for file systems without a device of their own, such as NFS, Btrfs and ZFS. May block.
-    public init?(of path: String) {
+    package init?(of path: String) {
         var status = stat()
         guard stat(path, &status) == 0 else { return nil }
         let number = UInt64(status.st_dev)
@@ -70,26 +70,26 @@ public struct BlockDevice: Sendable {
     }
 
     /// The bytes that the device has finished writing since boot. Reading this never blocks on the device.
-    public var writtenBytes: UInt64? {
+    package var writtenBytes: UInt64? {
         guard let text = try? String(contentsOfFile: statistics, encoding: .utf8) else { return nil }
         return text.split(separator: " ").dropFirst(6).first.flatMap { UInt64($0) }.map { $0 &* 512 }
     }
 }
 
 /// How full the file system of a path is.
-public struct DiskSpace: Sendable, Hashable {
-    public struct Failure: Error, Sendable, CustomStringConvertible {
-        public var path: String
-        public var errno: Int32
-        public var description: String { "cannot read the free space of \(path): \(String(cString: strerror(errno)))" }
+package struct DiskSpace: Sendable, Hashable {
+    package struct Failure: Error, Sendable, CustomStringConvertible {
+        package var path: String
+        package var errno: Int32
+        package var description: String { "cannot read the free space of \(path): \(String(cString: strerror(errno)))" }
     }
 
-    public var totalBytes: UInt64
+    package var totalBytes: UInt64
     /// The free bytes available to an unprivileged user.
-    public var availableBytes: UInt64
+    package var availableBytes: UInt64
 
     /// Calls `statvfs`, which does not block on a local file system.
-    public init(of path: String) throws(Failure) {
+    package init(of path: String) throws(Failure) {
         var status = statvfs()
         guard statvfs(path, &status) == 0 else { throw Failure(path: path, errno: errno) }
         let unit = UInt64(status.f_frsize)

@@ -1,6 +1,7 @@
 import ClusterCore
 import Foundation
 import Logging
+import Platform
 import ReplicatedLog
 import Synchronization
 

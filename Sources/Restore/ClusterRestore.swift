@@ -1,3 +1,4 @@
+import Backups
 import ClusterCore
 import Config
 import Foundation
@@ -77,7 +78,7 @@ package struct ClusterRestore {
             )
         }
         try DurableFile.makeDirectory(paths.run)
-        let source = catalog.copy(copy.id).source(parts: copy.parts)
+        let source = catalog.data(of: copy)
         var meter = RestoreProgressMeter(totalBytes: copy.dataBytes, report: progress)
         if copy.isLogical {
             let loader = LogicalBackupLoader(copy: copy, configuration: configuration)
@@ -135,21 +136,6 @@ struct RestoreProgressMeter {
         guard ContinuousClock.now - reportedAt > .seconds(2) else { return }
         reportedAt = .now
         report("\(bytes >> 20) of \(max(bytes, totalBytes) >> 20) MB")
-    }
-}
-
-extension BackupCatalog {
-    /// The scheduled events that were disabled at `point`. If that is unknown, warns and returns nil, because it must
-    /// not prevent restoring the data.
-    func disabledEvents(at point: BackupRestorePlan, _ logger: Logger) -> [String]? {
-        var reason = "this backup does not say which ones ran"
-        do {
-            if let names = try disabledEvents().names(at: point.end, era: point.era) { return names }
-        } catch { reason = "their list cannot be read: \(error)" }
-        let advice =
-            "After the start, list them with SHOW EVENTS, and switch on each that should run: ALTER EVENT … ENABLE"
-        logger.warning("scheduled events may stay off, because \(reason). \(advice)")
-        return nil
     }
 }
 

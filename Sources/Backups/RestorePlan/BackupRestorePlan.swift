@@ -1,5 +1,6 @@
 import ClusterCore
 import Foundation
+import Logging
 import NIOCore
 import Platform
 import ReplicatedLog
@@ -13,7 +14,7 @@ package struct BackupRestorePlan {
     package let time: Date?
     /// The last transaction, if the log after the copy has one.
     package let gtid: GTID?
-    let pieces: [ArchivedLogRange]
+    package let pieces: [ArchivedLogRange]
     let era: UInt64
 
     private init(_ copy: BaseBackupMetadata, _ chain: BackupChain, end: LSN, time: Date?, gtid: GTID?) {
@@ -169,7 +170,7 @@ extension BackupCatalog {
     }
 
     /// The batches of a piece of the log, verified.
-    func batches(_ piece: ArchivedLogRange) throws -> [LogBatch] {
+    package func batches(_ piece: ArchivedLogRange) throws -> [LogBatch] {
         var bytes = ByteBuffer(bytes: try get(piece))
         var batches: [LogBatch] = []
         while bytes.readableBytes > 0 {
@@ -179,5 +180,20 @@ extension BackupCatalog {
             throw BackupError("\(piece.name) is damaged: it lacks its last entries", isUnreadable: true)
         }
         return batches.filter { $0.last <= piece.last }
+    }
+}
+
+extension BackupCatalog {
+    /// The scheduled events that were disabled at `point`. If that is unknown, warns and returns nil, because it must
+    /// not prevent restoring the data.
+    package func disabledEvents(at point: BackupRestorePlan, _ logger: Logger) -> [String]? {
+        var reason = "this backup does not say which ones ran"
+        do {
+            if let names = try disabledEvents().names(at: point.end, era: point.era) { return names }
+        } catch { reason = "their list cannot be read: \(error)" }
+        let advice =
+            "After the start, list them with SHOW EVENTS, and switch on each that should run: ALTER EVENT … ENABLE"
+        logger.warning("scheduled events may stay off, because \(reason). \(advice)")
+        return nil
     }
 }

@@ -1,3 +1,4 @@
+import Backups
 import ClusterCore
 import Config
 import DataTransfer
@@ -57,7 +58,7 @@ extension ScratchRestoreServer {
                 "the table \(table) has other rows in the backup than at this host, as of \(point.gtid.map { "\($0)" } ?? "then"). Run "
                     + "`wolfscale verify`, which finds the member that is wrong")
         }
-        do { try catalog.put(TrialRestoreRecord(at: begun, copy: point.copy.id, node: configuration.node.id)) } catch {
+        do { try catalog.recordTrial(of: point.copy, at: begun, on: configuration.node.id) } catch {
             progress("the date of this check could not be stored: \(error)")
         }
         return BackupCheckResult(

@@ -1,3 +1,4 @@
+import Backups
 import ClusterCore
 import Config
 import DataTransfer

@@ -1,5 +1,6 @@
 import ClusterCore
 import Foundation
+import Platform
 import ReplicatedLog
 
 enum NodeStateSchema {
