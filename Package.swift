@@ -358,15 +358,15 @@ let package = Package(
         .testTarget(
             name: "AgentTests",
             dependencies: [
-                "API", "APIModel", "AccessControl", "Agent", "Backups", "ClusterCore", "Config", "Cryptography",
-                "DataTransfer", "Importer", "LabSupport", "MariaDBServer", "MariaDBWire", "Orphans", "Platform",
-                "Probes", "ReplicatedLog", "Replication", "WANLink",
+                "API", "APIModel", "AccessControl", "Agent", "Backups", "ClusterCore", "Config", "ControlPlaneSupport",
+                "Cryptography", "DataTransfer", "Importer", "LabSupport", "MariaDBServer", "MariaDBWire", "Orphans",
+                "Platform", "Probes", "Reconciler", "ReplicatedLog", "Replication", "WANLink",
             ], swiftSettings: strict),
         .testTarget(
             name: "CLITests",
             dependencies: [
                 "API", "APIModel", "AccessControl", "CLI", "ClusterCore", "Config", "DataTransfer", "LabSupport",
-                "MariaDBServer", "Platform", "Probes", "Replication", "Verification", "WANLink",
+                "MariaDBServer", "Platform", "Probes", "ReplicatedLog", "Replication", "Verification", "WANLink",
             ], swiftSettings: strict),
         .testTarget(
             name: "LabTests", dependencies: ["ClusterCore", "LabSupport", "MariaDBClient", "Probes"],

@@ -35,6 +35,11 @@ RESTRICTED = [
         "use the injected NodeClock",
     ),
     (r"\b(?:as[?!]|is) (?:GaleraBackend|MariaDBBackend|WitnessBackend)\b", MODULES, "add a capability to the backend"),
+    (
+        r"replication\.mode\b",
+        [module for module in MODULES if module not in ["Agent", "CLI", "Config", "Galera"]],
+        "ask DatabaseCapabilities",
+    ),
 ]
 
 

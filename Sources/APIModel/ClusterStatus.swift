@@ -126,47 +126,6 @@ public struct MemberSoftwareVersions: Sendable, Hashable, Codable {
     }
 }
 
-/// Why a member's database is not active, and what is being done about it.
-public struct MemberHealthProblem: Sendable, Hashable, Codable {
-    /// When the condition began (RFC 3339, UTC).
-    public var since: String
-    /// What is wrong with the member, in one sentence.
-    public var reason: String
-    /// What the agent is doing to fix the problem.
-    @ExplicitJSONNull public var action: String?
-    /// What an operator can do to fix the problem. It starts with a verb, because ``sentence`` puts "you can" first.
-    @ExplicitJSONNull public var advice: String?
-    /// True if the database works but has reached its connection limit; otherwise omitted.
-    public var full: Bool?
-    /// True if the member's log disk hangs or fails, so that it acknowledges no writes; otherwise omitted.
-    public var logStalled: Bool?
-
-    enum CodingKeys: String, CodingKey {
-        case since, reason, action, advice, full
-        case logStalled = "log_stalled"
-    }
-
-    /// The prefix of `reason` during a normal database start.
-    public static let starting = "the database is starting"
-
-    public init(
-        since: String, reason: String, action: String?, advice: String?, full: Bool? = nil, logStalled: Bool? = nil
-    ) {
-        self.full = full
-        self.logStalled = logStalled
-        self.since = since
-        self.reason = reason
-        self.action = action
-        self.advice = advice
-    }
-
-    /// The reason, the agent's action and the advice, joined into one line.
-    public var sentence: String {
-        let parts = [reason, action.map { "the agent is \($0)" }, advice.map { "you can \($0)" }]
-        return parts.compactMap { $0 }.joined(separator: "; ")
-    }
-}
-
 /// The progress of a rebuild, which replaces a member's database with a copy of another member's.
 public struct MemberRebuildStatus: Sendable, Hashable, Codable {
     /// The rebuild's phase: `asking`, `copying`, `preparing` or `failed`.

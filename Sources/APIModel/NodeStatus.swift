@@ -12,6 +12,8 @@ public struct NodeStatus: Sendable, Hashable, Codable {
     public var version: String
     /// Problems that need an operator's attention, one sentence each.
     public var warnings: [String]
+    /// The values from which ``warnings`` is rendered, in the same order; nil from an earlier release.
+    public var problems: [Problem]?
     /// The most recent cluster events, newest first.
     public var events: [ClusterEventRecord]
     /// Transactions found in this node's database but missing from the committed log.
@@ -31,13 +33,13 @@ public struct NodeStatus: Sendable, Hashable, Codable {
 
     enum CodingKeys: String, CodingKey {
         case node, cluster, raft, log, database, lag, version, warnings, events, orphans, links, tls, bridge, backup,
-            verification
+            verification, problems
         case catchUp = "catch_up"
     }
 
     public init(
         node: Node, cluster: Cluster, raft: Raft, log: Log, database: Database, lag: Lag, version: String,
-        warnings: [String] = [], events: [ClusterEventRecord] = [], orphans: [OrphanExportRecord] = [],
+        problems: [Problem] = [], events: [ClusterEventRecord] = [], orphans: [OrphanExportRecord] = [],
         links: [MemberLinkStatus] = [],
         catchUp: CatchUpProgress? = nil, tls: TLS? = nil, bridge: BridgeStatus? = nil, backup: BackupStatus? = nil,
         verification: DataVerificationStatus? = nil
@@ -49,7 +51,8 @@ public struct NodeStatus: Sendable, Hashable, Codable {
         self.database = database
         self.lag = lag
         self.version = version
-        self.warnings = warnings
+        warnings = problems.map(\.sentence)
+        self.problems = problems
         self.events = events
         self.orphans = orphans
         self.links = links

@@ -40,7 +40,7 @@ package struct ListenerCertificates: Sendable {
         let signed: DatabaseTLS.Trust = proxy.databaseTLSCA.map { .authority($0) } ?? .anybody
         databases = try DatabaseTLS(proxy.databaseTLS == .verify ? .name(authority: proxy.databaseTLSCA) : signed)
         // A bridge's tunnel ends at the other agent, which chooses the Galera node. So no host name can be checked.
-        if configuration.replication.mode == .async { tunnelledDatabases = try DatabaseTLS(signed) }
+        tunnelledDatabases = try DatabaseTLS(signed)
     }
 
     /// Without files, the listener gets a self-signed certificate.

@@ -58,23 +58,26 @@ function showProblems({status, cluster}) {
   const silent = cluster.members.filter(member => member.state === 'offline');
   const ill = cluster.members.filter(
     member => !silent.includes(member) && (!isFine(member) || troubleOf(member, status)));
-  const reasons = ill.map(member => member.condition?.reason ?? troubleOf(member, status)).filter(Boolean);
-  // The node's own warnings repeat what is wrong with its database, and that there is no leader.
-  const noLeader = 'no leader is known';
-  const known = [noLeader, 'the bridge skips no transaction', ...reasons];
-  const others = status.warnings.filter(text => !known.some(reason => text.startsWith(reason)));
+  // The node's own problems repeat what is wrong with its database, and that there is no leader.
+  const own = ill.find(member => member.id === status.node.id)?.condition;
+  const isShown = ({code, reason}) => code === 'no_leader' || (code === own?.code && reason === own.reason);
+  const others = status.problems.map((found, index) => ({...found, text: status.warnings[index]}))
+    .filter(found => !isShown(found));
   const items = [
-    cluster.leader_id == null && leaderless(status.warnings.find(text => text.startsWith(noLeader)), status),
+    cluster.leader_id == null && leaderless(status.problems.find(({code}) => code === 'no_leader')?.reason, status),
     silent.length > 0 && (status.bridge ? silentSites(silent, cluster) : silent.map(offline)),
     ill.map(member => problem(member, siteOf(member, status))),
     (status.bridge?.sites ?? []).filter(site => !site.trouble).map(lostNodes),
-    others.map(text => element('li', {}, element('p', {}, withCode(asSentence(text, cluster))))),
+    others.map(({text, code}) => element('li', {},
+      element('p', {}, withCode(asSentence(text, cluster))), problemCode(code))),
   ].flat(2).filter(Boolean);
   show(find('problems'), items.length > 0 && element('ul', {}, items));
 }
 
 // A member's name stays as it is written.
 const asSentence = (text, {members}) => (members.some(({id}) => text.startsWith(id)) ? text : capitalized(text));
+
+const problemCode = code => code && element('p', {class: 'hint'}, 'Code: ', element('code', {}, code));
 
 function leaderless(warning, status) {
   const reason = warning?.split(': ')[1];
@@ -91,7 +94,8 @@ function offline({id, last_contact_ms: contact, condition}) {
   const cause = condition?.reason.match(/ \(.*\)$/)?.[0] ?? '';
   return element('li', {class: 'bad'},
     element('p', {}, element('strong', {}, id), ` ${silence}${cause}.`),
-    condition?.advice && element('p', {class: 'hint'}, 'You can ', withCode(condition.advice), '.'));
+    condition?.advice && element('p', {class: 'hint'}, 'You can ', withCode(condition.advice), '.'),
+    problemCode(condition?.code));
 }
 
 // The agent of a site has no database of its own. Without it, the Galera cluster goes on, but the bridge does not.
@@ -119,7 +123,8 @@ function problem({id, state, condition, rebuild}, site) {
     isCopying && element('p', {class: 'hint'},
       `Until the copy is in place, ${id} answers no reads. The other members go on.`),
     condition?.action && !isCopying && element('p', {class: 'hint'}, `The agent is ${condition.action}.`),
-    condition?.advice && element('p', {class: 'hint'}, 'You can ', withCode(condition.advice), '.'));
+    condition?.advice && element('p', {class: 'hint'}, 'You can ', withCode(condition.advice), '.'),
+    problemCode(condition?.code));
 }
 
 function explanation(state) {

@@ -125,7 +125,7 @@ package struct OrphanTransactionSender {
         let request = PeerRequest.orphans(id: environment.identity.nodeID, transfer)
         switch try await environment.peers.askLeader(request, within: OrphanApplyReceiver.chunkTimeMax).get() {
         case .orphans(let answer): return answer
-        case .refused(let reason) where reason.contains("does not know the request"): return nil
+        case let answer where answer.isRefusal(.unknownRequest): return nil
         case .refused(let reason), .tryLater(let reason): throw AgentError("\(leader) answers: \(reason)")
         case .welcome, .done, .askLeader, .certificate, .baseline, .checks, .accounts, .session, .recovery, .formation,
             .addresses, .summary:

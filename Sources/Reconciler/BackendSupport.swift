@@ -1,3 +1,4 @@
+import APIModel
 import ClusterCore
 import Config
 import Logging
@@ -65,5 +66,13 @@ extension SQLSession {
             return false
         }
         return true
+    }
+}
+
+/// Runs `body`, and reports any failure that is not an ``AdministrationError`` as one that may be retried.
+@NodeLoop
+package func administer<Value>(_ body: @NodeLoop () async throws -> Value) async throws(AdministrationError) -> Value {
+    do { return try await body() } catch {
+        throw error as? AdministrationError ?? .unavailable(reason: "\(error)", retryAfterSeconds: 1)
     }
 }

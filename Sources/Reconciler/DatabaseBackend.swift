@@ -1,7 +1,6 @@
 import APIModel
 import ClusterCore
 import MariaDBClient
-import NIOCore
 import Orphans
 import Platform
 import Probes
@@ -12,12 +11,24 @@ import WANLink
 
 /// The database that a node serves: one MariaDB server, one Galera site, or none on a witness.
 ///
-/// Code above this interface works with any backend. The default implementations describe a node without a database:
-/// they report nothing, and refuse each command with the reason.
+/// Only the code that assembles a node uses this protocol. Each component takes the part that it needs.
 @NodeLoop
-package protocol DatabaseBackend: AppliedLSNProvider {
-    var traits: DatabaseBackendTraits { get }
-    func start()
+package protocol DatabaseBackend: BackendLifecycle, LeadershipBackend, MembershipRules, BackendStatusSource,
+    ResultSettingsSource, PeerRequestBackend, DatabaseLoginSource, ClientRouteSource, OrphanSource, BackendFeatures
+{}
+
+/// The role that the database has at the moment, and its lag.
+@NodeLoop
+package protocol ServingStateSource: NodeComponent {
+    var state: DatabaseServingState { get }
+    var isPrimary: Bool { get }
+    /// The age of the oldest transaction that the database has not applied; nil if unknown.
+    var lagSeconds: Double? { get }
+}
+
+/// What the node needs to run and to stop its backend.
+@NodeLoop
+package protocol BackendLifecycle: AnyObject, Sendable {
     /// Compares the actual state of the database with the required one. Called twice a second.
     func reconcile()
     /// Called before a planned shutdown, while consensus and the HTTP API still run.
@@ -26,93 +37,33 @@ package protocol DatabaseBackend: AppliedLSNProvider {
     func stop() async throws
     /// The last log entry that no power cut can take from the database. The log keeps all later ones.
     var storedLSN: LSN { get }
+}
 
-    // MARK: Leadership
-
-    var isPrimary: Bool { get }
-    func leadershipChanged(to view: LocalLeadershipState)
-    /// Replicates state that only the leader has, before a planned switchover.
-    func prepareHandover() async
-    /// Stops writes, and then transfers leadership.
-    ///
-    /// - Parameter abandoning: Does not wait for writes that are missing from the log.
-    func stepDown(to target: NodeNumber?, abandoning: Bool)
+/// A backend's own rules for the commands that change members or the leader.
+@NodeLoop
+package protocol MembershipRules: AnyObject, Sendable {
     /// Runs a switchover by the backend's own rules. Returns nil to leave it to the leader's standard procedure.
     func switchover(_ request: SwitchoverRequest) async throws(AdministrationError) -> SwitchoverResult?
     /// Why the member `id` cannot be removed at the moment; nil if it can.
     func obstacle(toRemoving id: String) -> String?
-    /// Called before a node joins, possibly in a lost member's place. Returns an answer if it cannot join here and now.
-    func prepareToAdmit(_ applicant: PeerRequest.JoinRequest) async -> PeerAnswer?
     /// Why no member's role can change at the moment; nil if it can.
     var roleChangeObstacle: String? { get }
+}
 
-    // MARK: Status
-
-    var state: DatabaseServingState { get }
-    /// The age of the oldest transaction that the database has not applied; nil if unknown.
-    var lagSeconds: Double? { get }
+/// What status, health, metrics and the reports to other members say about the database.
+@NodeLoop
+package protocol BackendStatusSource: ServingStateSource, AppliedLSNProvider {
     var status: NodeStatus.Database { get }
     var health: NodeRoleHealth { get }
     /// Nil while the database is healthy.
-    var problem: MemberProblem? { get }
-    var warnings: [String] { get }
+    var problem: Problem? { get }
+    var warnings: [Problem] { get }
     var details: BackendSpecificStatus { get }
     /// The metrics that only this kind of backend has.
     var metrics: [MetricFamily] { get }
-    /// The server variables that affect query results; nil until the database has been probed.
-    var resultSettings: ResultAffectingVariables? { get }
-
-    // MARK: Other members
-
-    func fill(_ report: inout PeerStatusReport)
-    /// Answers a request about this node's database; nil if the backend does not support it.
-    func answer(_ request: PeerRequest) async -> PeerAnswer?
-    /// Starts sending a copy of the database to the member `id`.
-    func openCopy(for id: String) -> DatabaseCopyResponse
-    var tunnelTarget: TunnelTarget { get }
-
-    // MARK: Clients
-
-    /// The agent's own login; nil while no server is usable.
-    var administration: SQLConfiguration? { get }
-    /// The login for statements of the HTTP API's clients; nil if that is `database.user` at `database.host`.
-    func apiLogin(mayCreateAccount: Bool) async throws -> SQLConfiguration?
-    /// Where this host's proxy sends writes; nil while the database takes none.
-    var writableAddress: BackendAddress? { get }
-    /// Where this host's proxy may send reads; nil unless the database is a running replica.
-    var readableAddress: (address: BackendAddress, secondsBehind: Int)? { get }
-    /// The state that standalone proxies route by. Unlike ``state``, it ignores repairs in progress.
-    var routingState: DatabaseServingState { get }
-    /// Completes the answer to a standalone proxy's poll.
-    func fill(_ route: inout NodeRoutingInfo)
-    /// Until when the proxy may send commands to the primary; nil if there is no such limit.
-    var leaseExpiry: ClusterCore.Instant? { get }
-    /// The GTID domains that arrive here asynchronously; nil if commits wait for a quorum.
-    var remoteDomains: Set<UInt32>? { get }
-
-    // MARK: Jobs and repairs
-
-    /// The latest export of transactions that this database has and the log lacks.
-    var orphans: OrphanExport? { get }
-    /// A forced recovery is discarding the tail of this node's log, which is saved in `export`.
-    func logAbandoned(_ export: OrphanExport)
-    var comparison: (any DataVerificationBackend)? { get }
-    var backupSource: (any BackupCapableDatabase)? { get }
-    var importTarget: (any ImportCapableDatabase)? { get }
-    var serverRepair: (any ServerRepairOperations)? { get }
-    var siteRepair: (any SiteRepairOperations)? { get }
-}
-
-/// The fixed properties of a kind of backend on which shared code depends.
-package struct DatabaseBackendTraits: Sendable {
-    /// The database keeps taking writes while its agent restarts, so an agent's exit causes no failover.
-    package var outlivesAgent = false
-    /// A member that falls behind the log's retention is rebuilt automatically, so the log need not wait for it.
-    package var rebuildsAutomatically = true
     /// The interval of scheduled verifications; 0 if there are none.
-    package var verifyHours = 0
-
-    package init() {}
+    var verifyHours: Int { get }
+    func fill(_ report: inout PeerStatusReport)
 }
 
 /// The parts of `/status` and `/metrics` that only some backends fill in.
@@ -129,30 +80,46 @@ package struct BackendSpecificStatus: Sendable {
     package init() {}
 }
 
-/// Why a member is unhealthy, what the agent is doing about it, and what an administrator can do.
-package struct MemberProblem {
-    package var reason: String
-    package var action: String?
-    package var advice: String?
-    package var refusesClients: Bool?
-
-    package init(reason: String, action: String? = nil, advice: String? = nil, refusesClients: Bool? = nil) {
-        self.reason = reason
-        self.action = action
-        self.advice = advice
-        self.refusesClients = refusesClients
-    }
-
-    /// The problem of a member whose disk hangs or fails, or whose commits are stalled.
-    package init(stall: String, leads: Bool) {
-        self.init(
-            reason: stall, action: leads ? "handing leadership on as soon as another member can take it" : nil,
-            advice: "check that host's storage and its kernel log (dmesg)")
-    }
+/// What other members ask of this node's database.
+@NodeLoop
+package protocol PeerRequestBackend: AnyObject, Sendable {
+    /// Called before a node joins, possibly in a lost member's place. Returns an answer if it cannot join here and now.
+    func prepareToAdmit(_ applicant: PeerRequest.JoinRequest) async -> PeerAnswer?
+    /// Answers a request about this node's database; nil if the backend does not support it.
+    func answer(_ request: PeerRequest) async -> PeerAnswer?
+    /// Starts sending a copy of the database to the member `id`.
+    func openCopy(for id: String) -> DatabaseCopyResponse
+    var tunnelTarget: TunnelTarget { get }
 }
 
+/// How the agent and its HTTP API log in to the database.
+@NodeLoop
+package protocol DatabaseLoginSource: NodeComponent {
+    /// The agent's own login; nil while no server is usable.
+    var administration: SQLConfiguration? { get }
+    /// The login for statements of the HTTP API's clients; nil if that is `database.user` at `database.host`.
+    func apiLogin(mayCreateAccount: Bool) async throws -> SQLConfiguration?
+}
+
+/// Where proxies and the HTTP API may send their clients.
+@NodeLoop
+package protocol ClientRouteSource: ServingStateSource {
+    /// Where this host's proxy sends writes; nil while the database takes none.
+    var writableAddress: BackendAddress? { get }
+    /// Where this host's proxy may send reads; nil unless the database is a running replica.
+    var readableAddress: (address: BackendAddress, secondsBehind: Int)? { get }
+    /// The state that standalone proxies route by. Unlike ``state``, it ignores repairs in progress.
+    var routingState: DatabaseServingState { get }
+    /// Completes the answer to a standalone proxy's poll.
+    func fill(_ route: inout NodeRoutingInfo)
+    /// Until when the proxy may send commands to the primary; nil if there is no such limit.
+    var leaseExpiry: ClusterCore.Instant? { get }
+    /// The GTID domains that arrive here asynchronously; nil if commits wait for a quorum.
+    var remoteDomains: Set<UInt32>? { get }
+}
+
+/// The defaults describe a node without a database: they report nothing, and refuse each request with the reason.
 extension DatabaseBackend {
-    package var traits: DatabaseBackendTraits { DatabaseBackendTraits() }
     package func prepareToStop() async {}
     package var storedLSN: LSN { appliedLSN }
 
@@ -171,9 +138,10 @@ extension DatabaseBackend {
         .init(mode: "none", state: state.rawValue, endpoint: nil, gtid: nil, writable: false)
     }
     package var health: NodeRoleHealth { .ok }
-    package var problem: MemberProblem? { environment.logDisk.fault.map { MemberProblem(stall: $0, leads: false) } }
-    package var warnings: [String] { [] }
+    package var problem: Problem? { environment.logDisk.fault.map { Problem(stall: $0, leads: false) } }
+    package var warnings: [Problem] { [] }
     package var details: BackendSpecificStatus { BackendSpecificStatus() }
+    package var verifyHours: Int { 0 }
     package var metrics: [MetricFamily] { [] }
     package var resultSettings: ResultAffectingVariables? { nil }
 
@@ -200,62 +168,4 @@ extension DatabaseBackend {
     package var importTarget: (any ImportCapableDatabase)? { nil }
     package var serverRepair: (any ServerRepairOperations)? { nil }
     package var siteRepair: (any SiteRepairOperations)? { nil }
-}
-
-/// What imports need from the local database.
-@NodeLoop
-package protocol ImportCapableDatabase: AnyObject, Sendable {
-    var isPrimary: Bool { get }
-    /// The agent's own login.
-    var login: SQLConfiguration { get }
-    /// The agent's administrative session; nil while the server is down.
-    var runner: SQLRunner? { get }
-}
-
-/// The repair commands of a database whose process and files the agent controls.
-@NodeLoop
-package protocol ServerRepairOperations: AnyObject, Sendable {
-    /// Shuts the server down cleanly and starts the installed release. Returns when the shutdown has begun.
-    func restart() throws(AdministrationError)
-    /// Accepts a database whose content is in doubt as complete.
-    func trust() throws(AdministrationError)
-    func requestRebuild(_ options: ByteBuffer)
-    /// Provisions a new member from a copy instead of replaying the log.
-    func beginWithCopy()
-}
-
-/// The repair commands of a database that the agent reaches only by SQL.
-@NodeLoop
-package protocol SiteRepairOperations: AnyObject, Sendable {
-    func retryBridge(acceptingOrphans: Bool) async throws(AdministrationError) -> BridgeRetryResult
-    func reloadSite(_ request: SiteReloadRequest) async throws(AdministrationError) -> SiteDataReloadStatus
-    var reloadStatus: SiteDataReloadStatus { get }
-    func adoptSite(_ request: SiteAdoptionRequest) async throws(AdministrationError) -> SiteAdoptionStatus
-    var adoptionStatus: SiteAdoptionStatus { get }
-    /// The transaction at which the applier has stopped; otherwise nil.
-    func conflict() async throws -> BridgeApplyConflict?
-
-    /// A login for reading table definitions, which is available before any node has been probed.
-    var catalogLogin: SQLConfiguration? { get }
-    var isDiverged: Bool { get }
-    /// The current leader's report; nil until it has sent one.
-    var leaderReport: PeerStatusReport? { get }
-    /// Why the agent's account can neither apply nor undo orphans; nil if it can.
-    func orphanPrivilegeObstacle() async -> String?
-    /// Waits until the orphans of a diverged site are exported.
-    func awaitExport() async throws
-    /// Whether the site has diverged, and `folder` has all its orphans. Throws if a newer export supersedes `folder`.
-    func isWaiting(for folder: OrphanExportFolder) async throws -> Bool
-    /// Undoes the orphans in `folder`, and lets the site follow the primary.
-    ///
-    /// - Returns: Why the site needs a reload instead; nil when it rejoins.
-    func rejoin(undoing folder: OrphanExportFolder, isDryRun: Bool) async throws -> String?
-}
-
-/// Runs `body`, and reports any failure that is not an ``AdministrationError`` as one that may be retried.
-@NodeLoop
-package func administer<Value>(_ body: @NodeLoop () async throws -> Value) async throws(AdministrationError) -> Value {
-    do { return try await body() } catch {
-        throw error as? AdministrationError ?? .unavailable(reason: "\(error)", retryAfterSeconds: 1)
-    }
 }

@@ -5,6 +5,19 @@ import Platform
 import ReplicatedLog
 import Replication
 
+/// What the ``LeadershipCoordinator`` needs from the database.
+@NodeLoop
+package protocol LeadershipBackend: ServingStateSource {
+    func start()
+    func leadershipChanged(to view: LocalLeadershipState)
+    /// Replicates state that only the leader has, before a planned switchover.
+    func prepareHandover() async
+    /// Stops writes, and then transfers leadership.
+    ///
+    /// - Parameter abandoning: Does not wait for writes that are missing from the log.
+    func stepDown(to target: NodeNumber?, abandoning: Bool)
+}
+
 /// Passes changes of leadership from Raft to the backend, and runs planned switchovers.
 @NodeLoop
 package final class LeadershipCoordinator: NodeComponent, LeaderCandidacy {
@@ -12,7 +25,7 @@ package final class LeadershipCoordinator: NodeComponent, LeaderCandidacy {
     package let consensus: Consensus
     package let drain: ProxyDrain
     private let timeouts: Timeouts
-    private(set) weak var backend: (any DatabaseBackend)?
+    private(set) weak var backend: (any LeadershipBackend)?
     /// The view that the backend received last.
     private var view: LocalLeadershipState?
     private var transferWaiters: [CheckedContinuation<LeaderTransferObstacle?, Never>] = []
@@ -36,7 +49,7 @@ package final class LeadershipCoordinator: NodeComponent, LeaderCandidacy {
     }
 
     /// Starts `backend`. The node is ineligible to lead until the backend reports otherwise.
-    package func start(_ backend: any DatabaseBackend) {
+    package func start(_ backend: any LeadershipBackend) {
         self.backend = backend
         cluster.subscribe { [weak self] in self?.handle($0) }
         refresh()

@@ -3,22 +3,37 @@ import ClusterCore
 import Foundation
 import Jobs
 import Logging
+import MariaDBClient
 import NIOPosix
 import Orphans
 import Platform
 import ReplicatedLog
 import Replication
 
+/// What the ``OrphanTransactionService`` needs from the database.
+@NodeLoop
+package protocol OrphanSource: AnyObject, Sendable {
+    /// The latest export of transactions that this database has and the log lacks.
+    var orphans: OrphanExport? { get }
+    /// A forced recovery is discarding the tail of this node's log, which is saved in `export`.
+    func logAbandoned(_ export: OrphanExport)
+    /// The agent's own login; nil while no server is usable.
+    var administration: SQLConfiguration? { get }
+    /// Where this host's proxy sends writes; nil while the database takes none.
+    var writableAddress: BackendAddress? { get }
+    var siteRepair: (any SiteRepairOperations)? { get }
+}
+
 /// Carries out `wolfscale orphans` on this member's exports, and applies other members' orphans while this one leads.
 @NodeLoop
 package final class OrphanTransactionService: NodeComponent {
     package let environment: NodeEnvironment
-    private let backend: any DatabaseBackend
+    private let backend: any OrphanSource
     private lazy var intake = OrphanApplyReceiver(clock: clock)
     private var isBusy = false
     private lazy var rejoining = jobs.makeJob("rejoin")
 
-    package init(_ environment: NodeEnvironment, backend: any DatabaseBackend) {
+    package init(_ environment: NodeEnvironment, backend: any OrphanSource) {
         self.environment = environment
         self.backend = backend
     }
@@ -84,6 +99,21 @@ package final class OrphanTransactionService: NodeComponent {
             metadata: ["path": "\(directory)"])
         history.record("recovery", "\(export.count) transactions that only this log had are in \(directory)")
         return nil
+    }
+
+    /// The unresolved export of orphans. It is listed until `wolfscale orphans` resolves it, or its folder is removed.
+    package var unresolved: [OrphanExportRecord] {
+        guard let orphans = backend.orphans, FileManager.default.fileExists(atPath: orphans.directory) else {
+            return []
+        }
+        if [.applied, .discarded, .accepted].contains(OrphanExportFolder(directory: orphans.directory).summary.state) {
+            return []
+        }
+        return [
+            OrphanExportRecord(
+                gtids: orphans.gtids, transactions: orphans.count, sqlFile: orphans.directory + "/orphans.sql",
+                exportedAt: orphans.exportedAt)
+        ]
     }
 
     // MARK: Commands

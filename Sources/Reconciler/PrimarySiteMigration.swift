@@ -32,7 +32,8 @@ package final class PrimarySiteMigration: NodeComponent {
 
     /// On the leader, takes the next step that moves votes and leadership to the primary site.
     package func moveVotes() {
-        guard !cluster.isInBridge, cluster.isLeader, cluster.noOpCommitted, cluster.transferTarget == nil,
+        guard !cluster.capabilities.assignsVotes, cluster.isLeader, cluster.noOpCommitted,
+            cluster.transferTarget == nil,
             !cluster.isStopping,
             switching.isDue
         else { return }

@@ -65,7 +65,7 @@ package final class QuorumLossRecovery: NodeComponent {
     }
 
     private func recoveryPlan(forSite: Bool) throws(AdministrationError) -> QuorumRecoveryPlan {
-        guard !cluster.isInBridge else {
+        guard !cluster.capabilities.assignsVotes else {
             throw .refused(
                 reason: cluster.isOnlyDatabase
                     ? "there is no other site; `wolfscale status` says how to restart this Galera cluster"

@@ -14,14 +14,14 @@ package final class RemoteDurabilityTracker: NodeComponent, RemoteDurabilityWait
     }
 
     package let environment: NodeEnvironment
-    private let backend: any DatabaseBackend
+    private let backend: any ServingStateSource
     /// At most one for each client connection.
     private var waiters: [Waiter] = []
     private lazy var polling: Job = jobs.makeJob("remote durability")
 
     private static let pollInterval: Duration = .milliseconds(2)
 
-    package init(_ backend: any DatabaseBackend) {
+    package init(_ backend: any ServingStateSource) {
         environment = backend.environment
         self.backend = backend
     }

@@ -4,17 +4,24 @@ import Probes
 import ReplicatedLog
 import Replication
 
+/// What the ``SettingsDriftDetector`` needs from the database.
+@NodeLoop
+package protocol ResultSettingsSource: ServingStateSource {
+    /// The server variables that affect query results; nil until the database has been probed.
+    var resultSettings: ResultAffectingVariables? { get }
+}
+
 /// Compares the settings that change results between this member's database and the leader's. (I17)
 ///
 /// Reports carry a digest. They carry the values too only while the digests differ.
 @NodeLoop
 package final class SettingsDriftDetector: NodeComponent {
     package let environment: NodeEnvironment
-    private let backend: any DatabaseBackend
+    private let backend: any ResultSettingsSource
     /// The leader's last reported settings. Kept during an election, when followers may still serve reads.
     private var leaders: (digest: String, values: ResultAffectingVariables?)?
 
-    package init(_ environment: NodeEnvironment, backend: any DatabaseBackend) {
+    package init(_ environment: NodeEnvironment, backend: any ResultSettingsSource) {
         self.environment = environment
         self.backend = backend
     }

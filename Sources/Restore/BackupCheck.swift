@@ -85,7 +85,7 @@ struct LiveTableChecksums {
         defer { snapshot.close() }
         var target = snapshot.position[0].map(RestoreTargetPoint.gtid)
         // A Galera site has a GTID domain for each site, and GTIDs that are not in the log.
-        if configuration.replication.mode == .async {
+        if !configuration.capabilities.holdsCommits {
             target = .snapshot(GTIDPosition(snapshot.position.gtids + (applied?.gtids ?? [])), at: Date())
         }
         guard let target else { return nil }
@@ -96,7 +96,7 @@ struct LiveTableChecksums {
     }
 
     private static func login(_ configuration: Configuration) throws -> SQLConfiguration? {
-        if configuration.replication.mode == .async { return try configuration.syncedGaleraNode() }
+        if configuration.capabilities.discoversServers { return try configuration.syncedGaleraNode() }
         let paths = MariaDBPaths(dataDirectory: configuration.node.dataDirectory)
         guard configuration.database.managed, FileManager.default.fileExists(atPath: paths.socket) else { return nil }
         return try AgentAccount.load(paths).login(paths)

@@ -1,3 +1,4 @@
+import APIModel
 import ClusterCore
 import Foundation
 import Probes
@@ -11,7 +12,7 @@ import Testing
 
     private func find(
         _ state: BridgeRoleState, isSource: Bool, _ change: (inout SiteProblem.HealthFacts) -> Void = { _ in }
-    ) -> SiteProblem? {
+    ) -> Problem? {
         var view = SiteProblem.HealthFacts(state: state, isSource: isSource, noNodeReason: nil, other: "bridge-b")
         change(&view)
         return SiteProblem.find(view)

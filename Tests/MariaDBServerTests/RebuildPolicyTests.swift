@@ -1,9 +1,9 @@
 import ClusterCore
-import Probes
 import Testing
 
 @testable import DataTransfer
 @testable import MariaDBServer
+@testable import Probes
 
 /// Whose database may be replaced, and by a copy of whose. (I14)
 @Suite struct RebuildPolicyTests {
@@ -46,11 +46,12 @@ import Testing
     /// An account that only the leader has is no reason to suspect the leader.
     @Test func onlyOtherRowsMakeTheLeaderSuspect() throws {
         let position = try #require(GTIDPosition("0-1-42"))
-        for (reason, isRowConflict) in [
-            ("error 1396: Operation ALTER USER failed", false), ("error 1032: Can't find", true),
+        for (failure, isRowConflict) in [
+            (ReplicaStatusRow.Failure(errno: 1396, message: "Operation ALTER USER failed"), false),
+            (ReplicaStatusRow.Failure(errno: 1032, message: "Can't find"), true),
         ] {
             var failures = ReplicaChannelFailures()
-            failures.stopped(at: position, reason)
+            failures.stopped(at: position, failure)
             #expect(failures.isRowConflict == isRowConflict)
         }
     }
@@ -120,11 +121,19 @@ import Testing
         let position = try #require(GTIDPosition("0-1-42"))
         var failures = ReplicaChannelFailures()
         for _ in 0..<10 {
-            failures.stopped(at: position, "error 3: Error writing file '/t' (Errcode: 28 \"No space left on device\")")
-            failures.stopped(at: position, "error 1021: Disk full (/t); waiting for someone to free some space")
+            failures.stopped(
+                at: position,
+                ReplicaStatusRow.Failure(
+                    errno: 3, message: "Error writing file '/t' (Errcode: 28 \"No space left on device\")"))
+            failures.stopped(
+                at: position,
+                ReplicaStatusRow.Failure(errno: 1021, message: "Disk full (/t); waiting for someone to free some space")
+            )
         }
         #expect(!failures.isLasting)
-        for _ in 0..<4 { failures.stopped(at: position, "error 1032: Can't find record in 't'") }
+        for _ in 0..<4 {
+            failures.stopped(at: position, ReplicaStatusRow.Failure(errno: 1032, message: "Can't find record in 't'"))
+        }
         #expect(failures.isLasting)
     }
 

@@ -154,19 +154,18 @@ extension AgentBuilder {
             node: node, pools: APISessionPools(node.backend), durability: RemoteDurabilityTracker(node.backend),
             secret: secret, proxy: proxy)
         return HTTPAPI(
-            settings, cluster: adapter, administration: AdminAPIHandler(node: node, secret: secret),
+            settings, cluster: adapter, administration: await AdminAPIHandler(node: node, secret: secret),
             group: MultiThreadedEventLoopGroup.singleton, logger: logger
         ) { _ in readiness.reached(.api) }
     }
 
     /// Creates the node's MySQL proxy, and subscribes it to changes in the cluster.
     func makeProxy(_ node: Node, _ readiness: ServiceReadiness) async throws -> MySQLProxy {
-        let hasOwnDatabase = configuration.node.role.hasDatabase && configuration.replication.mode == .quorum
-        let ownDatabase = hasOwnDatabase ? try administration() : nil
+        let ownDatabase = configuration.hasDatabase(that: \.controlsServer) ? try administration() : nil
         let accounts = ProxyAccountLoader(
             database: { [weak node] in if let ownDatabase { ownDatabase } else { await node?.backend.administration } },
-            waitUntilApplied: { [weak node] in await node?.learnAccounts() },
-            elsewhere: { [weak node] user in try await node?.leadersAccounts(named: user) ?? [] })
+            waitUntilApplied: { [weak node] in await node?.backend.learnAccounts() },
+            elsewhere: { [weak node] user in try await node?.backend.leadersAccounts(named: user) ?? [] })
         var settings = try ProxyConfigurationFactory.make(
             configuration, tls: node.credentials.tls, number: node.environment.identity.number.rawValue)
         settings.journal = await node.history.accessLog
@@ -179,8 +178,9 @@ extension AgentBuilder {
             group: MultiThreadedEventLoopGroup.singleton, logger: logger
         ) { _ in readiness.reached(.proxy) }
         await NodeLoop.run {
-            node.proxy = proxy
-            let topology = ProxyTopologyUpdater(node, proxy: proxy)
+            node.dispatcher.proxy = proxy
+            let topology = ProxyTopologyUpdater(
+                node.backend, router: node.router, drain: node.leadership.drain, proxy: proxy)
             node.cluster.subscribe { event in
                 if case .routingChanged = event {
                     topology.renewLease()
@@ -203,7 +203,8 @@ extension AgentBuilder {
     }
 }
 
-extension Node {
+/// How the proxy finds an account that the local database does not have yet.
+extension AppliedLSNProvider {
     fileprivate func leadersAccounts(named user: String) async throws -> [GlobalPrivRow] {
         switch try await peers.askLeader(.accounts(id: identity.nodeID, user: user)).get() {
         case .accounts(let rows): return rows
@@ -216,7 +217,7 @@ extension Node {
 
     /// Waits briefly for replication, because an unknown account may just have been created on the leader.
     fileprivate func learnAccounts() async {
-        do { _ = try await backend.waitUntilApplied(cluster.last, within: .seconds(1)) } catch {
+        do { _ = try await waitUntilApplied(cluster.last, within: .seconds(1)) } catch {
             logger.debug("stopping while a login waits for the database")
         }
     }

@@ -218,9 +218,7 @@ struct AgentStartupChecks {
 
     /// Checks the settings of an unmanaged server. A stopped server is checked after `database.start_command`.
     private func checkAttachedServer() throws {
-        guard !configuration.database.managed, configuration.node.role.hasDatabase,
-            configuration.replication.mode == .quorum
-        else { return }
+        guard configuration.hasUnmanagedServer else { return }
         let administration = try configuration.attachedAdministration()
         switch UnmanagedMariaDBCheck.run(as: administration) {
         case .notRunning: return

@@ -15,18 +15,21 @@ final class APISessionPools {
         let queries: SQLPool
     }
 
-    private let backend: any DatabaseBackend
+    private let backend: any DatabaseLoginSource
     /// The login that `[database]` describes.
     private let configured: SQLConfiguration
     private var latest: Pair?
 
-    init(_ backend: any DatabaseBackend) throws {
+    init(_ backend: any DatabaseLoginSource) throws {
         self.backend = backend
         let configuration = backend.configuration
         configured = SQLConfiguration(
             address: configuration.sqlAddress, user: configuration.database.user,
             password: try configuration.databasePassword(), database: configuration.database.database)
     }
+
+    /// The agent's own login at the server in use.
+    var administration: SQLConfiguration? { backend.administration }
 
     /// The pools for the server in use. Those for an earlier server close when their last request has ended.
     func current(mayCreateAccount: Bool) async throws -> Pair {

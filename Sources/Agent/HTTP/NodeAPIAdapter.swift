@@ -31,10 +31,10 @@ final class NodeAPIAdapter: APIClusterStateProvider {
         snowflake = Mutex(SnowflakeIDGenerator(node: node.environment.identity.number))
     }
 
-    func status() async -> NodeStatus { await node.status }
-    func cluster() async -> ClusterStatus { await node.clusterStatus }
-    func health() async -> NodeRoleHealth { await node.health }
-    func readiness() async -> NodeRoleHealth { await node.readiness }
+    func status() async -> NodeStatus { await node.ownStatus.status }
+    func cluster() async -> ClusterStatus { await node.clusterStatus.status }
+    func health() async -> NodeRoleHealth { await node.health.verdict }
+    func readiness() async -> NodeRoleHealth { await node.health.readiness }
     func events(limit: Int) async -> [ClusterEventRecord] {
         // The stored history cannot be read while its disk hangs.
         guard await !node.environment.logDisk.isSuspect else {
@@ -43,21 +43,21 @@ final class NodeAPIAdapter: APIClusterStateProvider {
         return await node.history.events(last: limit).records
     }
 
-    func galeraEndpoints() async -> [GaleraNodeHealthSummary] { await node.backend.details.endpoints }
-    func route() async -> NodeRoutingInfo? { await node.route }
+    func galeraEndpoints() async -> [GaleraNodeHealthSummary] { await node.ownStatus.galeraEndpoints }
+    func route() async -> NodeRoutingInfo? { await node.router.route }
 
     func proxyPolled(_ proxy: UInt32, drained: UInt32) async {
         await NodeLoop.run { [node] in node.leadership.drain.standaloneProxyPolled(proxy, completed: drained) }
     }
 
     func metrics() async -> [MetricFamily] {
-        await node.metrics + (proxy?.metrics ?? []) + ProcessMetrics.families()
+        await node.metrics.all + (proxy?.metrics ?? []) + ProcessMetrics.families()
     }
 
-    func traffic() async -> [String: MemberTrafficCounters] { await node.traffic }
+    func traffic() async -> [String: MemberTrafficCounters] { await node.links.traffic }
 
     @NodeLoop func beginWrite(isHousekeeping: Bool) async -> APIWriteDestination {
-        switch node.writeTarget {
+        switch node.router.writeTarget {
         case .leader(let leader): return .forward(LeaderAPITarget(leader, secret: secret))
         case .unavailable(let reason): return .unavailable(reason: reason, retryAfterSeconds: 1)
         case .here:
@@ -75,14 +75,14 @@ final class NodeAPIAdapter: APIClusterStateProvider {
 
     @NodeLoop func readTargets() async -> APIReadTargets {
         var targets = APIReadTargets()
-        switch node.writeTarget {
+        switch node.router.writeTarget {
         case .here: targets.leads = true
         case .unavailable(let reason): targets.reason = reason
         case .leader(let leader): targets.leader = LeaderAPITarget(leader, secret: secret)
         }
-        guard targets.leads || !node.cluster.isLeader && node.isReadableReplica else { return targets }
+        guard targets.leads || !node.cluster.isLeader && node.router.isReadableReplica else { return targets }
         if let filter = ShippedGTIDFilter(node.cluster.membership) {
-            targets.galera = GaleraReadScope(filter, receivedDomains: targets.leads ? nil : node.backend.remoteDomains)
+            targets.galera = GaleraReadScope(filter, receivedDomains: targets.leads ? nil : node.router.remoteDomains)
         }
         // The first query may have to create the API's account, which is a write.
         let mayWrite = targets.leads && node.leadership.drain.beginAPIWrite()
@@ -95,7 +95,8 @@ final class NodeAPIAdapter: APIClusterStateProvider {
 
     @NodeLoop func durabilityOptions() async -> APIDurabilityOptions {
         APIDurabilityOptions(
-            standard: node.cluster.isInBridge ? .local : .quorum, offersRemote: node.cluster.hasStandbyGaleraSite)
+            standard: node.cluster.capabilities.holdsCommits ? .quorum : .local,
+            offersRemote: node.cluster.hasStandbyGaleraSite)
     }
 
     func waitForRemoteSite(toStore position: GTIDPosition, timeout: Duration) async -> RemoteConfirmation {
@@ -109,7 +110,19 @@ final class NodeAPIAdapter: APIClusterStateProvider {
         return await NodeLoop.run { [node] in node.consensus.capture?.intake.recent.lsn(of: gtid) }
     }
 
-    func prepareIdempotency(account: String) async throws { try await node.prepareIdempotency(account: account) }
+    /// Creates the replicated table of idempotency keys on the primary, unless it exists.
+    @NodeLoop func prepareIdempotency(account: String) async throws {
+        guard case .here = node.router.writeTarget, let login = pools.administration else {
+            throw AgentError("this node does not lead any more")
+        }
+        let statements = try IdempotencyStore.creation(account: account)
+        // These statements wait for their quorum, so they must not block the monitor's session.
+        let runner = SQLRunner(login, deadline: .seconds(10), name: "idempotency")
+        defer { runner.close(interrupting: false) }
+        try await runner.run { session throws(SQLError) in
+            try session.runUnlessReadOnly(statements)
+        }
+    }
 
     func nextID() async throws -> UInt64 {
         let clock = node.environment.clock

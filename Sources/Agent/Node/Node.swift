@@ -13,7 +13,6 @@ import MariaDBWire
 import NIOCore
 import Orphans
 import Platform
-import Proxy
 import Reconciler
 import ReplicatedLog
 import Replication
@@ -27,24 +26,57 @@ final class Node: NodeComponent {
     let backend: any DatabaseBackend
     let leadership: LeadershipCoordinator
     let primarySite: PrimarySiteMigration
-    let flow: CommitFlowControl
+    private let flow: CommitFlowControl
     let credentials: NodeCredentials
-    let locator: MemberLocator
-    let timeline: ClusterEventRecorder
+    private let locator: MemberLocator
+    private let timeline: ClusterEventRecorder
     let permits: RebuildPermits
     let backupCoordinator: BackupCoordinator
     /// Nil without a backup destination.
-    let backups: BackupService?
+    private let backups: BackupService?
     let importer: DataImportService?
     let orphanService: OrphanTransactionService
-    let settings: SettingsDriftDetector
-    /// This host's proxy, in which other members look for the target of a `KILL`.
-    var proxy: MySQLProxy?
-    /// The node's current problem, and when it was first seen.
-    var problemSince: (reason: String, since: Date)?
-    let raftLog: RaftNoticeLogger
+    private let settings: SettingsDriftDetector
+    private let raftLog: RaftNoticeLogger
     private let purger: LogPurger
-    private var timer: ScheduledTimer?
+    private var timers: [ScheduledTimer] = []
+
+    // MARK: Status
+
+    private(set) lazy var health: NodeHealthCheck = NodeHealthCheck(environment, backend: backend, flow: flow)
+    private(set) lazy var links: LinkStatusReporter = LinkStatusReporter(
+        environment, consensus: consensus, flow: flow, health: health)
+    private lazy var problems: ProblemCollector = ProblemCollector(
+        environment, backend: backend, health: health, links: links, members: consensus.members, locator: locator,
+        raftLog: raftLog, credentials: credentials, settings: settings, backups: backupCoordinator,
+        comparison: backend.comparison, importer: importer)
+    private lazy var problemLog: ProblemLog = ProblemLog(logger)
+    private(set) lazy var ownStatus: NodeStatusReporter = NodeStatusReporter(
+        environment, backend: backend, health: health, links: links, problems: problems, credentials: credentials,
+        orphans: orphanService, backups: backupCoordinator, comparison: backend.comparison)
+    private(set) lazy var clusterStatus: ClusterStatusReporter = ClusterStatusReporter(
+        environment, health: health, locator: locator)
+    private(set) lazy var metrics: NodeMetrics = NodeMetrics(
+        environment, backend: backend, health: health, ownStatus: ownStatus, clusterStatus: clusterStatus,
+        consensus: consensus, flow: flow, raftLog: raftLog, credentials: credentials, backups: backups)
+
+    // MARK: Other members and clients
+
+    private lazy var reports: PeerReportExchange = PeerReportExchange(
+        environment, backend: backend, dispatcher: dispatcher, health: health, links: links, leadership: leadership,
+        flow: flow,
+        credentials: credentials, timeline: timeline, settings: settings, orphans: orphanService,
+        backups: backupCoordinator, comparison: backend.comparison)
+    private(set) lazy var dispatcher: PeerRequestDispatcher = PeerRequestDispatcher(
+        environment, backend: backend, consensus: consensus, locator: locator, credentials: credentials,
+        permits: permits, orphans: orphanService)
+    private lazy var gateway: PeerGateway = PeerGateway(
+        environment, network: network, backend: backend, repair: backend.serverRepair, consensus: consensus,
+        credentials: credentials, dispatcher: dispatcher)
+    private(set) lazy var router: ClientRouter = ClientRouter(
+        environment, backend: backend, drain: leadership.drain, settings: settings, credentials: credentials)
+
+    // MARK: Running
 
     private static let reconcileInterval = Duration.milliseconds(500)
 
@@ -84,11 +116,14 @@ final class Node: NodeComponent {
     func start() {
         cluster.subscribe { [self] in handle($0) }
         credentials.start { [backups] in backups?.keys.ring = $0 }
-        network.setDelegate(self)
-        consensus.start(as: self) { [orphanService] in orphanService.exportAbandonedLog(from: $0) }
+        network.setDelegate(gateway)
+        consensus.start(as: reports) { [orphanService] in orphanService.exportAbandonedLog(from: $0) }
         admitMembers()
         leadership.start(backend)
-        timer = clock.schedule(every: Self.reconcileInterval) { [self] in reconcile() }
+        timers = [
+            clock.schedule(every: Self.reconcileInterval) { [self] in reconcile() },
+            clock.schedule(every: ProblemLog.interval) { [self] in problemLog.check(problems.all) },
+        ]
     }
 
     private func handle(_ event: ClusterEvent) {
@@ -99,7 +134,7 @@ final class Node: NodeComponent {
             // Moves the next vote, after consensus has finished processing this change.
             if case .membershipCommitted = notice { NodeLoop.enqueue { self.primarySite.moveVotes() } }
             admitMembers()
-        case .report(let peer): if let report = cluster.reports[peer] { received(report.content, from: peer) }
+        case .report(let peer): if let report = cluster.reports[peer] { reports.received(report.content, from: peer) }
         case .tick, .committed, .pauseChanged, .routingChanged: break
         }
     }
@@ -123,7 +158,9 @@ final class Node: NodeComponent {
         permits.resendRequests()
         peers.sendReport()
         cluster.routingChanged()
-        purger.checkpoint(applied: backend.storedLSN, mayLeaveBehind: backend.traits.rebuildsAutomatically)
+        // A server that falls behind the log is rebuilt automatically, and a witness keeps no backlog for others.
+        let mayLeaveBehind: Bool = configuration.capabilities.controlsServer || !configuration.node.role.hasDatabase
+        purger.checkpoint(applied: backend.storedLSN, mayLeaveBehind: mayLeaveBehind)
     }
 
     // MARK: Shutdown
@@ -147,7 +184,7 @@ final class Node: NodeComponent {
     func stop() async {
         guard !cluster.isStopping else { return }
         logger.notice("stopping")
-        if cluster.isLeader, !backend.traits.outlivesAgent {
+        if cluster.isLeader, !configuration.hasDatabase(that: \.outlivesAgent) {
             await backend.prepareHandover()
             if let obstacle = await leadership.switchover(to: nil) {
                 logger.warning("no other member could take over", metadata: ["reason": "\(obstacle.text)"])
@@ -156,7 +193,7 @@ final class Node: NodeComponent {
         do { try await stopBackend() } catch {
             logger.error("the database could not be stopped", metadata: ["error": "\(error)"])
         }
-        timer?.cancel()
+        for timer in timers { timer.cancel() }
         orphanService.stop()
         environment.logDisk.stop()
         consensus.stop()

@@ -21,9 +21,10 @@ final class ProxyTopologyUpdater: NodeComponent {
         var address: BackendAddress
     }
 
-    private let node: Node
-    var environment: NodeEnvironment { node.environment }
-    private var backend: any DatabaseBackend { node.backend }
+    let environment: NodeEnvironment
+    private let backend: any ClientRouteSource
+    private let router: ClientRouter
+    private let drain: ProxyDrain
     private let proxy: MySQLProxy
     private var key: PrimaryIdentity?
     private var epoch: UInt64 = 0
@@ -31,8 +32,11 @@ final class ProxyTopologyUpdater: NodeComponent {
     private var published: ProxyClusterView?
     private var leaderlessSince: ClusterCore.Instant?
 
-    init(_ node: Node, proxy: MySQLProxy) {
-        self.node = node
+    init(_ backend: any ClientRouteSource, router: ClientRouter, drain: ProxyDrain, proxy: MySQLProxy) {
+        environment = backend.environment
+        self.backend = backend
+        self.router = router
+        self.drain = drain
         self.proxy = proxy
     }
 
@@ -41,7 +45,7 @@ final class ProxyTopologyUpdater: NodeComponent {
         guard view != published else { return }
         published = view
         proxy.update(view)
-        node.leadership.drain.watch(proxy.view.drain) { [proxy] in await proxy.completedDrain() }
+        drain.watch(proxy.view.drain) { [proxy] in await proxy.completedDrain() }
     }
 
     /// Passes the expiry of the leader's lease and of the site's lease to the proxy.
@@ -66,7 +70,7 @@ final class ProxyTopologyUpdater: NodeComponent {
                 address: now.address, epoch: epoch, predecessorIsUnresponsive: predecessorIsUnresponsive)
             view.reason = ""
             view.encryptsTunnels = cluster.reports[now.leader]?.content.nodeTLS == true
-            if let id = node.leadership.drain.current { view.beginDrain(id) }
+            if let id = drain.current { view.beginDrain(id) }
             leaderlessSince = nil
         } else {
             leaderlessSince = leaderlessSince ?? clock.now
@@ -92,7 +96,9 @@ final class ProxyTopologyUpdater: NodeComponent {
     }
 
     private var replica: BackendAddress? {
-        guard !cluster.isLeader || cluster.isInBridge, let own = node.readableAddress else { return nil }
+        guard !cluster.isLeader || cluster.capabilities.outlivesAgent, let own = router.readableAddress else {
+            return nil
+        }
         let bound = environment.configuration.proxy.maxStalenessSeconds
         guard bound > 0 else { return own.address }
         var behind = Duration.seconds(own.secondsBehind)
@@ -187,8 +193,8 @@ enum ProxyConfigurationFactory {
         settings.proxyProtocolNetworks = proxy.proxyProtocolNetworks.compactMap { IPNetwork($0) }
         settings.sendsProxyHeader = proxy.proxyProtocolToServer
         settings.databasesAcceptProxyHeader =
-            configuration.database.managed && configuration.replication.mode == .quorum
-        settings.requiresBinlog = configuration.replication.mode == .quorum
+            configuration.database.managed && configuration.capabilities.controlsServer
+        settings.requiresBinlog = configuration.capabilities.holdsCommits
         settings.allowsStaleReads = proxy.staleReads == .allow
         (settings.tls, settings.requiresTLS) = (tls.certificates[.proxy], proxy.tlsRequired)
         (settings.databaseTLS, settings.tunnelledDatabaseTLS) = (tls.databases, tls.tunnelledDatabases)

@@ -40,7 +40,8 @@ package final class BackupCoordinator: NodeComponent {
     /// A standby site keeps its assignment through a short outage of the link, which must not cancel a backup.
     var isAssignedHere: Bool {
         guard !cluster.isStopping else { return false }
-        return assignee.map { $0 == identity.number } ?? (cluster.isInBridge && clock.now < assignedUntil)
+        return assignee.map { $0 == identity.number }
+            ?? (cluster.capabilities.outlivesAgent && clock.now < assignedUntil)
     }
 
     /// The backup status that the assigned member reports.

@@ -107,7 +107,9 @@ package final class BackupService: NodeComponent {
         }
         // A trial restore would slow down the primary, so it runs there only if there is no other database. A
         // bridge's agent usually has a host of its own, and may be the only one with a destination.
-        if !baseBackup.job.isRunning, !database.isPrimary || cluster.isOnlyDatabase || cluster.isInBridge {
+        if !baseBackup.job.isRunning,
+            !database.isPrimary || cluster.isOnlyDatabase || cluster.capabilities.discoversServers
+        {
             trial.startIfDue { self.catalog = nil }
         }
     }
@@ -172,7 +174,7 @@ package final class BackupService: NodeComponent {
             }
             // On a bridge, the first restorable moment comes a little after the first base backup.
             if newest?.logical != nil, status.restorableSince == nil { catalogExpiry = .zero }
-            let loggedAt = cluster.isInBridge ? end.time : now
+            let loggedAt = cluster.capabilities.holdsCommits ? now : end.time
             (status.loggedThrough, status.loggedAt) = (end.lsn, loggedAt?.formatted(.iso8601))
             // The failure of a base backup stays in the status although the log is being archived.
             if !baseBackup.job.isRunning { status.failure = baseBackup.job.failure }

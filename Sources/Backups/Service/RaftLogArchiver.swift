@@ -69,7 +69,7 @@ final class RaftLogArchiver: NodeComponent {
             archivedEvents = disabledEvents
         }
         // The timeline is stored first, so that a restore never sees entries without knowing of a gap before them.
-        if cluster.isInBridge { try await extendTimeline(through: committed, in: catalog) }
+        if !cluster.capabilities.holdsCommits { try await extendTimeline(through: committed, in: catalog) }
         var completeUntil: Date?
         while end < committed {
             let from = end.next

@@ -18,7 +18,7 @@ struct KeysCommand: AsyncParsableCommand {
     @Flag(help: "Print one JSON object per line.") var json = false
 
     /// The usage of one encryption key, or the data that is stored unencrypted.
-    private struct KeyUsageRow: Encodable {
+    struct KeyUsageRow: Encodable {
         enum State: String, Encodable { case active, pending, needed, unused, missing, unencrypted }
 
         var id: String?
@@ -53,7 +53,7 @@ struct KeysCommand: AsyncParsableCommand {
         if rows.contains(where: { $0.state == .missing }) { throw ExitCode.failure }
     }
 
-    private static func rows(_ configuration: Configuration) async throws -> [KeyUsageRow] {
+    static func rows(_ configuration: Configuration) async throws -> [KeyUsageRow] {
         let ring = KeyRing(configuration)
         if let problem = ring.problems.values.first { throw problem }
         guard AgentLockProbe.holder(dataDirectory: configuration.node.dataDirectory) != .unreadable else {

@@ -26,7 +26,7 @@ struct ReleaseCommand: ParsableCommand {
     func run() throws {
         let configuration = try options.load()
         let paths = MariaDBPaths(dataDirectory: configuration.node.dataDirectory)
-        guard configuration.replication.mode == .quorum else {
+        guard configuration.capabilities.controlsServer else {
             throw CLIError(
                 "the agent does not run the Galera nodes. To remove a bridge, see /usr/share/doc/wolfscale/docs/bridge/maintain.md#remove-a-bridge"
             )

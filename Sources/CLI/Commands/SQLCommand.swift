@@ -25,7 +25,7 @@ struct SQLCommand: AsyncParsableCommand {
             throw CLIError("a witness has no database; run this on the leader")
         }
         guard configuration.database.managed else {
-            let server = configuration.replication.mode == .async ? "the Galera nodes" : "this server"
+            let server = configuration.capabilities.discoversServers ? "the Galera nodes" : "this server"
             throw CLIError("the agent does not run \(server); connect with `mariadb` and an account of your own")
         }
         let paths = MariaDBPaths(dataDirectory: configuration.node.dataDirectory)

@@ -114,7 +114,7 @@ struct TemporarySQLAccount {
         if configuration.proxy.enabled, let address = PeerAddress(configuration.proxy.bindAddress)?.wildcardAsLoopback {
             login.address = .tcp(host: address.host, port: address.port)
             if configuration.proxy.tlsRequired { login.tls = SQLConfiguration.TLS(verifiesServer: false) }
-        } else if configuration.replication.mode == .async, let node = try configuration.syncedGaleraNode() {
+        } else if configuration.capabilities.discoversServers, let node = try configuration.syncedGaleraNode() {
             (login.address, login.tls) = (node.address, node.tls)
         }
         try await waitUntilUsable(login)

@@ -1,3 +1,4 @@
+import APIModel
 import ArgumentParser
 import ClusterCore
 import Config
@@ -33,46 +34,26 @@ struct WALCommand: AsyncParsableCommand {
             if let find { return try WALStatementSearch(find).run(inspector, json: json) }
             var table = TextTable(
                 ["FIRST", "LAST", "TERM", "KIND", "ENTRIES", "BYTES", "GTIDS"], rightAligned: [0, 1, 2, 4, 5])
-            let segments = try inspector.inspect { _, batch in
-                if batches { json ? print(line(batch.header)) : table.add(row(batch.header)) }
+            let segments = try inspector.visitBatches { batch in
+                guard batches else { return }
+                guard json else { return table.add(row(batch.header)) }
+                try WALBatchLine(batch.header).printAsJSON(keys: .convertToSnakeCase)
             }
             if batches, !json { print(table.render() + "\n") }
-            show(segments)
+            try show(segments)
             if segments.contains(where: { $0.damage != nil }) { throw ExitCode.failure }
         }
 
         private func row(_ header: LogBatchHeader) -> [String] {
             [
                 "\(header.first)", "\(header.last)", "\(header.term)", "\(header.kind)", "\(header.count)",
-                "\(header.batchBytes)", gtids(header),
+                "\(header.batchBytes)", header.gtidText,
             ]
         }
 
-        private func gtids(_ header: LogBatchHeader) -> String {
-            header.gtidRanges.map { range in
-                let first = "\(range.domain)-\(range.server)-\(range.first)"
-                return range.first == range.last ? first : "\(first)…\(range.last)"
-            }.joined(separator: ",")
-        }
-
-        private func line(_ header: LogBatchHeader) -> String {
-            """
-            {"first_lsn":\(header.first),"last_lsn":\(header.last),"term":\(header.term),"kind":"\(header.kind)",\
-            "entries":\(header.count),"bytes":\(header.batchBytes),"gtids":"\(gtids(header))"}
-            """
-        }
-
-        private func show(_ segments: [LogInspector.SegmentReport]) {
+        private func show(_ segments: [LogInspector.SegmentReport]) throws {
             if json {
-                for segment in segments {
-                    let damage = segment.damage.map { "\"\($0.replacingOccurrences(of: "\"", with: "'"))\"" } ?? "null"
-                    print(
-                        """
-                        {"segment":"\(segment.path)","first_lsn":\(segment.first),"last_lsn":\(segment.last.map { "\($0)" } ?? "null"),\
-                        "batches":\(segment.batches),"entries":\(segment.entries),"used_bytes":\(segment.usedBytes),\
-                        "file_bytes":\(segment.fileBytes),"damage":\(damage)}
-                        """)
-                }
+                for segment in segments { try WALSegmentLine(segment).printAsJSON(keys: .convertToSnakeCase) }
                 return
             }
             var table = TextTable(
@@ -91,6 +72,62 @@ struct WALCommand: AsyncParsableCommand {
     }
 }
 
+extension LogInspector {
+    /// Inspects the log, and throws the first error of `visit`.
+    fileprivate func visitBatches(_ visit: (LogBatch) throws -> Void) throws -> [SegmentReport] {
+        var outcome: Result<Void, any Error> = .success(())
+        let segments: [SegmentReport] = try inspect { _, batch in
+            if case .success = outcome { outcome = Result { try visit(batch) } }
+        }
+        try outcome.get()
+        return segments
+    }
+}
+
+extension LogBatchHeader {
+    fileprivate var gtidText: String {
+        gtidRanges.map { range in
+            let first = "\(range.domain)-\(range.server)-\(range.first)"
+            return range.first == range.last ? first : "\(first)…\(range.last)"
+        }.joined(separator: ",")
+    }
+}
+
+/// A batch in the output of `wal inspect --json`.
+private struct WALBatchLine: Encodable {
+    let firstLSN: LSN
+    let lastLSN: LSN
+    let term: Term
+    let kind: String
+    let entries: Int
+    let bytes: Int
+    let gtids: String
+
+    init(_ header: LogBatchHeader) {
+        (firstLSN, lastLSN, term, kind) = (header.first, header.last, header.term, "\(header.kind)")
+        (entries, bytes, gtids) = (Int(header.count), Int(header.batchBytes), header.gtidText)
+    }
+}
+
+/// A segment in the output of `wal inspect --json`.
+struct WALSegmentLine: Encodable {
+    let segment: String
+    let firstLSN: LSN
+    @ExplicitJSONNull var lastLSN: LSN?
+    let batches: Int
+    let entries: Int
+    let usedBytes: UInt64
+    let fileBytes: UInt64
+    @ExplicitJSONNull var damage: String?
+
+    init(_ report: LogInspector.SegmentReport) {
+        (segment, firstLSN, batches, entries) = (report.path, report.first, report.batches, report.entries)
+        (usedBytes, fileBytes) = (report.usedBytes, report.fileBytes)
+        lastLSN = report.last
+        damage = report.damage
+    }
+}
+
 /// Finds a statement in the log, so that an administrator can restore to the point just before it.
 struct WALStatementSearch {
     private let words: [String]
@@ -106,14 +143,14 @@ struct WALStatementSearch {
     func run(_ inspector: LogInspector, json: Bool) throws {
         var previous: GTID?
         var count = 0
-        _ = try inspector.inspect { _, batch in
+        _ = try inspector.visitBatches { batch in
             // Damaged batches are skipped here; `wal inspect` without `--find` reports them.
             guard let entries = try? batch.entries() else { return }
             for (index, entry) in entries.enumerated() {
                 guard let gtid = entry.gtid else { continue }
                 for line in ReadableTransactionSummary.lines(of: entry.body) where isMatch(line) {
                     count += 1
-                    show(
+                    try show(
                         line, gtid, at: batch.first + index, timeMs: batch.header.appendedMs ?? entry.eventTimeMs,
                         after: previous, json: json)
                 }
@@ -123,7 +160,9 @@ struct WALStatementSearch {
         if count == 0, !json { print("nothing in this node's log has these words") }
     }
 
-    private func show(_ line: String, _ gtid: GTID, at lsn: LSN, timeMs: UInt64?, after previous: GTID?, json: Bool) {
+    private func show(_ line: String, _ gtid: GTID, at lsn: LSN, timeMs: UInt64?, after previous: GTID?, json: Bool)
+        throws
+    {
         let date = timeMs.map { Date(timeIntervalSince1970: Double($0) / 1_000) }
         let time = date?.formatted(.iso8601) ?? "?"
         if json {
@@ -131,8 +170,7 @@ struct WALStatementSearch {
                 "time": time, "gtid": "\(gtid)", "lsn": "\(lsn)", "previous_gtid": previous?.description,
                 "statement": line,
             ]
-            try? fields.printAsJSON()
-            return
+            return try fields.printAsJSON()
         }
         print("\(time)  \(gtid)  \(line.prefix(200))")
         if let previous { print("  the moment before it: wolfscale restore --to-gtid \(previous)") }

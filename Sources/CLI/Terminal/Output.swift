@@ -53,7 +53,8 @@ extension Encodable {
     func printAsJSON(pretty: Bool = false, keys: JSONEncoder.KeyEncodingStrategy = .useDefaultKeys) throws {
         let encoder = JSONEncoder()
         encoder.keyEncodingStrategy = keys
-        if pretty { encoder.outputFormatting = [.prettyPrinted, .sortedKeys, .withoutEscapingSlashes] }
+        encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
+        if pretty { encoder.outputFormatting.insert(.prettyPrinted) }
         try encoder.encode(self).printAsIs()
     }
 }

@@ -97,7 +97,7 @@ struct ProductionChecks {
 
     /// Trial and table restores start a scratch server on this host, which may have no MariaDB of its own.
     func restorePrograms(find: (String) -> String? = { MariaDBExecutable.find($0) }) -> [DiagnosticCheck] {
-        guard servesGalera, configuration.backup.destination != nil else { return [] }
+        guard configuration.makesBackups, !configuration.capabilities.controlsServer else { return [] }
         let missing = ["mariadbd", "mariadb-install-db"].filter { find($0) == nil }
         if missing.isEmpty {
             return [DiagnosticCheck("restores", .ok, "this host has the programs for trial and table restores")]
@@ -139,12 +139,17 @@ struct ProductionChecks {
     private func cluster() async -> [DiagnosticCheck] {
         do throws(CLIError) {
             let api = try LocalAgentClient(configuration)
-            let members: [MemberStatus] = try await api.call(.get, "/cluster/nodes")
+            let cluster: ClusterStatus = try await api.cluster()
             let metrics = String(decoding: try await api.send(.get, "/metrics"), as: UTF8.self)
-            return [configuration.replication.mode == .quorum ? hosts(members) : sites(members), monitoring(metrics)]
+            return [failover(cluster), monitoring(metrics)]
         } catch {
             return [DiagnosticCheck("cluster", .warning, "the cluster was not checked: \(error.description)")]
         }
+    }
+
+    /// Goes by the running cluster, because a witness's configuration need not say that it belongs to a bridge.
+    func failover(_ cluster: ClusterStatus) -> DiagnosticCheck {
+        cluster.bridge == true ? sites(cluster.members) : hosts(cluster.members)
     }
 
     func hosts(_ members: [MemberStatus]) -> DiagnosticCheck {

@@ -159,7 +159,7 @@ struct HostPrerequisiteChecks {
     }
 
     private func attachedDatabase() -> [DiagnosticCheck] {
-        guard configuration.replication.mode == .quorum else { return [] }
+        guard configuration.hasUnmanagedServer else { return [] }
         // `CredentialChecks` reports an unreadable password file.
         guard let administration = try? configuration.attachedAdministration() else { return [] }
         var checks: [DiagnosticCheck] = []
@@ -189,7 +189,7 @@ struct HostPrerequisiteChecks {
 
     /// Warns about excess privileges of `database.user`. Needs a running server and the agent's account.
     private func rights() -> [DiagnosticCheck] {
-        guard configuration.node.role.hasDatabase, configuration.replication.mode == .quorum else { return [] }
+        guard configuration.hasDatabase(that: \.controlsServer) else { return [] }
         let isManaged = configuration.database.managed
         guard !isManaged || FileManager.default.isReadableFile(atPath: paths.run + "/agent-password") else { return [] }
         do {

@@ -87,7 +87,7 @@ extension Configuration {
         ([database.host] + database.extraHosts).map { PeerAddress(host: $0, port: database.port) }
     }
 
-    package var makesBackups: Bool { backup.destination != nil && node.role.hasDatabase && replication.mode == .quorum }
+    package var makesBackups: Bool { backup.destination != nil && node.role.hasDatabase }
 
     /// The compression of log batches on disk.
     package var logCodec: CompressionCodec { wal.compression ? .lz4 : .none }

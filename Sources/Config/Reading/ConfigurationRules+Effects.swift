@@ -16,7 +16,7 @@ extension ConfigurationRules {
         mistakes += database.extraHosts.map { hostProblem($0, "database.extra_hosts") }
         mistakes += endpoints.map { hostProblem($0.host, "galera.endpoint.host") }
         if database.user.isEmpty { mistakes.append("database.user is empty: name an account") }
-        if !endpoints.isEmpty, configuration.replication.mode == .quorum {
+        if !endpoints.isEmpty, !configuration.capabilities.discoversServers {
             mistakes.append(
                 "[[galera.endpoint]] is for a Galera bridge: add mode = \"async\" under [replication], or remove the endpoints"
             )
@@ -58,7 +58,7 @@ extension ConfigurationRules {
     private static func ignoredPrefixes(_ configuration: Configuration) -> [Rule] {
         var managed = ["database.extra_hosts", "database.log_max_size_mb"]
         // A bridge starts the scratch servers of its restores with these options.
-        if configuration.replication.mode != .async || configuration.backup.destination == nil {
+        if configuration.capabilities.controlsServer || configuration.backup.destination == nil {
             managed.append("database.server_options")
         }
         let attached = ["database.fence_command", "database.start_command"]
@@ -77,7 +77,7 @@ extension ConfigurationRules {
             return [(true, sections + keys + server + bridge, "`wolfscale proxy` does not use it")]
         }
         let isWitness = !configuration.node.role.hasDatabase
-        let isBridge = configuration.replication.mode == .async
+        let database: DatabaseCapabilities = configuration.capabilities
         let clients = [
             "proxy.tls_", "proxy.max_connections", "proxy.pool", "proxy.proxy_protocol_", "proxy.failover_wait_ms",
         ]
@@ -88,10 +88,19 @@ extension ConfigurationRules {
             ),
             (isWitness, server + bridge + ["backup.", "database.durability"], "a witness has no database"),
             (!isWitness, ["cluster.site_takeover"], "only a witness uses it"),
-            (isBridge, server.filter { $0 != "database.verify_hours" }, "a Galera bridge does not use it"),
-            (!isBridge, bridge + ["proxy.durability_timeout_ms"], "only a Galera bridge uses it"),
-            (isBridge, ["database.host", "database.port"], "a Galera bridge finds its nodes by [[galera.endpoint]]"),
-            (isBridge, ["cluster.site_takeover"], "the witness of a Galera bridge allows a failover without it"),
+            (
+                !database.controlsServer, server.filter { $0 != "database.verify_hours" },
+                "a Galera bridge does not use it"
+            ),
+            (database.holdsCommits, bridge + ["proxy.durability_timeout_ms"], "only a Galera bridge uses it"),
+            (
+                database.discoversServers, ["database.host", "database.port"],
+                "a Galera bridge finds its nodes by [[galera.endpoint]]"
+            ),
+            (
+                database.assignsVotes, ["cluster.site_takeover"],
+                "the witness of a Galera bridge allows a failover without it"
+            ),
             (configuration.database.managed, attached, "the agent runs this server itself (database.managed)"),
             (!configuration.database.managed, managed, "the agent does not run this server (database.managed)"),
             (

@@ -59,10 +59,14 @@ struct ConfigurationRules {
 
     private mutating func deriveDefaults() {
         derivePaths()
-        let isBridge = configuration.replication.mode == .async
-        if !configuration.given.contains("database.managed") { configuration.database.managed = !isBridge }
+        let capabilities: DatabaseCapabilities = configuration.capabilities
+        if !configuration.given.contains("database.managed") {
+            configuration.database.managed = capabilities.controlsServer
+        }
         // A bridge that encrypts its connections to the Galera nodes also encrypts theirs to the relay.
-        if isBridge, !configuration.given.contains("relay.tls"), configuration.proxy.databaseTLS != .off {
+        if capabilities.discoversServers, !configuration.given.contains("relay.tls"),
+            configuration.proxy.databaseTLS != .off
+        {
             configuration.relay.tls = .required
         }
         guard let timeout = configuration.cluster.electionTimeoutMs else { return }
@@ -122,7 +126,7 @@ struct ConfigurationRules {
     ]
 
     private var obstacleToLogDurability: String? {
-        if configuration.replication.mode == .async {
+        if !configuration.capabilities.holdsCommits {
             return "a Galera cluster confirms a commit before the bridge's log has it"
         }
         if !configuration.database.managed { return "only a server that the agent runs can be recovered from the log" }
@@ -177,7 +181,7 @@ struct ConfigurationRules {
     }
 
     private mutating func checkBridge() {
-        guard configuration.replication.mode == .async, configuration.node.role.hasDatabase else { return }
+        guard configuration.hasDatabase(that: \.discoversServers) else { return }
         if configuration.galera.endpoints.isEmpty {
             report(
                 "galera.endpoint",
@@ -278,7 +282,7 @@ struct ConfigurationRules {
             }
             return
         }
-        guard configuration.replication.mode == .async else {
+        guard configuration.capabilities.discoversServers else {
             return report("relay.tls", "relay.tls is for Galera bridges only; remove it")
         }
         checkKeyPair("relay", relay.tlsCertificate, relay.tlsPrivateKey)

@@ -42,11 +42,11 @@ final class SiteAdoption: UsesBridgeActionExecutor {
     }
 
     /// Why a site that awaits its adoption does not follow yet, and what to do; nil for any other site.
-    var problem: MemberProblem? {
+    var problem: Problem? {
         guard site.awaitsAdoption, case .needsCopy(let reason) = site.state, site.chosen != nil else { return nil }
         return isRunning
-            ? MemberProblem(reason: "this site is being adopted", action: job.step)
-            : MemberProblem(reason: startCheck.failure ?? job.failure ?? reason)
+            ? Problem(.awaitingAdoption, reason: "this site is being adopted", action: job.step)
+            : Problem(.awaitingAdoption, reason: startCheck.failure ?? job.failure ?? reason)
     }
 
     // MARK: Starting

@@ -55,14 +55,6 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
         cluster.subscribe { [weak self] in self?.handle($0) }
     }
 
-    package var traits: DatabaseBackendTraits {
-        var traits = DatabaseBackendTraits()
-        traits.verifyHours = verification.intervalHours
-        traits.outlivesAgent = true
-        traits.rebuildsAutomatically = false
-        return traits
-    }
-
     package func start() { bridge.start() }
 
     package func reconcile() {
@@ -92,6 +84,7 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
     package var backupSource: (any BackupCapableDatabase)? { backups }
     package var orphans: OrphanExport? { exporter.latest }
     package var comparison: (any DataVerificationBackend)? { verification }
+    package var verifyHours: Int { verification.intervalHours }
 
     // MARK: Leadership
 
@@ -243,23 +236,28 @@ extension GaleraBackend {
         return site.state.isRunning ? .ok : .failing(reason: "the site is \(site.state.name)")
     }
 
-    package var warnings: [String] {
-        let nodes =
-            site.unreachableMembers + bridge.monitor.fencingWarnings + bridge.monitor.errantWarnings
-            + bridge.monitor.topologyWarnings
-        let settings = bridge.events.warnings + site.settingFindings.map(\.message)
-        return nodes + settings
-            + [reload.warning, rebuiltSite.warning, bridge.replacement.warning].compactMap { $0 }
+    package var warnings: [Problem] {
+        var warnings: [Problem] = []
+        warnings.add(.nodeUnreachable, site.unreachableMembers)
+        warnings.add(.fencingIncomplete, bridge.monitor.fencingWarnings)
+        warnings.add(.nodeLocalWrites, bridge.monitor.errantWarnings)
+        warnings.add(.siteTopology, bridge.monitor.topologyWarnings)
+        warnings.add(.scheduledEvents, bridge.events.warnings)
+        warnings.add(.nodeSetting, site.settingFindings.map(\.message))
+        warnings.add(.siteReload, reload.warning)
+        warnings.add(.siteReload, rebuiltSite.warning)
+        warnings.add(.agentReplacement, bridge.replacement.warning)
+        return warnings
     }
 
-    package var problem: MemberProblem? {
-        if let fault = environment.logDisk.fault { return MemberProblem(stall: fault, leads: false) }
+    package var problem: Problem? {
+        if let fault = environment.logDisk.fault { return Problem(stall: fault, leads: false) }
         guard let problem = bridge.monitor.problem else { return nil }
         if reload.status.state == .running {
-            return MemberProblem(reason: problem.reason, action: "loading the other site's data")
+            return Problem(problem.code, reason: problem.reason, action: "loading the other site's data")
         }
-        if let reason = reload.automaticLoadObstacle, !adoption.isRunning { return MemberProblem(reason: reason) }
-        return adoption.problem ?? MemberProblem(reason: problem.reason, action: problem.action, advice: problem.advice)
+        if let reason = reload.automaticLoadObstacle, !adoption.isRunning { return Problem(.needsCopy, reason: reason) }
+        return adoption.problem ?? problem
     }
 
     package var details: BackendSpecificStatus {

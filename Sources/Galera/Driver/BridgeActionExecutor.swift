@@ -1,3 +1,4 @@
+import APIModel
 import ClusterCore
 import Jobs
 import Logging

@@ -12,7 +12,7 @@ final class SiteMonitor: GaleraSiteComponent {
     private let capture: BridgeBinlogCapture
     private let channel: BridgeReplicaChannel
     /// Nil while the site is healthy.
-    private(set) var problem: SiteProblem?
+    private(set) var problem: Problem?
     /// The other sites' GTID positions, from their agents' last reports.
     private var otherSites: [ForeignGTIDDomainTracker.SitePositions] = []
     private var foreignDomains = ForeignGTIDDomainTracker()
@@ -55,7 +55,7 @@ final class SiteMonitor: GaleraSiteComponent {
         let wasAlarm = problem?.isAlarm == true
         problem = lasting >= Self.transientMax ? found : nil
         guard let problem, problem.isAlarm, !wasAlarm else { return }
-        logger.error("\(problem.reason); \(problem.advice ?? "")")
+        logger.error("\(problem.reason); \(problem.advice ?? "")", metadata: ["code": "\(problem.code.rawValue)"])
         history.record("alarm", problem.reason)
     }
 

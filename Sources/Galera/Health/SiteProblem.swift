@@ -1,19 +1,19 @@
+import APIModel
 import ClusterCore
 import Foundation
 import Probes
 
-/// Why a site of a bridge is unhealthy: applications cannot write there, or their writes do not cross the bridge.
-struct SiteProblem: Sendable, Equatable {
-    var reason: String
-    /// What the agent is doing about the problem.
-    var action: String?
-    /// What an administrator can do about the problem.
-    var advice: String?
+extension Problem {
     /// The site works, but some writes do not cross the bridge. Load balancers must keep using it.
-    var isAlarm = false
+    var isAlarm: Bool {
+        [.splitCluster, .binlogOff, .replicationFilter, .standbyWrite, .unshippedWrites].contains(code)
+    }
     /// The problem may end soon, as with a long statement. Load balancers keep using the site meanwhile.
-    var isBrief = false
+    var isBrief: Bool { code == .applierSlow }
+}
 
+/// Finds why a site of a bridge is unhealthy: applications cannot write there, or their writes do not cross the bridge.
+enum SiteProblem {
     /// The facts about a site from which its problem is diagnosed.
     struct HealthFacts {
         var state: BridgeRoleState
@@ -65,10 +65,11 @@ struct SiteProblem: Sendable, Equatable {
     }
 
     /// - Returns: Nil while the site is healthy.
-    static func find(_ view: HealthFacts) -> SiteProblem? {
+    static func find(_ view: HealthFacts) -> Problem? {
         let retry = "trying again"
         if view.noNodeReason != nil, !view.otherCluster.isEmpty {
-            return SiteProblem(
+            return Problem(
+                .clusterUUIDChanged,
                 reason:
                     "the Galera cluster has a new UUID, as after a bootstrap without grastate.dat, so nothing crosses the bridge",
                 advice: "run `wolfscale bridge retry` there; it discards no writes")
@@ -79,90 +80,97 @@ struct SiteProblem: Sendable, Equatable {
             if let stall = view.stall { return stalled(stall, view) }
             return view.isWritable
                 ? alarm(view)
-                : SiteProblem(reason: "all Galera nodes of this site are read-only", action: "making them writable")
+                : Problem(
+                    .siteReadOnly, reason: "all Galera nodes of this site are read-only", action: "making them writable"
+                )
         case .following(.running): return view.stall.flatMap { stalled($0, view) } ?? alarm(view)
         case .sourcing(.searching(let reason), _):
-            return SiteProblem(
-                reason: "what is written at this site does not reach \(view.other): \(reason)", action: retry)
+            return Problem(
+                .captureInterrupted, reason: "what is written at this site does not reach \(view.other): \(reason)",
+                action: retry)
         case .following(.searching(let reason)):
-            return SiteProblem(reason: "nothing arrives at this site: \(reason)", action: retry)
+            return Problem(.replicationInterrupted, reason: "nothing arrives at this site: \(reason)", action: retry)
         case .following(.faulted(_, let reason)):
-            return SiteProblem(
-                reason: "replication stopped at \(reason)",
+            return Problem(
+                .applierStopped, reason: "replication stopped at \(reason)",
                 advice:
                     "run `wolfscale bridge conflict` there to see the transaction. Correct the row, the schema or the setting, then "
                     + "run `wolfscale bridge retry --accept-orphans`. It repeats the transaction, unless that was applied only in part"
             )
         case .fenced(let reason):
-            return SiteProblem(
-                reason: "this site takes no writes, because nobody is known to lead: \(reason)",
+            return Problem(
+                .siteFenced, reason: "this site takes no writes, because nobody is known to lead: \(reason)",
                 action: "waiting for a leader",
                 advice: "start the agent \(view.other); if its site is lost, run `wolfscale switchover --force` here")
         case .diverged(let reason) where view.hasCorrections:
-            return SiteProblem(
-                reason: reason,
+            return Problem(
+                .diverged, reason: reason,
                 advice: "run `wolfscale bridge retry --accept-orphans` there, to keep your correction at that site")
         case .diverged(let reason):
-            return SiteProblem(
-                reason: reason,
+            return Problem(
+                .diverged, reason: reason,
                 advice:
                     "run `wolfscale orphans show` there, then `wolfscale orphans apply` or `wolfscale orphans discard`"
             )
         case .needsCopy(let reason):
-            return SiteProblem(reason: reason, advice: "run `wolfscale bridge reload` there")
+            return Problem(.needsCopy, reason: reason, advice: "run `wolfscale bridge reload` there")
         case .sourcing(.connecting, _):
-            return SiteProblem(
-                reason: "what is written at this site does not reach \(view.other) yet", action: "connecting")
+            return Problem(
+                .captureInterrupted, reason: "what is written at this site does not reach \(view.other) yet",
+                action: "connecting")
         case .waiting, .following, .promoting, .draining, .stopped:
             guard let lease = view.awaitedLease else {
-                return SiteProblem(
+                return Problem(
+                    .roleChanging,
                     reason: "this site is \(view.state.name)" + (view.lastFailure.map { ": \($0)" } ?? ""))
             }
-            return SiteProblem(
+            return Problem(
+                .awaitingLease,
                 reason: "this site takes no writes yet, because the site of \(lease.site) may still be writable",
                 action: "waiting \(lease.seconds) s for its lease to expire")
         }
     }
 
     /// Finds a cause for which committed writes do not reach the other site although replication runs.
-    private static func alarm(_ view: HealthFacts) -> SiteProblem? {
+    private static func alarm(_ view: HealthFacts) -> Problem? {
         let reload = "`wolfscale bridge reload` at the standby site"
         if !view.otherCluster.isEmpty {
-            return SiteProblem(
+            return Problem(
+                .splitCluster,
                 reason:
                     "\(view.otherCluster.joined(separator: ", ")) is writable in another Galera cluster, whose writes are not shipped",
-                advice: "stop MariaDB there, save what was written, and let it rejoin this cluster", isAlarm: true)
+                advice: "stop MariaDB there, save what was written, and let it rejoin this cluster")
         }
         if !view.quarantined.isEmpty {
-            return SiteProblem(
-                reason: quarantineReason(view), action: "keeping it read-only",
+            return Problem(
+                .binlogOff, reason: quarantineReason(view), action: "keeping it read-only",
                 advice:
                     "fix the cause (see its error log) and save those writes. Stop it, delete its grastate.dat and start it, "
-                    + "for a full state transfer. Then run `wolfscale bridge retry` at that site", isAlarm: true)
+                    + "for a full state transfer. Then run `wolfscale bridge retry` at that site")
         }
         if let filter = view.filters.first {
-            return SiteProblem(
-                reason: "on \(filter.node), \(filter.setting.effect)",
-                advice: "\(filter.setting.remedy). Then run `wolfscale verify`, and if the sites differ, \(reload)",
-                isAlarm: true)
+            return Problem(
+                .replicationFilter, reason: "on \(filter.node), \(filter.setting.effect)",
+                advice: "\(filter.setting.remedy). Then run `wolfscale verify`, and if the sites differ, \(reload)")
         }
         if let gtid = view.strayWrite {
-            return SiteProblem(
+            return Problem(
+                .standbyWrite,
                 reason:
                     "transaction \(gtid) was written at this site, but only the other site takes writes, and lacks it",
                 advice:
                     "run `wolfscale bridge retry` there to export it, then `wolfscale orphans show`. read_only does not "
-                    + "stop administrators", isAlarm: true)
+                    + "stop administrators")
         }
         guard !view.unshipped.isEmpty else { return nil }
-        return SiteProblem(
+        return Problem(
+            .unshippedWrites,
             reason:
                 "the cluster has committed transactions in a GTID domain that the bridge does not ship, and \(view.other) lacks "
                 + "them (through \(view.unshipped.map(\.description).joined(separator: ", "))). They come from "
                 + "another replica channel; see SHOW ALL SLAVES STATUS on the nodes",
             advice:
-                "stop that channel and run \(reload). To keep the channel, let both sites replicate from its source",
-            isAlarm: true)
+                "stop that channel and run \(reload). To keep the channel, let both sites replicate from its source")
     }
 
     private static func quarantineReason(_ view: HealthFacts) -> String {
@@ -182,7 +190,7 @@ struct SiteProblem: Sendable, Equatable {
         return (["\(names) unreachable"] + reasons).joined(separator: "; ")
     }
 
-    private static func lostDatabases(_ noNodeReason: String, _ view: HealthFacts) -> SiteProblem {
+    private static func lostDatabases(_ noNodeReason: String, _ view: HealthFacts) -> Problem {
         let noNodeReason = view.quarantined.isEmpty ? noNodeReason : "\(noNodeReason); \(quarantineReason(view))"
         let repair =
             if view.hasNonPrimaryNode {
@@ -196,17 +204,18 @@ struct SiteProblem: Sendable, Equatable {
                 bootstrapAdvice(view.bootstrapCandidate)
             }
         guard view.isSource else {
-            return SiteProblem(
+            return Problem(
+                .noUsableNode,
                 reason: "nothing arrives at this site, because no Galera node can be used: \(noNodeReason)",
                 advice: repair)
         }
         let reason =
             "applications cannot write, because no Galera node of the primary site can be used: \(noNodeReason)"
         if view.hasWitness {
-            return SiteProblem(reason: reason, action: "handing over to \(view.other)", advice: repair)
+            return Problem(.noUsableNode, reason: reason, action: "handing over to \(view.other)", advice: repair)
         }
-        return SiteProblem(
-            reason: reason,
+        return Problem(
+            .noUsableNode, reason: reason,
             advice: repair
                 + ". To let the other site take the writes, run `wolfscale switchover --force` on \(view.other)")
     }
@@ -223,39 +232,43 @@ struct SiteProblem: Sendable, Equatable {
             + "grastate.dat and run `galera_new_cluster`. Then start the others"
     }
 
-    private static func stalled(_ stall: ReplicationStall, _ view: HealthFacts) -> SiteProblem {
+    private static func stalled(_ stall: ReplicationStall, _ view: HealthFacts) -> Problem {
         switch stall {
         case .capture:
-            SiteProblem(
+            Problem(
+                .captureInterrupted,
                 reason:
                     "what is written at this site does not reach \(view.other): nothing comes from the binary log of the node",
                 action: "reading it again soon")
         case .fullLog:
-            SiteProblem(
+            Problem(
+                .logFull,
                 reason: "the log is full, so what is written at this site waits in the binary logs of its nodes",
                 action: "waiting until \(view.other) has caught up",
                 advice:
                     "restore the link to \(view.other), or start its agent; wal.max_size_mb says how much the log may hold"
             )
         case .fetching(let reason):
-            SiteProblem(
+            Problem(
+                .replicationInterrupted,
                 reason: "nothing arrives at this site, because its node cannot fetch the log from the agent: \(reason)",
                 action: "trying again", advice: "check `relay.advertise_address`, and that the nodes reach that port")
         case .restarting(let reason):
-            SiteProblem(
-                reason: "the replica channel has applied nothing since it stopped: \(reason)", action: "restarting it",
+            Problem(
+                .replicationInterrupted, reason: "the replica channel has applied nothing since it stopped: \(reason)",
+                action: "restarting it",
                 advice: "read the node's error log")
         case .leftStopped(let until):
-            SiteProblem(
-                reason: "nothing arrives at this site, because its replica channel is stopped",
+            Problem(
+                .repairsPaused, reason: "nothing arrives at this site, because its replica channel is stopped",
                 action: "waiting, because repairs are paused until \(until)", advice: "run `wolfscale resume`")
         case .applierPaused:
-            SiteProblem(
-                reason: "this site has applied nothing for several seconds, although the log has more",
-                action: "waiting for the applier", isBrief: true)
+            Problem(
+                .applierSlow, reason: "this site has applied nothing for several seconds, although the log has more",
+                action: "waiting for the applier")
         case .applierStalled:
-            SiteProblem(
-                reason: "this site has applied nothing for over a minute, although the log has more",
+            Problem(
+                .applierStalled, reason: "this site has applied nothing for over a minute, although the log has more",
                 action: "waiting for the transaction in progress",
                 advice: "look for a lock or a long statement by SHOW PROCESSLIST on the node")
         }

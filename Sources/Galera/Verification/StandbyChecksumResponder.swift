@@ -1,3 +1,4 @@
+import APIModel
 import ClusterCore
 import Config
 import DataTransfer

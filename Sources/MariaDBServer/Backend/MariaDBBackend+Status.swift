@@ -30,6 +30,7 @@ extension MariaDBBackend {
 
     package var orphans: OrphanExport? { driver.exporter.latest }
     package var comparison: (any DataVerificationBackend)? { verification }
+    package var verifyHours: Int { configuration.database.verifyHours }
 
     package var status: NodeStatus.Database {
         .init(
@@ -45,22 +46,34 @@ extension MariaDBBackend {
         return !isPrimary && cluster.isLeader ? .failing(reason: "being promoted") : .ok
     }
 
-    package var warnings: [String] {
-        var warnings = [guaranteeBroken].compactMap { $0 }
+    package var warnings: [Problem] {
+        var warnings: [Problem] = []
+        warnings.add(.guaranteeBroken, guaranteeBroken)
         if driver.health.repairableDamage == nil {
             warnings += driver.health.damages.all.map {
-                "\($0.object) is damaged, and no member that answers is known to have it intact: \($0.reason). Restore it from a backup, or drop it"
+                Problem(
+                    .databaseDamaged,
+                    reason:
+                        "\($0.object) is damaged, and no member that answers is known to have it intact: \($0.reason). Restore it from a backup, or drop it"
+                )
             }
         }
         warnings += driver.health.keptDatabases.map {
-            "\($0) is this member's former database. It may hold writes of clients that bypassed the proxy while its binary log was "
-                + "off. Compare it with the cluster, then delete it; see /usr/share/doc/wolfscale/docs/cluster/runbook.md#the-binary-log-was-off"
+            Problem(
+                .formerDatabaseKept,
+                reason:
+                    "\($0) is this member's former database. It may hold writes of clients that bypassed the proxy while its binary log was "
+                    + "off. Compare it with the cluster, then delete it; see /usr/share/doc/wolfscale/docs/cluster/runbook.md#the-binary-log-was-off"
+            )
         }
         if let obstacle = driver.durability.obstacle {
-            warnings.append("database.durability is \"log\", but the database syncs every commit: \(obstacle)")
+            warnings.add(
+                .logDurabilityUnavailable,
+                "database.durability is \"log\", but the database syncs every commit: \(obstacle)")
         }
         if let tables = driver.monitor?.foreignTables, !tables.isEmpty {
-            warnings.append(
+            warnings.add(
+                .nonInnoDBTables,
                 "tables outside InnoDB are not held back until the quorum: "
                     + tables.prefix(10).map(\.description).joined(separator: ", ")
                     + ". After a crash, their rows may differ between hosts. To change that: ALTER TABLE … ENGINE = InnoDB"
@@ -72,55 +85,57 @@ extension MariaDBBackend {
     /// A global read lock is reported only after this many seconds, because backups hold one briefly.
     private static let lockSecondsMax = 10
 
-    package var problem: MemberProblem? {
+    package var problem: Problem? {
         if let fault { return fault }
         guard driver.monitor?.observation?.refusesClients == true else { return nil }
-        return MemberProblem(
-            reason: "the database has reached max_connections, so new clients get error 1040",
-            advice: "make the applications' pools smaller, or raise max_connections in database.server_options",
-            refusesClients: true)
+        return Problem(
+            .tooManyConnections, reason: "the database has reached max_connections, so new clients get error 1040",
+            advice: "make the applications' pools smaller, or raise max_connections in database.server_options")
     }
 
-    private var fault: MemberProblem? {
-        if let stall { return MemberProblem(stall: stall, leads: cluster.isLeader) }
+    private var fault: Problem? {
+        if let stall { return Problem(stall: stall, leads: cluster.isLeader) }
         if let requested = rebuild.requested, state != .rebuilding {
-            return rebuildable(requested.reason ?? "an administrator asked for a new copy of the database")
+            return rebuildable(.needsCopy, requested.reason ?? "an administrator asked for a new copy of the database")
         }
         if cluster.isLeftBehind, state != .rebuilding {
-            return rebuildable("the log no longer reaches back to what this node has")
+            return rebuildable(.needsCopy, "the log no longer reaches back to what this node has")
         }
         switch role.state {
         case .primary, .replica:
             guard driver.stoppedAt == nil else {
-                return rebuildable("the database has stopped applying the log: \(driver.damage ?? "")")
+                return rebuildable(.applierStopped, "the database has stopped applying the log: \(driver.damage ?? "")")
             }
             if let damage = driver.health.repairableDamage {
                 let reason = "\(damage.object) is damaged: \(damage.reason)"
                 return isPrimary
-                    ? MemberProblem(reason: reason, action: "handing leadership on, to get a copy")
-                    : rebuildable(reason)
+                    ? Problem(.databaseDamaged, reason: reason, action: "handing leadership on, to get a copy")
+                    : rebuildable(.databaseDamaged, reason)
             }
             guard let deviation = driver.health.deviation else {
                 if let seconds = driver.monitor?.lockedSeconds, seconds >= Self.lockSecondsMax {
-                    return MemberProblem(
+                    return Problem(
+                        .writesLocked,
                         reason:
                             "writes wait for a lock on the whole server, from FLUSH TABLES WITH READ LOCK or a backup",
                         advice: "find that session by SHOW PROCESSLIST there, and KILL it")
                 }
                 if earlyStart.isCatchingUp {
-                    return MemberProblem(
-                        reason: "the database lacks what was written while this node was offline",
+                    return Problem(
+                        .catchingUp, reason: "the database lacks what was written while this node was offline",
                         action: "fetching and applying it")
                 }
                 if driver.monitor?.applier.isBlockedForLong == true {
                     let limit = configuration.replication.maxApplyBlockSeconds
-                    return MemberProblem(
+                    return Problem(
+                        .applierBlocked,
                         reason: "a client's lock keeps the database from applying the log, so reads go to the leader",
                         action: limit > 0 && !cluster.isPaused ? "disconnecting that client after \(limit) s" : nil,
                         advice: "find the session by SHOW PROCESSLIST there, and end its transaction")
                 }
                 guard driver.monitor?.applier.isStalled == true else { return nil }
-                return MemberProblem(
+                return Problem(
+                    .applierStalled,
                     reason: "the database has applied nothing for over a minute, although the log has more",
                     action: "waiting for the transaction in progress",
                     advice:
@@ -128,76 +143,83 @@ extension MariaDBBackend {
                         + "`wolfscale rebuild \(identity.nodeID)`")
             }
             return cluster.isPaused
-                ? MemberProblem(
-                    reason: deviation, action: "waiting, because repairs are paused until \(cluster.pause.until)",
+                ? Problem(
+                    .roleDeviation, reason: deviation,
+                    action: "waiting, because repairs are paused until \(cluster.pause.until)",
                     advice: "run `wolfscale resume`")
-                : MemberProblem(reason: deviation, action: "repairing it")
+                : Problem(.roleDeviation, reason: deviation, action: "repairing it")
         case .rebuilding(let reason):
-            return MemberProblem(
-                reason: "the database is being replaced by a copy, because \(reason)",
+            return Problem(
+                .rebuilding, reason: "the database is being replaced by a copy, because \(reason)",
                 action: rebuild.progress?.description)
         case .down(let reason):
-            if driver.damage != nil { return rebuildable("the database does not start: \(reason)") }
-            return MemberProblem(
-                reason: "the database does not start: \(reason)", action: "starting it again every second",
+            if driver.damage != nil { return rebuildable(.databaseDamaged, "the database does not start: \(reason)") }
+            return Problem(
+                .databaseDown, reason: "the database does not start: \(reason)",
+                action: "starting it again every second",
                 advice:
                     "correct what \(configuration.node.dataDirectory)/mariadbd.err names; if the database's own files are the cause, "
                     + "run `wolfscale rebuild \(identity.nodeID)`")
         case .restarting(let reason):
-            return MemberProblem(
-                reason: "the database is being restarted: \(reason)", action: "shutting it down cleanly")
+            return Problem(
+                .databaseRestarting, reason: "the database is being restarted: \(reason)",
+                action: "shutting it down cleanly")
         case .fencing(let reason):
-            return MemberProblem(reason: "the database was killed: \(reason)", action: "starting it again")
+            return Problem(
+                .databaseRestarting, reason: "the database was killed: \(reason)", action: "starting it again")
         case .diverged(let reason):
             if let failure = driver.exporter.failures?.reason {
-                return MemberProblem(
+                return Problem(
+                    .orphanExportFailed,
                     reason: "the database has diverged, and its own transactions cannot be exported: \(failure)",
                     action: "trying again every few minutes",
                     advice: "correct that; or save its binary logs, and run `wolfscale rebuild \(identity.nodeID)`")
             }
             guard driver.hasExported else {
-                return MemberProblem(
-                    reason: "the database has diverged: \(reason)",
+                return Problem(
+                    .diverged, reason: "the database has diverged: \(reason)",
                     action: "exporting the transactions that only it has")
             }
             let place = driver.exporter.latest.map { "; they are saved in `\($0.directory)/orphans.sql`" } ?? ""
-            return rebuildable("the database has diverged: \(reason)\(place)")
-        case .needsProvision(let reason): return rebuildable(reason)
+            return rebuildable(.diverged, "the database has diverged: \(reason)\(place)")
+        case .needsProvision(let reason): return rebuildable(.needsCopy, reason)
         case .recovering:
             if let deviation = driver.health.deviation {
-                return MemberProblem(reason: deviation, action: "repairing it")
+                return Problem(.roleDeviation, reason: deviation, action: "repairing it")
             }
             guard driver.stoppedAt == nil else {
-                return rebuildable("the database has stopped applying the log: \(driver.damage ?? "")")
+                return rebuildable(.applierStopped, "the database has stopped applying the log: \(driver.damage ?? "")")
             }
             if let failure = driver.health.followFailure {
-                return MemberProblem(
-                    reason: "the database cannot follow the log: \(failure)", action: "trying again every second")
+                return Problem(
+                    .replicationInterrupted, reason: "the database cannot follow the log: \(failure)",
+                    action: "trying again every second")
             }
-            return MemberProblem(
+            return Problem(
+                .roleChanging,
                 reason: cluster.leader == nil
                     ? "the database waits for a leader" : "the database is being compared with the log")
         case .starting:
-            return MemberProblem(
-                reason: MemberHealthProblem.starting,
+            return Problem(
+                .databaseStarting, reason: "the database is starting",
                 advice: "follow it in \(configuration.node.dataDirectory)/mariadbd.err; after a crash, it can take long"
             )
         case .adopted, .promoting, .draining, .stopped:
-            return MemberProblem(reason: "the database is \(role.state.name)")
+            return Problem(.roleChanging, reason: "the database is \(role.state.name)")
         }
     }
 
-    private func rebuildable(_ reason: String) -> MemberProblem {
+    private func rebuildable(_ code: ProblemCode, _ reason: String) -> Problem {
         if let advice = rebuild.adviceOnDoubt {
-            return MemberProblem(
-                reason: reason, action: "waiting, because no member has a database that is known to be complete",
+            return Problem(
+                code, reason: reason, action: "waiting, because no member has a database that is known to be complete",
                 advice: advice)
         }
         let command = "run `wolfscale rebuild \(identity.nodeID)`"
         guard let obstacle = rebuild.obstacle else {
-            return MemberProblem(reason: reason, action: "replacing the database by a copy")
+            return Problem(code, reason: reason, action: "replacing the database by a copy")
         }
-        return MemberProblem(
-            reason: reason, action: "waiting to replace the database by a copy: \(obstacle)", advice: command)
+        return Problem(
+            code, reason: reason, action: "waiting to replace the database by a copy: \(obstacle)", advice: command)
     }
 }

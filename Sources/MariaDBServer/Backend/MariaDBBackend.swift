@@ -69,12 +69,6 @@ package final class MariaDBBackend: DatabaseBackend, UsesLocalDatabase {
         }
     }
 
-    package var traits: DatabaseBackendTraits {
-        var traits = DatabaseBackendTraits()
-        traits.verifyHours = configuration.database.verifyHours
-        return traits
-    }
-
     package func start() {
         database.reconciler.start()
         housekeeping.startLogRotation()

@@ -37,7 +37,7 @@ final class DatabaseFaultTracker: UsesLocalDatabase {
 
     /// Why the database needs a rebuild: its files are damaged, or its applier keeps failing at the same transaction.
     var damage: String? {
-        startFailure ?? (channelFailures.isLasting ? channelFailures.reason : nil)
+        startFailure ?? (channelFailures.isLasting ? channelFailures.last?.description : nil)
             ?? repairableDamage.map { "\($0.object) is damaged: \($0.reason)" }
     }
 
@@ -96,11 +96,11 @@ final class DatabaseFaultTracker: UsesLocalDatabase {
 
     // MARK: The replica channel
 
-    func channelStopped(at position: GTIDPosition, _ reason: String) {
+    func channelStopped(at position: GTIDPosition, _ failure: ReplicaStatusRow.Failure) {
         guard role.state == .replica else { return }
-        if cluster.isPaused { return deviation = reason }
-        channelFailures.stopped(at: position, reason)
-        handle(.replicaStopped(reason: reason))
+        if cluster.isPaused { return deviation = failure.description }
+        channelFailures.stopped(at: position, failure)
+        handle(.replicaStopped(reason: failure.description))
     }
 
     /// Counts an applier's failure that ended a promotion. A member that is promoted again and again is never checked as
@@ -111,7 +111,7 @@ final class DatabaseFaultTracker: UsesLocalDatabase {
             return
         }
         try await noteEmptiedTable(failure)
-        channelFailures.stopped(at: try await control.observe().slavePosition, failure.description)
+        channelFailures.stopped(at: try await control.observe().slavePosition, failure)
     }
 
     func applied(_ position: GTIDPosition) { channelFailures.applied(position) }
@@ -207,11 +207,12 @@ final class DatabaseFaultTracker: UsesLocalDatabase {
 /// Distinguishes transient failures of the replica channel from repeated failures at the same transaction.
 struct ReplicaChannelFailures: Sendable, Equatable {
     private(set) var position = GTIDPosition()
-    private(set) var reason = ""
+    private(set) var last: ReplicaStatusRow.Failure?
     private var failures = 0
     /// After this many failures at one transaction, about a second apart, the failure counts as permanent.
     private static let attemptsMax = 4
 
+    /// The server reports a full disk under many error numbers, so only its text identifies one.
     private static let shortages = ["No space left on device", "Disk full", "Disk quota exceeded"]
 
     var isLasting: Bool { failures >= Self.attemptsMax }
@@ -219,19 +220,17 @@ struct ReplicaChannelFailures: Sendable, Equatable {
     /// Whether the applier failed on a missing or duplicate row. If all followers report that, the leader may be the
     /// one that differs. For accounts, routines and the like, the leader's state always wins, since clients have seen
     /// it.
-    var isRowConflict: Bool {
-        Self.rowErrors.contains { reason.hasPrefix("error \($0):") }
-    }
+    var isRowConflict: Bool { last.map { Self.rowErrors.contains($0.errno) } ?? false }
 
-    private static let rowErrors = [1032, 1062, 1451, 1452, 1761, 1762]
+    private static let rowErrors: Set<UInt32> = [1032, 1062, 1451, 1452, 1761, 1762]
 
     /// Records a failure of the replica channel, after it had applied the log through `position`.
-    mutating func stopped(at position: GTIDPosition, _ reason: String) {
+    mutating func stopped(at position: GTIDPosition, _ failure: ReplicaStatusRow.Failure) {
         // A full disk does not count: the applier continues once there is space, and a rebuild would need even more.
-        if Self.shortages.contains(where: reason.contains) { return }
+        if Self.shortages.contains(where: failure.message.contains) { return }
         if position != self.position { failures = 0 }
         self.position = position
-        self.reason = reason
+        last = failure
         failures += 1
     }
 

@@ -187,7 +187,7 @@ final class DatabaseMonitor: UsesLocalDatabase {
         {
             try await health.noteEmptiedTable(failure)
             if role == .replica { try await health.notePartialTransaction(of: channel) }
-            health.channelStopped(at: seen.slavePosition, failure.description)
+            health.channelStopped(at: seen.slavePosition, failure)
             // `ServerRoleRequirements` ignores a failed channel, so comparing would clear the deviation that was just recorded.
             if cluster.isPaused, role == .replica { return }
         }

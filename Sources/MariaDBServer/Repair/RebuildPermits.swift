@@ -40,7 +40,7 @@ package final class RebuildPermits: NodeComponent {
     ) throws(AdministrationError) -> Member {
         let membership = cluster.membership
         guard let member = membership[id: id] else { throw .notFound(reason: "there is no member \(id)") }
-        guard !cluster.isInBridge else {
+        guard cluster.capabilities.controlsServer else {
             throw .refused(
                 reason:
                     "a Galera cluster copies its nodes itself. To replace a whole standby site, run `wolfscale bridge reload` there"

@@ -29,7 +29,7 @@ package struct UnmanagedMariaDB: DatabaseServer, RunningMariaDBHandle {
         logger: Logger
     ) throws {
         let database = configuration.database
-        guard !database.managed, configuration.replication.mode == .quorum, configuration.node.role.hasDatabase else {
+        guard configuration.hasUnmanagedServer else {
             return nil
         }
         guard let start = database.startCommand, let fence = database.fenceCommand else {

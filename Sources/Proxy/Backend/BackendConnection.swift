@@ -65,6 +65,8 @@ final class BackendConnection: ChannelInboundHandler, DeferredFlushConnection, @
     /// Nil for an unencrypted connection.
     let tls: DatabaseTLS?
     private var isNegotiatingTLS = false
+    /// Whether a login that has failed did so for want of TLS.
+    var hasFailedAtTLS: Bool { isNegotiatingTLS || login.serverLacksTLS }
     private var isBegun = false
     /// The source address that the database sees, if it differs from the socket's local address.
     private var seenAddress: String?

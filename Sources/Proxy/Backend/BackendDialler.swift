@@ -138,10 +138,8 @@ extension MySQLErrorPacket {
     static func withoutTLS(_ reason: String) -> MySQLErrorPacket {
         MySQLErrorPacket(
             code: 1105, sqlState: "HY000",
-            message: "\(tlsFailure), as proxy.database_tls or the account's REQUIRE SSL demands: \(reason)")
+            message:
+                "The proxy can't reach the database by TLS, as proxy.database_tls or the account's REQUIRE SSL demands: \(reason)"
+        )
     }
-
-    private static let tlsFailure = "The proxy can't reach the database by TLS"
-
-    var isWithoutTLS: Bool { code == 1105 && message.hasPrefix(Self.tlsFailure) }
 }

@@ -33,6 +33,9 @@ struct BackendLogin {
         self.isEncrypted = isEncrypted
     }
 
+    /// Whether TLS is required, and the server's greeting does not offer it.
+    var serverLacksTLS: Bool { isEncrypted && greeting?.capabilities.contains(.tls) == false }
+
     mutating func receive(_ packet: MySQLPacket) -> Step {
         do throws(MySQLProtocolError) {
             if packet.payload.firstByte == 0xFF {

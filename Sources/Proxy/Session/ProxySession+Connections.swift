@@ -124,7 +124,7 @@ extension ProxySession {
     }
 
     func backend(_ backend: BackendConnection, ended reason: BackendCloseReason) {
-        if case .serverError(let error, atLogin: true) = reason, error.isWithoutTLS {
+        if case .serverError(let error, atLogin: true) = reason, backend.hasFailedAtTLS {
             worker.shared.warnOfTLS(logger, "\(backend.address): \(error.message)")
         }
         guard let role = role(of: backend) else {

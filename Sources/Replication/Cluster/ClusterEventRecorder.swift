@@ -79,7 +79,7 @@ package final class ClusterEventRecorder: NodeComponent {
             // A normal start is not reported as a problem.
             let isStarting =
                 [.starting, .recovering].contains(report.database)
-                || report.condition?.reason.hasPrefix(MemberHealthProblem.starting) == true
+                || report.condition?.isStarting == true
             if isStarting, now.duration(since: since) < .seconds(30) { continue }
             let trouble = report.condition.map { (String($0.reason.prefix(300)), now.duration(since: since)) }
             let isSevere = [.diverged, .rebuilding].contains(report.database)

@@ -1,4 +1,5 @@
 import ClusterCore
+import Config
 import Foundation
 import NIOPosix
 import Platform
@@ -117,8 +118,8 @@ package final class ClusterView: @NodeLoop ReadOnlyRaftState {
     package var knownMembership: Membership { replica.membership }
     package var others: [Member] { membership.members.filter { $0.number != node } }
     package var isOnlyDatabase: Bool { membership.members.count { !$0.isWitness } == 1 }
-    /// Whether the members serve Galera clusters. This is true on a bridge's witness too.
-    package var isInBridge: Bool { membership.isBridge }
+    /// The capabilities of the members' databases, which a witness knows too.
+    package var capabilities: DatabaseCapabilities { membership.isBridge ? .galeraSite : .server }
     package func progress(of peer: NodeNumber) -> PeerProgress? { raft.progress(of: peer) }
     package func isSilent(_ peer: NodeNumber) -> Bool { raft.isSilent(peer, clock.now) }
     package func blocksTakeover(_ isAmong: (NodeNumber) -> Bool) -> Bool { raft.blocksTakeover(isAmong) }

@@ -132,6 +132,28 @@ package enum PeerAnswer: Codable, Sendable {
     }
 }
 
+/// The refusals on which the asking agent acts. Released agents identify them by their whole text, so that is a constant
+/// of the wire format and must not change.
+package enum PeerRefusal: Sendable {
+    /// The receiver's release is older than the request.
+    case unknownRequest
+    /// A new host has taken the place of the sender, the agent of a Galera site.
+    case replaced(id: String)
+
+    package var wireText: String {
+        switch self {
+        case .unknownRequest: "this member's release does not know the request; run the same release on all members"
+        case .replaced(let id): "\(id) was replaced by a newer member of that name"
+        }
+    }
+}
+
+extension PeerAnswer {
+    package func isRefusal(_ refusal: PeerRefusal) -> Bool {
+        if case .refused(refusal.wireText) = self { true } else { false }
+    }
+}
+
 extension ByteBuffer {
     package init(json value: some Encodable) throws { self.init(bytes: try JSONEncoder().encode(value)) }
     package func decodeJSON<T: Decodable>(_ type: T.Type) throws -> T {

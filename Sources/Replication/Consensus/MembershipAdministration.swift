@@ -66,7 +66,7 @@ package final class MembershipAdministration: NodeComponent {
             address: applicant.address, api: applicant.api, galera: galera, log: applicant.log)
         if joining.galera?.accepted != nil, applicant.summary?.isInUse == true { joining.galera?.awaitsAdoption = true }
         // ``BridgeVotePolicy`` decides which sites vote.
-        if membership.isBridge, !joining.isWitness { joining.role = .learner }
+        if cluster.capabilities.assignsVotes, !joining.isWitness { joining.role = .learner }
         if let predecessor = membership.predecessor(of: applicant) ?? membership.site(rebuiltBy: applicant) {
             // A site's baseline and accepted orphans outlive its agent's host. A rebuilt site keeps the old UUID too,
             // which stops it from replicating until it is reloaded.
@@ -168,7 +168,7 @@ package final class MembershipAdministration: NodeComponent {
     /// Promotes one learner that has caught up to its designated role, except on a bridge. Called periodically.
     package func promoteLearners() {
         let membership = cluster.membership
-        guard cluster.isLeader, cluster.noOpCommitted, !membership.isBridge else { return }
+        guard cluster.isLeader, cluster.noOpCommitted, !cluster.capabilities.assignsVotes else { return }
         let sites: [Member] = cluster.others.filter { $0.galera != nil && $0 != $0.withoutVote }
         if let next = membership.demotingOne(of: sites, answering: cluster.answeringMembers) {
             return proposeVotes(next)
@@ -203,7 +203,7 @@ package final class MembershipAdministration: NodeComponent {
     package var warnings: [String] {
         let membership: Membership = cluster.membership
         return membership.members.compactMap { member in
-            if member.isWitness, !member.role.votes, membership.isBridge, membership.voters.count == 1 {
+            if member.isWitness, !member.role.votes, cluster.capabilities.assignsVotes, membership.voters.count == 1 {
                 return "failover is not automatic until \(member.id) and a standby site's agent are both online and "
                     + "have caught up"
             }

@@ -2,6 +2,17 @@ import Channels
 import NIOCore
 import TLS
 
+/// What made a connection to a member fail, as far as the remedy depends on it.
+public enum LinkFailureCause: Sendable {
+    /// The peer rejects this node's certificate.
+    case ownCertificate
+    /// The peer's certificate is missing, or this node rejects it.
+    case peerCertificate
+    /// The peer's agent runs, and has sent its reason for refusing this node.
+    case refusal
+    case other
+}
+
 /// Callbacks from a ``PeerConnection``, all on its event loop.
 protocol PeerConnectionDelegate: AnyObject {
     /// Decides whether to accept an incoming connection, given its hello.
@@ -58,6 +69,7 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
     private(set) var welcome: PeerHelloReply?
     /// The reason that the peer gave for refusing this outgoing connection.
     private(set) var refusal: String?
+    private(set) var failureCause: LinkFailureCause = .other
     private(set) var establishedAt: NIODeadline?
     private(set) var roundTrip: RoundTripEstimate?
     /// The TCP congestion control in effect; nil if the channel has none.
@@ -146,8 +158,8 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
     }
 
     /// Closes immediately, dropping unsent data. The owner receives `reason`, possibly before this returns.
-    func close(reason: String) {
-        if isReading { state = .closing(reason: reason) }
+    func close(reason: String, cause: LinkFailureCause = .other) {
+        if isReading { (state, failureCause) = (.closing(reason: reason), cause) }
         context?.close(promise: nil)
     }
 
@@ -254,7 +266,8 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        close(reason: (error as? TLSError).map(PeerTLSInspector.explain) ?? "\(error)")
+        guard let failure = error as? TLSError else { return close(reason: "\(error)") }
+        close(reason: PeerTLSInspector.explain(failure), cause: PeerTLSInspector.cause(of: failure))
     }
 
     // MARK: Handshake and keepalive
@@ -297,7 +310,7 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
         case (.refusal, .dialled, _):
             let reason = String(buffer: frame.payload).printable
             refusal = reason
-            close(reason: PeerHandshakeError.refused(reason).description)
+            close(reason: PeerHandshakeError.refused(reason).description, cause: .refusal)
         case (.ping, _, true) where frame.payload.readableBytes == 8:
             send(.pong, [frame.payload])
         case (.pong, _, true) where frame.payload.readableBytes == 8: receivePong(frame.payload)
@@ -341,7 +354,7 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
         do throws(PeerHandshakeError) {
             let welcome = try PeerHelloReply(from: &payload)
             if let objection = owner?.connection(self, validate: welcome) {
-                return close(reason: "not the right node: \(objection)")
+                return close(reason: "not the right node: \(objection)", cause: .peerCertificate)
             }
             if let purpose = hello?.purpose { establish(welcome, purpose: purpose) }
         } catch {

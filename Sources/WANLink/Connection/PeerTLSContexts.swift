@@ -71,6 +71,14 @@ final class PeerTLSInspector {
         }
     }
 
+    static func cause(of error: TLSError) -> LinkFailureCause {
+        switch error {
+        case .closedInHandshake: .other
+        case .rejected, .untrusted: .peerCertificate
+        case .failed(let text): meanings.first { text.contains($0.key) }?.cause ?? .other
+        }
+    }
+
     private static func distrust(of certificate: CertificateDetails?, reason: String) -> String {
         guard let certificate else { return "the other side's certificate is not one of this cluster's" }
         if let problem = certificate.validityProblem(at: Date()) { return problem.message }
@@ -79,22 +87,23 @@ final class PeerTLSInspector {
     }
 
     /// Explanations keyed by fragments of OpenSSL's error text. The first match wins.
-    private static let meanings: [(key: String, meaning: String)] = [
-        ("peer did not return a certificate", "the other side has no certificate"),
+    private static let meanings: [(key: String, cause: LinkFailureCause, meaning: String)] = [
+        ("peer did not return a certificate", .peerCertificate, "the other side has no certificate"),
         (
             "alert certificate required",
+            .ownCertificate,
             "the other side refuses connections without a certificate; a node gets one by `wolfscale cert issue`, or with "
                 + "a token of `wolfscale cert token` that is neither used nor expired"
         ),
-        ("alert certificate expired", "the other side says that this node's certificate has expired"),
-        ("alert unknown ca", "the other side does not know the CA of this node's certificate"),
-        ("alert certificate unknown", "the other side rejects this node's certificate"),
-        ("alert bad certificate", "the other side rejects this node's certificate"),
-        ("alert decrypt error", "the other side rejects this node's certificate"),
-        ("alert protocol version", "the other side does not speak TLS 1.3"),
-        ("unsupported protocol", "the other side does not speak TLS 1.3"),
-        ("http request", "the other side speaks HTTP without TLS; this is the port for the other members"),
-        ("wrong version number", "the other side does not speak TLS; has it no certificates?"),
-        ("packet length too long", "the other side does not speak TLS; has it no certificates?"),
+        ("alert certificate expired", .ownCertificate, "the other side says that this node's certificate has expired"),
+        ("alert unknown ca", .ownCertificate, "the other side does not know the CA of this node's certificate"),
+        ("alert certificate unknown", .ownCertificate, "the other side rejects this node's certificate"),
+        ("alert bad certificate", .ownCertificate, "the other side rejects this node's certificate"),
+        ("alert decrypt error", .ownCertificate, "the other side rejects this node's certificate"),
+        ("alert protocol version", .other, "the other side does not speak TLS 1.3"),
+        ("unsupported protocol", .other, "the other side does not speak TLS 1.3"),
+        ("http request", .other, "the other side speaks HTTP without TLS; this is the port for the other members"),
+        ("wrong version number", .peerCertificate, "the other side does not speak TLS; has it no certificates?"),
+        ("packet length too long", .peerCertificate, "the other side does not speak TLS; has it no certificates?"),
     ]
 }

@@ -24,7 +24,7 @@ final class PeerDialler: PeerConnectionDelegate {
     private var backoff = ReconnectBackoff()
     private var generator = SystemRandomNumberGenerator()
     private var logFilter = LogMessageRateLimiter()
-    private(set) var lastFailure: String?
+    private(set) var lastFailure: (reason: String, cause: LinkFailureCause)?
 
     init(
         _ purpose: PeerConnectionPurpose, to peer: NodeNumber, at address: PeerAddress, limits: PeerConnection.Limits,
@@ -65,7 +65,7 @@ final class PeerDialler: PeerConnectionDelegate {
             protect: owner?.security?.protect(dialled:for:)
         ) { [weak self] failure in
             guard let self, self.current === connection else { return }
-            self.failed(failure.reason)
+            self.failed(failure.reason, cause: .other)
             if failure.isRefused { self.owner?.diallerRefused(self) }
         }
     }
@@ -87,8 +87,8 @@ final class PeerDialler: PeerConnectionDelegate {
         }
     }
 
-    private func failed(_ reason: String) {
-        lastFailure = reason
+    private func failed(_ reason: String, cause: LinkFailureCause) {
+        lastFailure = (reason, cause)
         if logFilter.shouldLog(reason, now: .now()) {
             logger.log(
                 level: purpose == .control ? .warning : .debug, "no \(purpose) connection to \(address): \(reason)")
@@ -128,9 +128,11 @@ final class PeerDialler: PeerConnectionDelegate {
 
     func connectionClosed(_ connection: PeerConnection, reason: String) {
         guard connection === current else { return }
-        guard let establishedAt = connection.establishedAt else { return failed(reason) }
+        guard let establishedAt = connection.establishedAt else {
+            return failed(reason, cause: connection.failureCause)
+        }
         backoff.wasUp(for: .now() - establishedAt)
-        lastFailure = reason
+        lastFailure = (reason, connection.failureCause)
         logger.debug("\(purpose) connection to member \(peer) at \(connection.remoteAddress) is down: \(reason)")
         wait()
         owner?.diallerDown(self, reason: "\(purpose) connection: \(reason)")

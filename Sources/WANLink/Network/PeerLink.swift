@@ -48,7 +48,7 @@ final class PeerLink: BulkLinkSenderDelegate {
     var bulkConnections: [PeerConnection] { streams.compactMap(\.connection) }
     var isBulkUp: Bool { bulk?.isReady ?? false }
     var connections: [PeerConnection] { diallers.compactMap(\.connection) }
-    var lastFailure: String? { diallers.lazy.compactMap(\.lastFailure).first }
+    var lastFailure: (reason: String, cause: LinkFailureCause)? { diallers.lazy.compactMap(\.lastFailure).first }
 
     /// Where to open tunnels and requests: at the peer's IP address while the link is up, so that they work while DNS
     /// is down. A link-local IPv6 address cannot be dialled without its interface.
@@ -193,6 +193,7 @@ public struct PeerLinkStatus: Sendable, Equatable {
     public var droppedControlFrames: UInt64
     /// The last error of a connection that is down; nil if all are up.
     public var lastFailure: String?
+    public var failureCause: LinkFailureCause?
 
     init(_ link: PeerLink) {
         address = link.address
@@ -208,6 +209,7 @@ public struct PeerLinkStatus: Sendable, Equatable {
         streams = link.bulkConnections.count
         connections = link.connectCount
         droppedControlFrames = link.droppedControlFrames
-        lastFailure = link.lastFailure
+        lastFailure = link.lastFailure?.reason
+        failureCause = link.lastFailure?.cause
     }
 }

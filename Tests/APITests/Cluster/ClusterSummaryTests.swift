@@ -48,7 +48,7 @@ import Testing
             MemberStatus(
                 Member(id: "db\($0)", number: NodeNumber(UInt16($0)), role: .voter, address: ""), state: .active)
         }
-        members[2].condition = MemberHealthProblem(since: "", reason: "its disk is full", action: nil, advice: nil)
+        members[2].condition = MemberHealthProblem(Problem(.diskFull, reason: "its disk is full"), since: "")
         let summary = ClusterStatus(leaderID: "db1", term: Term(1), members: members, bridge: nil).summary
         #expect(summary == "Degraded: the cluster cannot lose another host. 2 of 3 members work.")
     }

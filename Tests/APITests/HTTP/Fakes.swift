@@ -45,7 +45,8 @@ final class FakeCluster: APIClusterStateProvider {
             log: NodeStatus.Log(first: LSN(1), last: LSN(12), durable: LSN(12), committed: LSN(11), applied: LSN(10)),
             database: NodeStatus.Database(
                 mode: "managed", state: "primary", endpoint: "/run/m.sock", gtid: "0-1-10", writable: true),
-            lag: NodeStatus.Lag(entries: 1, seconds: nil), version: "1.0.0", warnings: ["disk 91 % full"],
+            lag: NodeStatus.Lag(entries: 1, seconds: nil), version: "1.0.0",
+            problems: [Problem(.diskFull, reason: "disk 91 % full")],
             events: [
                 ClusterEventRecord(time: "2026-01-02T03:04:05Z", kind: "leader_elected", message: "m", term: Term(3))
             ])

@@ -46,6 +46,12 @@ import Testing
         #expect(lost.message.hasPrefix("not active: c;"))
     }
 
+    @Test func aWitnessChecksItsBridgeWithoutBeingToldTheMode() throws {
+        let cluster: ClusterStatus = ClusterStatus(
+            leaderID: "a", term: Term(1), members: [member("a"), member("b"), member("w", .witness)], bridge: true)
+        #expect(try checks("role = \"witness\"\n").failover(cluster).message.hasPrefix("2 sites are active"))
+    }
+
     @Test func aBridgeIsCheckedForFailover() throws {
         let checks = try checks(bridge)
         #expect(checks.sites([member("a")]).result == .skipped)

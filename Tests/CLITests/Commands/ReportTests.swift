@@ -59,7 +59,7 @@ import Testing
             raft: .init(state: "follower", term: Term(3), leaderID: nil, leaderAPI: nil),
             log: .init(first: LSN(1), last: LSN(9), durable: LSN(9), committed: LSN(8), applied: LSN(7)),
             database: .init(mode: "managed", state: "replica", endpoint: nil, gtid: "0-1-9", writable: false),
-            lag: .init(entries: 1, seconds: 0.25), version: "9", warnings: ["look here"])
+            lag: .init(entries: 1, seconds: 0.25), version: "9", problems: [Problem(.diskFull, reason: "look here")])
         let text = NodeStatusFormatter.render(status)
         #expect(text.contains("node      db1 (member 1, voter, site fra), version 9"))
         #expect(text.contains("raft      follower, term 3, no leader known"))

@@ -82,6 +82,19 @@ import Testing
         for match in named { #expect(ManualPages.exists("Sources/\(match.2)/\(match.1)")) }
     }
 
+    @Test func theProblemCodesAreThoseThatTheAgentReports() throws {
+        let declared = try ManualPages.read("Sources/APIModel/ProblemCode.swift").matches(
+            of: /static let (\w+)[^"]+"(\w+)"/)
+        let documented = try ManualPages.read("docs/reference/problems.md").matches(of: /\n\| `([a-z_]+)` \|/)
+        #expect(!declared.isEmpty && declared.map(\.2) == documented.map(\.1))
+        #expect(Set(declared.map(\.2)).count == declared.count)
+        let reporters: [String] = ["APIModel", "Agent", "Galera", "MariaDBServer"].flatMap {
+            ManualPages.files(in: "Sources/\($0)", ending: ".swift")
+        }
+        let code: Data = Data(try reporters.map(ManualPages.read).joined().utf8)
+        #expect(declared.map(\.1).filter { code.range(of: Data(".\($0),".utf8)) == nil } == [])
+    }
+
     @Test func portsAreTheDefaults() throws {
         let page = try ManualPages.read("docs/deploy/requirements.md")
         let told = page.matches(of: /\| (\d+) \| `([a-z_.]+)` \|/).map { [String($0.2), String($0.1)] }

@@ -54,7 +54,10 @@ extension BridgeTests {
         try lab.waitUntilEqualPositions(from: lab.a)
         #expect(try lab.requireEqual() > 20_000)
         let log = lab.tail(lab.agentB, lines: 10_000)
-        #expect(log.components(separatedBy: "loading the other site's data").count == 2, "it began once:\n\(log)")
+        let starts = log.split(separator: "\n").filter {
+            $0.contains("loading the other site's data") && !$0.contains("code=")
+        }
+        #expect(starts.count == 1, "it began once:\n\(log)")
         for node in lab.b.nodes {
             let session = try node.administrator()
             defer { session.close() }

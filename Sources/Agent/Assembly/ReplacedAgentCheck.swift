@@ -14,9 +14,6 @@ struct ReplacedAgentCheck {
     /// A site must start while its links are down, so the other members get little time to answer.
     private static let timeout: Duration = .seconds(2)
 
-    /// How a member refuses the requests of a replaced node. Agents compare this text, so it must not change.
-    static func refusal(of id: String) -> String { "\(id) was replaced by a newer member of that name" }
-
     @NodeLoop
     func run(_ log: LogMetadata) async throws {
         let own = log.identity
@@ -25,9 +22,9 @@ struct ReplacedAgentCheck {
         for member in membership.members where member.number != own.number {
             let result = await client.ask(.baseline(id: own.nodeID), member.address, within: Self.timeout)
             guard case .success(let answer) = result else { continue }
-            guard case .refused(Self.refusal(of: own.nodeID)) = answer else { return }
+            guard answer.isRefusal(.replaced(id: own.nodeID)) else { return }
             throw AgentError(
-                "\(Self.refusal(of: own.nodeID)), and two agents must not manage one Galera cluster. "
+                "\(own.nodeID) was replaced by a newer member of that name, and two agents must not manage one Galera cluster. "
                     + "Run `systemctl disable --now wolfscale` on this host")
         }
     }

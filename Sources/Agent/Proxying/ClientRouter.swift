@@ -4,14 +4,31 @@ import AccessControl
 import ClusterCore
 import Config
 import Foundation
-import MariaDBClient
 import Platform
 import Reconciler
 import ReplicatedLog
 import Replication
 
 /// Routes HTTP requests and standalone proxies to this node's database, or to the leader's.
-extension Node {
+@NodeLoop
+final class ClientRouter: NodeComponent {
+    let environment: NodeEnvironment
+    private let backend: any ClientRouteSource
+    private let drain: ProxyDrain
+    private let settings: SettingsDriftDetector
+    private let credentials: NodeCredentials
+
+    init(
+        _ environment: NodeEnvironment, backend: any ClientRouteSource, drain: ProxyDrain,
+        settings: SettingsDriftDetector, credentials: NodeCredentials
+    ) {
+        self.environment = environment
+        self.backend = backend
+        self.drain = drain
+        self.settings = settings
+        self.credentials = credentials
+    }
+
     // MARK: Writes
 
     enum WriteTarget: Sendable {
@@ -34,8 +51,17 @@ extension Node {
         return remoteLeader { "the leader \($0) has no HTTP API" }
     }
 
+    /// Throws unless this node leads. The error makes the API forward the administrative request, if it can.
+    func requireLeader(secret: String) throws(AdministrationError) {
+        switch leaderAPI {
+        case .here: return
+        case .leader(let leader): throw .notLeader(LeaderAPITarget(leader, secret: secret))
+        case .unavailable(let reason): throw .unavailable(reason: reason, retryAfterSeconds: 2)
+        }
+    }
+
     /// Where administrative requests go. Unlike writes, they need no writable database.
-    var leaderAPI: WriteTarget {
+    private var leaderAPI: WriteTarget {
         if cluster.isLeader { return .here }
         return remoteLeader { "only the leader can do that, and it has no HTTP API for other hosts: run this on \($0)" }
     }
@@ -48,21 +74,9 @@ extension Node {
         return hasAPI ? .leader(leader) : .unavailable(reason(leader.id))
     }
 
-    /// Creates the replicated table of idempotency keys on the primary, unless it exists.
-    func prepareIdempotency(account: String) async throws {
-        guard case .here = writeTarget, let login = backend.administration else {
-            throw AgentError("this node does not lead any more")
-        }
-        let statements = try IdempotencyStore.creation(account: account)
-        // These statements wait for their quorum, so they must not block the monitor's session.
-        let runner = SQLRunner(login, deadline: .seconds(10), name: "idempotency")
-        defer { runner.close(interrupting: false) }
-        try await runner.run { session throws(SQLError) in
-            try session.runUnlessReadOnly(statements)
-        }
-    }
-
     // MARK: Reads
+
+    var remoteDomains: Set<UInt32>? { backend.remoteDomains }
 
     /// The local replica's address, while its settings give the same query results as the leader's.
     var readableAddress: (address: BackendAddress, secondsBehind: Int)? {
@@ -97,7 +111,7 @@ extension Node {
             reason: isPrimary
                 ? "" : leader.map { "\($0) leads, and its database is not writable yet" } ?? "no member is leader",
             members: cluster.membership.members.map(\.api).filter { !$0.isEmpty }, takesReads: readableAddress != nil,
-            drain: leadership.drain.announced)
+            drain: drain.announced)
         backend.fill(&route)
         return route
     }

@@ -1,0 +1,72 @@
+import APIModel
+import AccessControl
+import ClusterCore
+import MariaDBServer
+import Platform
+import Proxy
+import Reconciler
+import ReplicatedLog
+import Replication
+
+/// Passes each authorized request to the component that answers it.
+@NodeLoop
+final class PeerRequestDispatcher: NodeComponent {
+    let environment: NodeEnvironment
+    private let backend: any PeerRequestBackend
+    private let consensus: Consensus
+    private let locator: MemberLocator
+    private let credentials: NodeCredentials
+    private let permits: RebuildPermits
+    private let orphans: OrphanTransactionService
+    /// This host's proxy, in which other members look for the target of a `KILL`.
+    var proxy: MySQLProxy?
+
+    init(
+        _ environment: NodeEnvironment, backend: any PeerRequestBackend, consensus: Consensus, locator: MemberLocator,
+        credentials: NodeCredentials, permits: RebuildPermits, orphans: OrphanTransactionService
+    ) {
+        self.environment = environment
+        self.backend = backend
+        self.consensus = consensus
+        self.locator = locator
+        self.credentials = credentials
+        self.permits = permits
+        self.orphans = orphans
+    }
+
+    func answer(_ request: PeerRequest) async -> PeerAnswer {
+        switch request {
+        // A new member would reply to the leader's old address, and never learn the new one.
+        case .join where cluster.isLeader && locator.readdressed != nil:
+            return .tryLater(reason: "the leader has a new address, and is about to tell it")
+        case .join(let applicant):
+            if let answer = await backend.prepareToAdmit(applicant) { return answer }
+            let answer = await consensus.members.answer(request)
+            guard case .welcome(var welcome) = answer else { return answer }
+            welcome.isCopyQuicker = await permits.isCopyQuicker()
+            return .welcome(welcome)
+        case .readdress, .enrol: return await consensus.members.answer(request)
+        case .formation: return .done
+        case .locate(let id, let address): return locator.answer(from: id, at: address)
+        case .renew(let id, let request, let isWanted):
+            return await credentials.certificates?.issuer.renew(id, request, isWanted: isWanted)
+                ?? .refused(reason: "members talk without TLS here")
+        case .rebuild(let id, let isWanted): return permits.answer(toRebuild: id, isWanted: isWanted)
+        case .baseline(_, let atOldestEntry):
+            do { return try consensus.answerBaseline(atOldestEntry: atOldestEntry == true) } catch {
+                return .tryLater(reason: "\(error)")
+            }
+        case .checks, .accounts:
+            return await backend.answer(request) ?? .refused(reason: "\(identity.nodeID) has no database of its own")
+        case .recover(_, let request):
+            do throws(AdministrationError) {
+                return .recovery(try await QuorumLossRecovery(consensus).recover(request))
+            } catch {
+                return .refused(reason: error.reason)
+            }
+        case .orphans(let id, let request): return await orphans.answer(request, from: id)
+        case .session(_, let question): return .session(await proxy?.find(question))
+        case .site, .setup: return await backend.answer(request) ?? .refused(reason: "there is no Galera cluster here")
+        }
+    }
+}

@@ -1,0 +1,83 @@
+import APIModel
+import AccessControl
+import Backups
+import ClusterCore
+import Config
+import Importer
+import Platform
+import Reconciler
+import ReplicatedLog
+import Replication
+import Verification
+
+/// Gathers the problems of all components, in the order in which `/status` lists them.
+@NodeLoop
+final class ProblemCollector: NodeComponent {
+    let environment: NodeEnvironment
+    private let backend: any BackendStatusSource
+    private let health: NodeHealthCheck
+    private let links: LinkStatusReporter
+    private let members: MembershipAdministration
+    private let locator: MemberLocator
+    private let raftLog: RaftNoticeLogger
+    private let credentials: NodeCredentials
+    private let settings: SettingsDriftDetector
+    private let backups: BackupCoordinator
+    private let comparison: (any DataVerificationBackend)?
+    private let importer: DataImportService?
+
+    init(
+        _ environment: NodeEnvironment, backend: any BackendStatusSource, health: NodeHealthCheck,
+        links: LinkStatusReporter, members: MembershipAdministration, locator: MemberLocator, raftLog: RaftNoticeLogger,
+        credentials: NodeCredentials, settings: SettingsDriftDetector, backups: BackupCoordinator,
+        comparison: (any DataVerificationBackend)?, importer: DataImportService?
+    ) {
+        self.environment = environment
+        self.backend = backend
+        self.health = health
+        self.links = links
+        self.members = members
+        self.locator = locator
+        self.raftLog = raftLog
+        self.credentials = credentials
+        self.settings = settings
+        self.backups = backups
+        self.comparison = comparison
+        self.importer = importer
+    }
+
+    var all: [Problem] {
+        var problems: [Problem] = backend.warnings
+        problems.add(.importFailed, importer?.warning)
+        if cluster.membership.voters.count == 2, !cluster.capabilities.assignsVotes {
+            problems.add(
+                .twoVoters, "a cluster of two has no automatic failover: both must run; add a third voter or a witness")
+        }
+        problems.add(.memberWithoutVote, members.warnings)
+        problems.add(.credentialFile, credentials.warnings)
+        // A full disk gets a more detailed warning from flow control.
+        if let problem = health.problem, problem.code != .diskFull { problems.append(problem) }
+        if cluster.isPaused {
+            problems.add(
+                .repairsPaused, "repairs are paused until \(cluster.pause.until); `wolfscale resume` ends that")
+        }
+        problems += links.warnings
+        problems.add(.settingsDiffer, settings.warnings)
+        for one in comparison?.status.differences ?? [] {
+            problems.add(
+                .rowsDiffer, "\(one.node) has other rows in \(one.table) than the leader; see `wolfscale verify`")
+        }
+        if let backup = backups.status {
+            problems.add(.backupFailed, backup.failure.map { "the last backup failed: \($0)" })
+            problems.add(.backupDegraded, backup.warnings ?? [])
+            problems.add(
+                .trialRestoreFailed, backup.proofFailure.map { "a backup could not be restored for a trial: \($0)" })
+        }
+        if cluster.leader == nil {
+            let obstacle: String = raftLog.lastElectionObstacle.map { ": \($0)" } ?? ""
+            problems.add(.noLeader, "no leader is known\(obstacle)")
+        }
+        problems.add(.addressChanged, locator.warning)
+        return problems
+    }
+}
