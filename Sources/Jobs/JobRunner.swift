@@ -52,7 +52,7 @@ package struct Backoff: Sendable {
 @NodeLoop
 package final class Job {
     package typealias Work = @NodeLoop () async throws -> Void
-    /// Called after each failed attempt, unless the run was cancelled.
+    /// Called after each failed attempt, unless the run was cancelled. Without one, the job logs a warning.
     package typealias FailureHandler = @NodeLoop (any Error) -> Void
 
     /// The state of the job's latest run.
@@ -75,7 +75,11 @@ package final class Job {
     /// Identifies the latest run, so that a superseded one leaves the status alone.
     private var generation = 0
     private var notBefore = ClusterCore.Instant.zero
+    private var nextWarning: ClusterCore.Instant = .zero
     private var isShutDown = false
+
+    /// A job may fail twice a second, each time with another text. Failures in between are logged at debug level.
+    private static let warningInterval: Duration = .seconds(300)
 
     fileprivate init(_ name: String, backoff: Backoff, clock: any NodeClock, logger: Logger) {
         self.name = name
@@ -135,6 +139,14 @@ package final class Job {
         postpone(by: backoff.delay(afterFailures: consecutiveFailures))
     }
 
+    private func logUnhandled(_ error: any Error) {
+        let warns: Bool = clock.now >= nextWarning
+        if warns { nextWarning = clock.now + Self.warningInterval }
+        logger.log(
+            level: warns ? .warning : .debug, "a background job has failed",
+            metadata: ["job": "\(name)", "error": "\(error)", "failures": "\(consecutiveFailures)"])
+    }
+
     private func run(_ work: Work, attemptsMax: Int, onFailure: FailureHandler?) async -> State {
         for attempt in 1...attemptsMax {
             do {
@@ -147,7 +159,7 @@ package final class Job {
                 if Task.isCancelled { return .cancelled }
                 failure = "\(error)"
                 backOff()
-                if let onFailure { onFailure(error) } else { logger.debug("\(name) failed: \(error)") }
+                if let onFailure { onFailure(error) } else { logUnhandled(error) }
             }
         }
         return .failed

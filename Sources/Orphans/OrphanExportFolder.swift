@@ -16,13 +16,13 @@ package struct OrphanExportFolder: Sendable {
     package var name: String { URL(fileURLWithPath: directory).lastPathComponent }
 
     /// The exports in `parent`, the oldest first.
-    package static func all(in parent: String) -> [OrphanExportFolder] {
-        let names = (try? FileManager.default.contentsOfDirectory(atPath: parent)) ?? []
+    package static func all(in parent: String) throws -> [OrphanExportFolder] {
+        let names = try FileManager.default.names(inDirectory: parent)
         func stamp(_ name: String) -> Substring { name.dropFirst(name.hasPrefix("log-") ? 4 : 0) }
-        return names.filter { !$0.hasPrefix(".") }.sorted { stamp($0) < stamp($1) }
+        return try names.filter { !$0.hasPrefix(".") }.sorted { stamp($0) < stamp($1) }
             .map { OrphanExportFolder(directory: "\(parent)/\($0)") }
             .filter { folder in
-                !folder.binlogs.isEmpty
+                try !folder.binlogs().isEmpty
                     || ["orphans.sql", OrphanExportManifest.fileName].contains {
                         FileManager.default.fileExists(atPath: "\(folder.directory)/\($0)")
                     }
@@ -41,8 +41,8 @@ package struct OrphanExportFolder: Sendable {
     }
 
     /// The files that are named like binary logs: `name.000001`.
-    package var binlogs: [String] {
-        let names = (try? FileManager.default.contentsOfDirectory(atPath: directory)) ?? []
+    package func binlogs() throws -> [String] {
+        let names = try FileManager.default.names(inDirectory: directory)
         return names.compactMap { name -> (number: Int, path: String)? in
             guard let suffix = name.split(separator: ".").last, suffix.count >= 6, let number = Int(suffix) else {
                 return nil
@@ -58,7 +58,7 @@ package struct OrphanExportFolder: Sendable {
         let written = try FileManager.default.attributesOfItem(atPath: directory)[.modificationDate] as? Date
         return OrphanExportManifest(
             state: .unknown, exportedAt: (written ?? .distantPast).formatted(.iso8601),
-            obstacle: binlogs.isEmpty ? "an earlier release exported it as text only" : nil)
+            obstacle: try binlogs().isEmpty ? "an earlier release exported it as text only" : nil)
     }
 
     package var summary: OrphanExportSummary {
@@ -96,10 +96,11 @@ package struct OrphanExportFolder: Sendable {
     {
         var manifest = OrphanExportManifest(
             exportedAt: date.formatted(.iso8601), shared: shared, obstacle: obstacle, site: site)
+        let files: [String] = try binlogs()
         var digests: [String: String] = [:]
         var (count, fingerprint) = (0, [UInt8]())
         do {
-            let reader = OrphanBinlogReader(binlogs, shared: shared)
+            let reader = OrphanBinlogReader(files, shared: shared)
             while let events = try reader.next() {
                 let transaction = DecodedBinlogTransaction(events)
                 if transaction.isBookkeeping { continue }
@@ -120,7 +121,7 @@ package struct OrphanExportFolder: Sendable {
     // MARK: Reading
 
     package func reader() throws -> OrphanBinlogReader {
-        OrphanBinlogReader(binlogs, shared: try manifest().shared ?? GTIDState())
+        OrphanBinlogReader(try binlogs(), shared: try manifest().shared ?? GTIDState())
     }
 }
 

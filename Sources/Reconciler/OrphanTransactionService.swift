@@ -121,7 +121,7 @@ package final class OrphanTransactionService: NodeComponent {
     package func list() async throws -> [OrphanExportSummary] {
         try await site?.awaitExport()
         return try await threads.runIfActive { [parent = orphanDirectory] in
-            OrphanExportFolder.all(in: parent).map(\.summary)
+            try OrphanExportFolder.all(in: parent).map(\.summary)
         }
     }
 
@@ -130,7 +130,7 @@ package final class OrphanTransactionService: NodeComponent {
         // Just after a start, no Galera node is chosen yet.
         let login = backend.administration ?? site?.catalogLogin
         return try await threads.runIfActive {
-            guard !folder.binlogs.isEmpty || folder.summary.transactions == 0 else {
+            guard try !folder.binlogs().isEmpty || folder.summary.transactions == 0 else {
                 throw AdministrationError.refused(
                     reason: "the export \(name) has no binary log files; read \(folder.directory)/orphans.sql")
             }
@@ -210,7 +210,7 @@ package final class OrphanTransactionService: NodeComponent {
 
     /// Looks the name up among the exports, so that it cannot lead to another path.
     private func folder(named name: String) async throws -> OrphanExportFolder {
-        let all = try await threads.runIfActive { [parent = orphanDirectory] in OrphanExportFolder.all(in: parent) }
+        let all = try await threads.runIfActive { [parent = orphanDirectory] in try OrphanExportFolder.all(in: parent) }
         guard let folder = all.first(where: { $0.name == name }) else {
             throw AdministrationError.notFound(reason: "this member has no such export; see `wolfscale orphans list`")
         }

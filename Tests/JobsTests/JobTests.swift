@@ -26,6 +26,14 @@ import Testing
         #expect(job.state == .failed && job.failure == "no space" && job.consecutiveFailures == 5)
     }
 
+    @Test func anUnhandledFailureIsAWarningEveryFiveMinutes() async {
+        let log: RecordedLog = RecordedLog()
+        let job: Job = JobRunner(clock: clock, logger: log.logger).makeJob("purge", backoff: .fixed(.seconds(100)))
+        job.start(attemptsMax: 5) { throw AgentError("EIO") }
+        await clock.run(for: .seconds(500))
+        #expect(log.lines == [1, 4].map { "warning: a background job has failed error=EIO failures=\($0) job=purge" })
+    }
+
     @Test func aFailedJobIsDueAfterItsBackoff() async {
         job.startIfDue { throw AgentError("no space") }
         await clock.run(for: .milliseconds(900))

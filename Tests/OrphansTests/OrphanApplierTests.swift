@@ -206,7 +206,7 @@ import Testing
     private func theReplayScriptUsesTheLedger(_ scene: Scene) async throws {
         let (folder, orphans) = try scene.export("INSERT INTO audit VALUES ('R')")
         #expect(folder.summary.state == .unknown && folder.summary.obstacle == nil)
-        try OrphanExport.describe(folder.binlogs, in: folder.directory)
+        try OrphanExport.describe(folder.binlogs(), in: folder.directory)
         try folder.seal(shared: GTIDState(), at: Date())
         #expect(folder.summary.state == .open && folder.summary.transactions == 1)
         #expect(try scene.undo(orphans) == nil)
@@ -218,10 +218,12 @@ import Testing
         try folder.seal(shared: GTIDState([try #require(DecodedBinlogTransaction(orphans[0]).gtid)]), at: Date())
         #expect(folder.summary.transactions == 0)
         // Earlier releases exported a bridge's orphans as text only.
-        for path in folder.binlogs + [folder.directory + "/export.json"] {
+        for path in try folder.binlogs() + [folder.directory + "/export.json"] {
             try FileManager.default.removeItem(atPath: path)
         }
-        let listed = OrphanExportFolder.all(in: scene.server.directory + "/orphans").first { $0.name == folder.name }
+        let listed = try OrphanExportFolder.all(in: scene.server.directory + "/orphans").first {
+            $0.name == folder.name
+        }
         #expect(listed?.summary.obstacle?.contains("text only") == true)
     }
 }

@@ -77,9 +77,12 @@ extension Configuration {
             disableAutoElection: cluster.disableAutoElection, seed: UInt64.random(in: 0 ... .max))
     }
 
-    /// Whether this node has been a member of a cluster.
+    /// Whether this node has been a member of a cluster. A log that cannot be listed counts too.
     package var hasLog: Bool {
-        (try? FileManager.default.contentsOfDirectory(atPath: node.dataDirectory + "/wal"))?.isEmpty == false
+        let path: String = node.dataDirectory + "/wal"
+        do { return try !FileManager.default.contentsOfDirectory(atPath: path).isEmpty } catch {
+            return FileManager.default.fileExists(atPath: path)
+        }
     }
 
     /// Where a managed server listens.

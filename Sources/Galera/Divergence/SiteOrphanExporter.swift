@@ -183,7 +183,7 @@ final class SiteOrphanExporter: GaleraSiteComponent {
         _ draft: OrphanExportFolder, _ manifest: OrphanExportManifest, in parent: String, at date: Date
     ) throws -> (OrphanExportFolder, isNew: Bool) {
         var superseded: [OrphanExportFolder] = []
-        for other in OrphanExportFolder.all(in: parent).reversed() {
+        for other in try OrphanExportFolder.all(in: parent).reversed() {
             guard let new = manifest.site, let known = try? other.manifest(), let old = known.site, !old.hasRejoined,
                 known.state != .superseded
             else { continue }
@@ -218,7 +218,7 @@ final class SiteOrphanExporter: GaleraSiteComponent {
 extension OrphanExport {
     /// Writes the text files of an export, which are empty when it has no transactions.
     fileprivate static func describe(_ folder: OrphanExportFolder) throws {
-        let binlogs = folder.binlogs
+        let binlogs = try folder.binlogs()
         guard binlogs.isEmpty else { return try describe(binlogs, in: folder.directory) }
         for name in ["orphans.sql", "orphans.replay.sql"] {
             try DurableFile.write("", to: "\(folder.directory)/\(name)", mode: 0o600, replacing: false)

@@ -55,7 +55,7 @@ final class StandbyWriteDetector: GaleraSiteComponent {
         defer { try? FileManager.default.removeItem(atPath: draft.directory) }
         try await exporter.read(endpoint, seen, after: start, to: draft)
         let changesData = try await threads.runIfActive {
-            let reader = OrphanBinlogReader(draft.binlogs, shared: GTIDState())
+            let reader = OrphanBinlogReader(try draft.binlogs(), shared: GTIDState())
             while let events = try reader.next() {
                 let transaction = DecodedBinlogTransaction(events)
                 if let gtid = transaction.gtid, gtid.domain != domain { continue }

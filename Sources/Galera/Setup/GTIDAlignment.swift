@@ -58,6 +58,7 @@ struct FormerDomainCloser {
         // In a ring, the statement returns to the node with the channel, which skips only its own server id.
         serverID = (nodes.first { !$0.seen.native.channels.isEmpty } ?? survey.nodes[0]).seen.serverID
         sessions = try nodes.map { try SQLSession(survey[$0].login) }
+        // ``finish()`` tries again, and warns if that fails too.
         for session in sessions { try? takeServerID(session) }
     }
 

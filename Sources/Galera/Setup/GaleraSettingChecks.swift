@@ -38,11 +38,12 @@ package struct GaleraSettingChecks {
         do { login = try SQLLogin(agentOf: configuration) } catch { return [.failed("\(error)")] }
         var survey = GaleraSurvey(from: addresses, login: login)
         defer { survey.close() }
-        if let corrected, RequiredGaleraSetting.correct(survey, of: corrected) {
+        var checks = programs()
+        if let corrected, let failures = RequiredGaleraSetting.correct(survey, of: corrected) {
+            checks += failures.map { DiagnosticCheck("galera", .warning, $0) }
             survey.close()
             survey = GaleraSurvey(from: addresses, login: login)
         }
-        var checks = programs()
         if !isRunningAgent {
             checks += Self.unreachable(survey.sessions) + survey.unreadable.map(DiagnosticCheck.failed)
             if let mixed = survey.mixedClusters { return checks + [.failed(mixed)] }

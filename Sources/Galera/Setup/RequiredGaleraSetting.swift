@@ -68,13 +68,14 @@ struct RequiredGaleraSetting {
     }
 
     /// Gives each node of `cluster` a distinct `gtid_domain_id`, and turns `log_bin_trust_function_creators` on. A
-    /// restart resets these, because the nodes share one option file. The checks report what could not be set.
+    /// restart resets these, because the nodes share one option file.
     ///
-    /// - Returns: Whether anything needed a correction.
-    static func correct(_ survey: GaleraSurvey, of cluster: GaleraClusterIdentity) -> Bool {
+    /// - Returns: The corrections that failed, with the reasons; nil if none was needed.
+    static func correct(_ survey: GaleraSurvey, of cluster: GaleraClusterIdentity) -> [String]? {
         let nodes = survey.nodes.filter { $0.seen.stateID == cluster.stateID }
         let domains = localDomainChanges(nodes, cluster: cluster.domain)
         var wasNeeded = false
+        var failures: [String] = []
         for node in nodes {
             let trust = "log_bin_trust_function_creators"
             let assignments = [
@@ -82,10 +83,12 @@ struct RequiredGaleraSetting {
                 node.settings[trust] == "OFF" ? "\(trust) = ON" : nil,
             ]
             for case let assignment? in assignments {
-                _ = try? survey[node].session.query("SET GLOBAL \(assignment)")
+                do { try survey[node].session.query("SET GLOBAL \(assignment)") } catch {
+                    failures.append("\(node.name): the agent cannot correct a setting: \(error)")
+                }
                 wasNeeded = true
             }
         }
-        return wasNeeded
+        return wasNeeded ? failures : nil
     }
 }

@@ -26,9 +26,9 @@ struct UnloggedWritesMarker: Sendable {
     }
 
     /// The old data directories that were kept for their unlogged writes, until an administrator removes them.
-    var keptDatabases: [String] {
+    func keptDatabases() throws -> [String] {
         let folder = URL(fileURLWithPath: keptPrefix).deletingLastPathComponent().path
-        let names = (try? FileManager.default.contentsOfDirectory(atPath: folder)) ?? []
+        let names = try FileManager.default.names(inDirectory: folder)
         return names.map { "\(folder)/\($0)" }.filter { $0.hasPrefix(keptPrefix) }.sorted()
     }
 }

@@ -176,9 +176,11 @@ final class DatabaseFaultTracker: UsesLocalDatabase {
         for file in try await threads.runIfActive({ try files?.removeLeftoverPartitionFiles() ?? [] }) {
             logger.notice("removed a file that an interrupted DDL statement left behind", metadata: ["file": "\(file)"])
         }
-        let (damages, kept) = try await threads.runIfActive { (try files?.findDamage() ?? [], unlogged.keptDatabases) }
+        let damages = try await threads.runIfActive { try files?.findDamage() ?? [] }
         damages.forEach(found)
-        keptDatabases = kept
+        do { keptDatabases = try await threads.runIfActive { try unlogged.keptDatabases() } } catch {
+            logger.warning("cannot look for former databases", metadata: ["error": "\(error)"])
+        }
     }
 
     func found(_ damage: CorruptTableOrFile) {

@@ -32,6 +32,19 @@ extension FileManager {
         contents(atPath: path).map { String(decoding: $0, as: UTF8.self) }
     }
 
+    /// The names in a directory; none if there is no such directory. One that cannot be read is an error.
+    package func names(inDirectory path: String) throws(AgentError) -> [String] {
+        guard let directory = opendir(path) else {
+            let code: CInt = errno
+            if code == ENOENT || code == ENOTDIR { return [] }
+            throw AgentError("cannot read \(path): \(String(cString: strerror(code))). Check its owner and its disk")
+        }
+        closedir(directory)
+        do { return try contentsOfDirectory(atPath: path) } catch {
+            throw AgentError("cannot read \(path): \(error.localizedDescription)")
+        }
+    }
+
     /// `path` itself if it exists, and otherwise its closest ancestor that does.
     package func nearestExistingPath(to path: String) -> String {
         var url = URL(fileURLWithPath: path)
