@@ -50,6 +50,7 @@ package final class LeadershipCoordinator: NodeComponent, LeaderCandidacy {
 
     /// Starts `backend`. The node is ineligible to lead until the backend reports otherwise.
     package func start(_ backend: any LeadershipBackend) {
+        precondition(self.backend == nil, "two backends would act on one node's leadership")
         self.backend = backend
         cluster.subscribe { [weak self] in self?.handle($0) }
         refresh()

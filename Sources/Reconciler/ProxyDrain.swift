@@ -59,7 +59,10 @@ package final class ProxyDrain: NodeComponent {
         return admitsAPIWrites
     }
 
-    package func endAPIWrite() { apiWritesInFlight -= 1 }
+    package func endAPIWrite() {
+        precondition(apiWritesInFlight > 0, "an HTTP write has ended that never began, so a drain would miss another")
+        apiWritesInFlight -= 1
+    }
 
     package func standaloneProxyPolled(_ proxy: UInt32, completed: UInt32) {
         if standaloneProxies[proxy] == nil {

@@ -57,7 +57,11 @@ package final class RoleReconciler<Machine: RoleMachine> {
         self.logger = logger
     }
 
-    package func start() { apply(machine.begin()) }
+    package func start() {
+        precondition(executor != nil, "the first action would be lost without an executor")
+        apply(machine.begin())
+    }
+
     package func handle(_ event: Machine.Event) { apply(machine.handle(event)) }
 
     /// Stops issuing actions, and leaves the database as it is.

@@ -72,7 +72,7 @@ package struct ClusterRestore {
 
     private func unpack(_ copy: BaseBackupMetadata, _ paths: MariaDBPaths) throws {
         let space = try DiskSpace(of: paths.dataDirectory).availableBytes
-        guard space > copy.dataBytes + copy.dataBytes / 8 else {
+        guard copy.dataBytes < space - space / 9 else {
             throw CLIError(
                 "\(paths.dataDirectory) has \(space >> 20) MB free, and the database needs \(copy.dataBytes >> 20) MB and an eighth more"
             )

@@ -77,7 +77,10 @@ final class TrialRestore: NodeComponent {
 
 extension DiskSpace {
     /// Whether a second database and its log fit, and leave a tenth of the disk free for the live database.
-    func fitsSecondDatabase(ofBytes bytes: UInt64) -> Bool { availableBytes > bytes + bytes / 2 + totalBytes / 10 }
+    func fitsSecondDatabase(ofBytes bytes: UInt64) -> Bool {
+        // The size comes from a backup's record, so it may be large enough to overflow.
+        bytes < availableBytes && availableBytes - bytes > bytes / 2 + totalBytes / 10
+    }
 }
 
 extension Configuration {

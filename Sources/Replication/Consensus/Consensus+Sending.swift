@@ -62,6 +62,7 @@ extension Consensus {
     }
 
     private func didRead(_ result: Result<[LogBatch], any Error>, for request: AppendEntriesPlan, peer: NodeNumber) {
+        precondition(isReading(for: peer), "two reads of the log were in flight for member \(peer)")
         feeds[peer]?.isReading = false
         switch result {
         case .success(let batches):

@@ -70,6 +70,7 @@ package final class Consensus: NodeComponent {
 
     /// - Parameter exportAbandoned: Saves the entries from an LSN on, before a forced recovery discards them.
     package func start(as member: any PeerMessengerDelegate, exportAbandoned: @escaping @NodeLoop (LSN) -> WALError?) {
+        precondition(ticker == nil, "consensus is already running")
         cluster.localMember = member
         cluster.listeningSince = clock.now
         replica.onAbandoned = { first throws(WALError) in
@@ -228,6 +229,7 @@ package final class Consensus: NodeComponent {
     /// - Returns: the LSN of the first entry.
     func propose(_ entries: [RaftLogEntry], isTimed: Bool = true) throws -> LSN {
         let first = try replica.propose(entries, isTimed: isTimed)
+        precondition(first > raft.committed, "the new entry \(first) counts as committed, through \(raft.committed)")
         // Replication takes longer than the local write, so it starts first.
         pumpAll()
         writeEntries()

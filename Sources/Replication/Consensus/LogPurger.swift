@@ -33,6 +33,7 @@ package final class LogPurger: NodeComponent {
             everywhere: reported.count == cluster.others.count ? reported.reduce(applied, min) : nil,
             mayLeaveBehind: mayLeaveBehind, now: UInt64(max(0, clock.date.timeIntervalSince1970)))
         guard let through else { return }
+        precondition(through <= applied, "cannot purge through \(through): the database has only \(applied)")
         purge.startIfDue { [self] in
             let purged = try await threads.runIfActive { try log.purge(through: through, olderThan: .max) }
             guard purged.segments > 0 else { return }
