@@ -54,8 +54,7 @@ struct GaleraNodeSessions {
         for address in known {
             do { try connect(address, login, initStatements) } catch { failures.append((address, error)) }
         }
-        let listings = nodes.lazy.compactMap { node in (try? GaleraProbe.members(node.session)).map { (node, $0) } }
-        guard let (reporter, members) = listings.first else { return }
+        guard let (reporter, members) = listMembers() else { return }
         memberCount = members.count
         for member in members where !member.isArbitrator && !nodes.contains(where: { $0.id == member.id }) {
             guard let address = member.sqlAddress(listedBy: reporter.address) else {
@@ -69,6 +68,22 @@ struct GaleraNodeSessions {
     }
 
     func close() { for node in nodes { node.session.close() } }
+
+    /// Asks the nodes in turn for the members. Without an answer, any member may be missing from ``nodes``.
+    private mutating func listMembers() -> (ConnectedNode, [GaleraMember])? {
+        let noSuchTable: UInt32 = 1146
+        var failure: SQLError?
+        for node in nodes {
+            do throws(SQLError) {
+                if let members = try GaleraProbe.members(node.session) { return (node, members) }
+            } catch {
+                // A server without Galera lacks the table, and is refused with a better message later.
+                if error.errno != noSuchTable { failure = error }
+            }
+        }
+        if let failure { unreachableMembers.append("cannot list the Galera cluster's members: \(failure)") }
+        return nil
+    }
 
     private mutating func connect(
         _ address: PeerAddress, _ login: SQLLogin, _ initStatements: [String], expecting expected: String? = nil

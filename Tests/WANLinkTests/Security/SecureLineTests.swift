@@ -1,6 +1,7 @@
 import ClusterCore
 import Foundation
 import NIOCore
+import TLS
 import Testing
 
 @testable import WANLink
@@ -46,10 +47,14 @@ import Testing
 
     /// The caller dials the host; both logs must say what is expected and nothing may get through.
     private func expectRefusal(
-        host: TestNode, caller: TestNode, hostSays: String, callerSays: String, number: UInt16 = 1
+        host: TestNode, caller: TestNode, hostSays: String, callerSays: String, number: UInt16 = 1,
+        cause: LinkFailureCause? = nil
     ) async throws {
         try await caller.setPeers([number: host.address])
         try await caller.log.wait(for: callerSays)
+        if let cause {
+            #expect(try await caller.onLoop { $0.linkState(of: NodeNumber(number))?.failureCause } == cause)
+        }
         if !hostSays.isEmpty { try await host.log.wait(for: hostSays) }
         #expect(host.delegate.notes.connected.isEmpty && caller.delegate.notes.connected.isEmpty)
         #expect(host.delegate.notes.control.isEmpty && host.delegate.notes.bulkFrames.isEmpty)
@@ -69,6 +74,10 @@ import Testing
             hostSays: "which is not this cluster's CA", callerSays: "does not know the CA of this node's certificate")
     }
 
+    @Test func aPeersAlertBlamesThisNodesCertificate() {
+        #expect(PeerTLSInspector.cause(of: .failed("tlsv1 alert unknown ca")) == .ownCertificate)
+    }
+
     @Test func aHostOfAnotherAuthority() async throws {
         let ours = try TestAuthority()
         let theirs = try TestAuthority()
@@ -76,7 +85,7 @@ import Testing
         let caller = try await TestNode.start(2, of: ours)
         try await expectRefusal(
             host: host, caller: caller, hostSays: "TLS",
-            callerSays: "which is not this cluster's CA")
+            callerSays: "which is not this cluster's CA", cause: .peerCertificate)
     }
 
     @Test func anExpiredCertificate() async throws {
@@ -139,7 +148,7 @@ import Testing
         let caller = try await TestNode.start(2, of: authority)
         try await expectRefusal(
             host: host, caller: caller, hostSays: "member 2 was removed",
-            callerSays: "member 2 was removed")
+            callerSays: "member 2 was removed", cause: .refusal)
     }
 
     @Test func aHostWithoutTLS() async throws {
