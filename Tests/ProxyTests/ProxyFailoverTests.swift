@@ -36,7 +36,7 @@ import Testing
         try await withServers { server, other in
             for each in [server, other] { try await each.sql("CREATE OR REPLACE TABLE shop.silent (id INT)") }
             try await ProxyFixture.with(leader: server) {
-                $0.timeouts.formerLeader = .minutes(30)
+                $0.formerLeaderWait = .minutes(30)
             } _: { fixture in
                 // A direct connection, because the proxy would close it at the failover and release the lock.
                 let holder = SQLRunner(ProxyFixture.direct(server), deadline: .seconds(180))
@@ -64,7 +64,7 @@ import Testing
             try await server.sql("CREATE OR REPLACE TABLE shop.sw (id INT)")
             try await other.sql("CREATE OR REPLACE TABLE shop.at_the_replica (id INT)")
             try await ProxyFixture.with(leader: server, replica: other) {
-                $0.timeouts.failover = .minutes(30)
+                $0.failoverWait = .minutes(30)
             } _: { fixture in
                 let client = SQLRunner(fixture.configuration, deadline: .seconds(180))
                 defer { client.close() }

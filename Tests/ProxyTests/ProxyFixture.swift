@@ -36,8 +36,8 @@ final class ProxyFixture: Sendable {
     ) async throws -> Value {
         var configuration = ProxyConfiguration(host: "127.0.0.1", port: 0, number: 1)
         // Longer than a busy machine stops a test.
-        configuration.timeouts.failover = .seconds(120)
-        configuration.timeouts.login = .seconds(120)
+        configuration.failoverWait = .seconds(120)
+        configuration.loginTimeout = .seconds(120)
         configuration.requiresBinlog = true
         settings(&configuration)
         let fixture = try await ProxyFixture(configuration)

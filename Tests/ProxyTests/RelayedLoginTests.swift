@@ -27,7 +27,7 @@ import Testing
             // The database itself is more patient than this test.
             try await server.sql("SET GLOBAL connect_timeout = 3600")
             try await ProxyFixture.with(leader: server) {
-                $0.timeouts.login = .seconds(1)
+                $0.loginTimeout = .seconds(1)
             } _: { fixture in
                 let client = try RawClient(port: fixture.port)
                 // The question is no OK.

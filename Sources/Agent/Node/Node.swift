@@ -23,6 +23,7 @@ import WANLink
 final class Node: NodeComponent {
     let environment: NodeEnvironment
     nonisolated let network: PeerNetwork
+    let consensus: Consensus
     let backend: any DatabaseBackend
     let leadership: LeadershipCoordinator
     let primarySite: PrimarySiteMigration
@@ -84,6 +85,7 @@ final class Node: NodeComponent {
         let (environment, configuration) = (consensus.environment, consensus.configuration)
         self.environment = environment
         self.network = network
+        self.consensus = consensus
         leadership = LeadershipCoordinator(consensus)
         primarySite = PrimarySiteMigration(leadership)
         flow = CommitFlowControl(consensus)
@@ -110,8 +112,6 @@ final class Node: NodeComponent {
         raftLog = RaftNoticeLogger(environment)
         backupCoordinator.own = backups
     }
-
-    var consensus: Consensus { leadership.consensus }
 
     func start() {
         cluster.subscribe { [self] in handle($0) }

@@ -185,8 +185,8 @@ enum ProxyConfigurationFactory {
             host: bind.host == "*" ? "0.0.0.0" : bind.host, port: bind.port, number: number)
         settings.readConsistency = proxy.readConsistency
         settings.connectionsMax = proxy.maxConnections
-        settings.timeouts.failover = .milliseconds(Int64(proxy.failoverWaitMs))
-        settings.timeouts.causalRead = .milliseconds(Int64(proxy.causalTimeoutMs))
+        settings.failoverWait = .milliseconds(Int64(proxy.failoverWaitMs))
+        settings.causalTimeout = .milliseconds(Int64(proxy.causalTimeoutMs))
         settings.resolvesLoopback = resolvesLoopback(configuration.database)
         let loops = max(1, System.coreCount)
         settings.poolMax = (proxy.pool + loops - 1) / loops

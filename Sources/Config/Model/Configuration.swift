@@ -172,7 +172,7 @@ package struct Configuration: Sendable, Equatable {
     package enum LoopbackRole: String, Sendable, CaseIterable { case admin, write, read, monitor, none }
     package enum StaleReadPolicy: String, Sendable, CaseIterable { case allow, refuse }
     package enum TLSMode: String, Sendable, CaseIterable { case off, required, verify }
-    /// The `[proxy]` section. Its stored properties are the keys of that section, one for one.
+    /// The `[proxy]` section.
     package struct Proxy: Sendable, Equatable {
         package var enabled = true
         package var bindAddress = "0.0.0.0:8007"

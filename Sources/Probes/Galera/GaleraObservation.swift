@@ -1,6 +1,6 @@
 import ClusterCore
 
-/// A Galera node's state at one moment. It has many stored properties because it is a flat record of server variables.
+/// A Galera node's state at one moment.
 public struct GaleraObservation: Sendable, Hashable {
     /// Whether `wsrep_cluster_status` is Primary, so that the node may commit.
     public var isPrimaryComponent: Bool

@@ -5,24 +5,20 @@ import Statements
 import TLS
 
 public struct ProxyConfiguration: Sendable {
-    public struct Timeouts: Sendable {
-        /// The time limit from accepting a connection to the end of its authentication.
-        public var login: TimeAmount = .seconds(10)
-        /// How long a statement may wait for a leader.
-        public var failover: TimeAmount = .seconds(10)
-        /// How long a session may still use a former leader that responds.
-        public var formerLeader: TimeAmount = .seconds(2)
-        /// How long a causal read may wait for the replica before it goes to the leader.
-        public var causalRead: TimeAmount = .milliseconds(500)
-    }
-
     public var host: String
     public var port: Int
     public var readConsistency = ReadConsistency.causal
     public var connectionsMax = 2_000
-    public var timeouts: Timeouts = Timeouts()
+    /// How long a statement may wait for a leader.
+    public var failoverWait: TimeAmount = .seconds(10)
+    /// How long a session may still use a former leader that responds.
+    public var formerLeaderWait: TimeAmount = .seconds(2)
+    /// How long a causal read may wait for the replica before it goes to the leader.
+    public var causalTimeout: TimeAmount = .milliseconds(500)
     /// Whether replicas keep serving reads while there is no leader.
     public var allowsStaleReads = true
+    /// The time limit from accepting a connection to the end of its authentication.
+    public var loginTimeout: TimeAmount = .seconds(10)
     /// Whether the databases resolve loopback addresses to `localhost`; false with `skip_name_resolve`.
     public var resolvesLoopback = true
     /// How many idle database connections each event loop pools; 0 disables pooling.

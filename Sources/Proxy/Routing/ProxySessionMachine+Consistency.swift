@@ -93,14 +93,15 @@ extension ProxySessionMachine {
     func isLeaderCurrent(for request: InFlightClientCommand) -> Bool {
         switch consistency(of: request) {
         case .eventual, .session, .causal: true
-        case .fresh: servers.isGalera ? servers.hasLease : servers.isLeaderCertain
+        case .fresh: servers.holdsCommits ? servers.isLeaderCertain : servers.hasLease
         case .leader: servers.isLeaderCertain
         }
     }
 
     /// Sets `wsrep_sync_wait` on the primary site's Galera node for a fresh read. Nil if it is set or not needed.
     func syncWaitStep(for request: InFlightClientCommand) -> BackendSetupStatement? {
-        guard servers.isGalera, request.takesSnapshot, consistency(of: request) == .fresh, !syncsAtLeader, let leader
+        guard servers.hasSeveralWriters, request.takesSnapshot, consistency(of: request) == .fresh, !syncsAtLeader,
+            let leader
         else { return nil }
         return BackendSetupStatement(
             "SET SESSION wsrep_sync_wait=@@wsrep_sync_wait|1", leader.then { $0.syncWaitVersion = settings.version })

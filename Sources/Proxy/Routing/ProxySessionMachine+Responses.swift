@@ -287,7 +287,7 @@ extension MySQLErrorPacket {
 extension ProxySessionMachine {
     /// Whether the answer in flight may confirm a write that needs a quorum.
     var mayHaveUnloggedWrite: Bool {
-        !servers.isGalera && current?.role == .leader && current?.command != MySQLCommandCode.prepare
+        servers.holdsCommits && current?.role == .leader && current?.command != MySQLCommandCode.prepare
             && (current?.summary.effects.contains(.writes) == true || leader?.hasUnloggedWrite == true)
     }
 

@@ -106,7 +106,7 @@ struct ProxySessionMachine {
     init(_ configuration: ProxyConfiguration) {
         reads = ReadConsistencyState(
             consistency: configuration.readConsistency, allowsStaleReads: configuration.allowsStaleReads,
-            causalTimeout: configuration.timeouts.causalRead)
+            causalTimeout: configuration.causalTimeout)
     }
 
     /// The record of the leader or replica connection. Accessed in place, because copying it is costly.

@@ -13,7 +13,10 @@ struct BackendAvailability: Equatable {
     var hasLease = true
     /// The leader still accepts writes, and waits for open transactions before a switchover.
     var isDraining = false
-    var isGalera = false
+    /// A commit waits for the log's quorum, so only Raft's leader can have newer writes.
+    var holdsCommits: Bool = true
+    /// Other servers of the primary site take writes too, so a fresh read must first wait for theirs.
+    var hasSeveralWriters: Bool = false
     var offersRemoteDurability: Bool = false
 }
 

@@ -183,7 +183,7 @@ extension ProxySession {
         let offersReplica = replica.map { view.isReplica($0.address) } ?? false
         drive { $0.serversChanged(offersReplica: offersReplica) }
         guard let leader, let next = view.leader, leader.epoch != next.epoch, machine.phase == .ready else { return }
-        let wait = next.predecessorIsUnresponsive ? .zero : worker.configuration.timeouts.formerLeader
+        let wait = next.predecessorIsUnresponsive ? .zero : worker.configuration.formerLeaderWait
         eventLoop.scheduleTask(in: wait) { [weak self, weak leader] in
             guard let self, let leader, leader === self.leader, machine.needsOldLeader else { return }
             close()

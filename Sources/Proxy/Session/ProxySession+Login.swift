@@ -30,8 +30,8 @@ struct ClientLoginState {
 /// The client's login: greeted by the proxy, checked against the accounts of the cluster, then repeated at a database.
 extension ProxySession {
     func startLoginTimeout() {
-        timers.loginDeadline?.cancel()
-        timers.loginDeadline = eventLoop.scheduleTask(in: worker.configuration.timeouts.login) { [weak self] in
+        loginTimer?.cancel()
+        loginTimer = eventLoop.scheduleTask(in: worker.configuration.loginTimeout) { [weak self] in
             guard let self, machine.phase != .ready else { return }
             close()
         }
@@ -227,13 +227,13 @@ extension ProxySession {
     private func connectAtLogin(_ secret: BackendCredential) {
         login.secret = secret
         // The wait for a leader has its own timeout.
-        timers.loginDeadline?.cancel()
+        loginTimer?.cancel()
         machine.phase = .connecting
         advance()
     }
 
     func loginDone(_ backend: BackendConnection) {
-        timers.loginDeadline?.cancel()
+        loginTimer?.cancel()
         stopWaiting()
         if let version = backend.serverVersion { worker.shared.setServerVersion(version) }
         var welcome = okPayload

@@ -8,12 +8,6 @@ final class ProxySession: ChannelInboundHandler, DeferredFlushConnection, @unche
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
 
-    struct Timers {
-        var loginDeadline: Scheduled<Void>?
-        var failoverWait: Scheduled<Void>?
-        var pause: Scheduled<Void>?
-    }
-
     /// The parser state of the response that is being forwarded to the client.
     struct ForwardedResponse {
         var reader = MySQLResponseScanner(.results, capabilities: [])
@@ -33,7 +27,9 @@ final class ProxySession: ChannelInboundHandler, DeferredFlushConnection, @unche
     var input = ByteBuffer()
 
     var login = ClientLoginState()
-    var timers = Timers()
+    var loginTimer: Scheduled<Void>?
+    private var failoverTimer: Scheduled<Void>?
+    private var pauseTimer: Scheduled<Void>?
     var compression: MySQLCompressionHandler?
 
     // MARK: Databases
@@ -87,7 +83,8 @@ final class ProxySession: ChannelInboundHandler, DeferredFlushConnection, @unche
             leaderEpoch: view.leader?.epoch,
             hasReplica: login.secret != .relayed && view.replicas.contains { mayTry($0.address) },
             isLeaderCertain: worker.shared.trustsLeader,
-            hasLease: worker.shared.hasSiteLease, isDraining: view.drain != nil, isGalera: view.bridgedDomains != nil,
+            hasLease: worker.shared.hasSiteLease, isDraining: view.drain != nil,
+            holdsCommits: view.bridgedDomains == nil, hasSeveralWriters: view.bridgedDomains != nil,
             offersRemoteDurability: view.offersRemoteDurability)
     }
 
@@ -117,13 +114,13 @@ final class ProxySession: ChannelInboundHandler, DeferredFlushConnection, @unche
     }
 
     private func awaitLeader() {
-        guard timers.failoverWait == nil else { return }
+        guard failoverTimer == nil else { return }
         // After most failures there is a new leader within a second.
         let limit =
             machine.mayLogInAtReplica
-            ? min(.seconds(1), worker.configuration.timeouts.failover) : worker.configuration.timeouts.failover
-        timers.failoverWait = eventLoop.scheduleTask(in: limit) { [weak self] in
-            self?.timers.failoverWait = nil
+            ? min(.seconds(1), worker.configuration.failoverWait) : worker.configuration.failoverWait
+        failoverTimer = eventLoop.scheduleTask(in: limit) { [weak self] in
+            self?.failoverTimer = nil
             self?.machine.retry.hasTimedOut = true
             self?.publishLeaderTimeout()
             self?.advance()
@@ -131,19 +128,19 @@ final class ProxySession: ChannelInboundHandler, DeferredFlushConnection, @unche
     }
 
     private func pauseShortly() {
-        guard timers.pause == nil else { return }
-        timers.pause = eventLoop.scheduleTask(in: .milliseconds(50)) { [weak self] in
-            self?.timers.pause = nil
+        guard pauseTimer == nil else { return }
+        pauseTimer = eventLoop.scheduleTask(in: .milliseconds(50)) { [weak self] in
+            self?.pauseTimer = nil
             self?.machine.retry.isPaused = false
             self?.advance()
         }
     }
 
     func stopWaiting() {
-        guard timers.failoverWait != nil || timers.pause != nil else { return }
-        timers.failoverWait?.cancel()
-        timers.pause?.cancel()
-        (timers.failoverWait, timers.pause) = (nil, nil)
+        guard failoverTimer != nil || pauseTimer != nil else { return }
+        failoverTimer?.cancel()
+        pauseTimer?.cancel()
+        (failoverTimer, pauseTimer) = (nil, nil)
     }
 
     private func run(_ step: BackendSetupStatement, at role: BackendRole) {
@@ -329,7 +326,7 @@ final class ProxySession: ChannelInboundHandler, DeferredFlushConnection, @unche
         (leader, replica, activeBackend) = (nil, nil, nil)
         machine.current = nil
         machine.statements.removeAll()
-        timers.loginDeadline?.cancel()
+        loginTimer?.cancel()
         stopWaiting()
         pendingKill?.connection.close()
         pendingKill = nil

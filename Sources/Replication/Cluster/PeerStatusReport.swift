@@ -5,8 +5,7 @@ import Probes
 
 /// The status that each member sends to the others twice a second.
 ///
-/// It has over 20 stored properties because it is one flat JSON object on the wire. Older releases may omit any
-/// optional field.
+/// It is one flat JSON object on the wire. Older releases may omit any optional field.
 package struct PeerStatusReport: Codable, Sendable {
     package var applied: LSN
     package var last: LSN

@@ -39,7 +39,8 @@ final class RelayBinlogSender {
     /// Merges transactions for a Galera applier; nil sends each one separately.
     private var batcher: RowTransactionMerger?
     /// An applier that is behind has earlier batches to work on, so the next one may grow meanwhile.
-    private var applier = (isBehind: false, sentAtLastProbe: GTIDPosition())
+    private var isApplierBehind: Bool = false
+    private var sentAtLastProbe: GTIDPosition = GTIDPosition()
     private var batchDeadline: ScheduledTimer?
     private static let batchDelayMax = Duration.milliseconds(200)
     private var next: LSN?
@@ -155,13 +156,14 @@ final class RelayBinlogSender {
             next = batch.last.next
             passed = true
         }
-        if applier.isBehind { flushBatchLater() } else { batcher?.flush(to: session.send) }
+        if isApplierBehind { flushBatchLater() } else { batcher?.flush(to: session.send) }
         return passed
     }
 
     /// Takes the position from a probe. A replica stores events as fast as they come, so only this shows its backlog.
     func applierReached(_ position: GTIDPosition) {
-        applier = (isBehind: !position.covers(applier.sentAtLastProbe), sentAtLastProbe: sent)
+        isApplierBehind = !position.covers(sentAtLastProbe)
+        sentAtLastProbe = sent
         flushBatch()
     }
 

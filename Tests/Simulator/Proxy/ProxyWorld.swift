@@ -90,8 +90,8 @@ final class ProxyWorld {
         pausedUntil = servers.map { _ in .uptimeNanoseconds(0) }
         quietMillisecondsMax = random.below(3) == 0 ? 20_000 : 1_500
         var configuration = ProxyConfiguration(host: "127.0.0.1", port: 0, number: 1)
-        configuration.timeouts.failover = Self.failoverWait
-        configuration.timeouts.causalRead = .milliseconds(100)
+        configuration.failoverWait = Self.failoverWait
+        configuration.causalTimeout = .milliseconds(100)
         configuration.poolMax = random.below(2) == 0 ? 0 : 4
         configuration.allowsStaleReads = random.below(4) > 0
         allowsStaleReads = configuration.allowsStaleReads

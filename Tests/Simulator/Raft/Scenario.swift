@@ -1,7 +1,6 @@
 import ClusterCore
 
-/// The parameters of one run, all derived from its seed. It has many stored properties because it is a flat record of
-/// independent settings.
+/// The parameters of one run, all derived from its seed.
 struct Scenario {
     let seed: UInt64
     var steps: Int
