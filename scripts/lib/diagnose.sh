@@ -40,7 +40,7 @@ log_excerpt() { # file
         echo "--- log $PWD/$log"
         log_excerpt "$log" | tr -d '\0'
     done
-    unreported -type s -name '*.sock' | while read -r socket; do
+    unreported -type s \( -name '*.sock' -o -name socket \) | while read -r socket; do
         echo "--- status $PWD/$socket"
         if [ "${socket##*/}" = api.sock ]; then agent_status "$socket"; else server_status "$socket"; fi </dev/null
     done
