@@ -70,10 +70,11 @@ let package = Package(
         .target(
             name: "MariaDBWire",
             dependencies: [
-                "CZlib", "Channels", "ClusterCore", "Cryptography", "Statements", "TLS", nioCore, nioPosix, logging,
+                "CZlib", "Channels", "ClusterCore", "Cryptography", "MariaDBClient", "Statements", "TLS", nioCore,
+                nioPosix, logging,
             ],
             swiftSettings: strict),
-        .target(name: "MariaDBClient", dependencies: ["CMariaDB"], swiftSettings: strict),
+        .target(name: "MariaDBClient", dependencies: ["CMariaDB", "ClusterCore"], swiftSettings: strict),
         .target(
             name: "WANLink",
             dependencies: [
@@ -91,7 +92,8 @@ let package = Package(
         .target(
             name: "Proxy",
             dependencies: [
-                "CZlib", "Channels", "ClusterCore", "MariaDBWire", "Probes", "Statements", "TLS", logging, nioCore,
+                "CZlib", "Channels", "ClusterCore", "MariaDBClient", "MariaDBWire", "Probes", "Statements", "TLS",
+                logging, nioCore,
                 nioPosix, .product(name: "ServiceLifecycle", package: "swift-service-lifecycle"),
             ],
             swiftSettings: strict),
@@ -137,7 +139,8 @@ let package = Package(
                 "ReplicatedLog", "Replication",
             ], swiftSettings: strict),
         .target(
-            name: "Verification", dependencies: ["APIModel", "DataTransfer", "Jobs", "MariaDBClient", "Platform"],
+            name: "Verification",
+            dependencies: ["APIModel", "ClusterCore", "DataTransfer", "Jobs", "MariaDBClient", "Platform"],
             swiftSettings: strict),
         .target(
             name: "Reconciler",
@@ -270,7 +273,9 @@ let package = Package(
                 "TLS", nioCore, nioPosix, .product(name: "NIOHTTP1", package: "swift-nio"),
             ],
             swiftSettings: strict),
-        .testTarget(name: "MariaDBClientTests", dependencies: ["LabSupport", "MariaDBClient"], swiftSettings: strict),
+        .testTarget(
+            name: "MariaDBClientTests", dependencies: ["ClusterCore", "LabSupport", "MariaDBClient"],
+            swiftSettings: strict),
         .testTarget(
             name: "ProbesTests", dependencies: ["ClusterCore", "LabSupport", "MariaDBClient", "Probes"],
             swiftSettings: strict),
@@ -296,7 +301,9 @@ let package = Package(
         .testTarget(
             name: "ConfigTests", dependencies: ["ClusterCore", "Config", "Cryptography", "LabSupport"],
             swiftSettings: strict),
-        .testTarget(name: "DataTransferTests", dependencies: ["DataTransfer"], swiftSettings: strict),
+        .testTarget(
+            name: "DataTransferTests", dependencies: ["ClusterCore", "DataTransfer", "MariaDBClient"],
+            swiftSettings: strict),
         .testTarget(
             name: "ReplicationTests",
             dependencies: [
@@ -341,7 +348,8 @@ let package = Package(
         .testTarget(
             name: "VerificationTests",
             dependencies: [
-                "APIModel", "ControlPlaneSupport", "DataTransfer", "Jobs", "MariaDBServer", "Platform", "Verification",
+                "APIModel", "ClusterCore", "ControlPlaneSupport", "DataTransfer", "Jobs", "MariaDBClient",
+                "MariaDBServer", "Platform", "Verification",
             ],
             swiftSettings: strict),
         .testTarget(

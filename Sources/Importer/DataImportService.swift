@@ -166,7 +166,7 @@ package final class DataImportService: NodeComponent {
         let password = request.password ?? ""
         let source = ImportSourceServer(
             host: address.host, port: address.port, user: user, usesTLS: request.usesTLS == true,
-            scope: ImportDatabaseFilter(databases: request.databases.map { Set($0) }),
+            scope: ImportDatabaseFilter(databases: request.databases.map { Set($0.map(\.exact)) }),
             sealedPassword: StoredSecretCipher.seal(password, key: identity.clusterSecret))
         let administration = database.login
         let new = try await BlockingThread.run("import-check") {
@@ -180,7 +180,8 @@ package final class DataImportService: NodeComponent {
             }
             try ImportSourceServer.check(there, login, source.scope)
             try ImportSourceServer.checkCluster(here, against: there, source.scope)
-            let state = ImportStateTable.State(record: ImportJobRecord(source: source))
+            var state = ImportStateTable.State(record: ImportJobRecord(source: source))
+            state.record.source.scope.lowercasesNames = try there.query("SELECT @@lower_case_table_names").scalar == "1"
             try ImportStateTable.save(state, here)
             return state
         }
@@ -242,7 +243,7 @@ package final class DataImportService: NodeComponent {
             defer { session.close() }
             if !keepingData {
                 for name in state.record.databases {
-                    try session.query("DROP DATABASE IF EXISTS \(SQLSession.quoted(name))")
+                    try session.query("DROP DATABASE IF EXISTS \(identifier: name)")
                 }
             }
             try ImportStateTable.delete(session)
@@ -257,7 +258,7 @@ package final class DataImportService: NodeComponent {
 /// An import's temporary account. Unlike the agent's, it cannot write to a server that has become a replica.
 private struct ImportAccount: Sendable {
     let login: SQLConfiguration
-    private let name: String
+    private let name: SQL
 
     init(_ administration: SQLConfiguration) {
         var login = administration
@@ -267,12 +268,12 @@ private struct ImportAccount: Sendable {
         login.readTimeout = nil
         self.login = login
         let host = if case .unix = administration.address { "localhost" } else { "%" }
-        name = "'\(login.user)'@'\(host)'"
+        name = "\(literal: login.user)@\(literal: host)"
     }
 
     func create(_ session: SQLSession) throws(SQLError) {
         try unlogged(session) { () throws(SQLError) in
-            try session.query("CREATE OR REPLACE USER \(name) IDENTIFIED BY '\(login.password ?? "")'")
+            try session.query("CREATE OR REPLACE USER \(name) IDENTIFIED BY \(literal: login.password ?? "")")
             try session.query("GRANT ALL PRIVILEGES ON *.* TO \(name)")
             try session.query("REVOKE SUPER, READ_ONLY ADMIN ON *.* FROM \(name)")
         }

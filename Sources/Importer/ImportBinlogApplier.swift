@@ -70,20 +70,20 @@ struct ImportBinlogApplier {
                     "\(name) is a distributed one (XA), and an import cannot take it over. Run `wolfscale import abort`, and begin "
                         + "again while no client uses XA")
             }
-            try run { session throws(SQLError) in _ = try session.query(bytes: text) }
+            try run { session throws(SQLError) in _ = try session.query(unchecked: text) }
         case .use(let name, let statement):
             database = name
             guard scope.includes(name) else { return try leaveDatabase() }
-            do throws(SQLError) { try session.query(bytes: statement) } catch {
+            do throws(SQLError) { try session.query(unchecked: statement) } catch {
                 guard error.errno == Self.unknownDatabase else { throw importError(error) }
                 try leaveDatabase()
             }
         case .rows(let text, let databases):
-            let wanted = databases.filter(scope.includes)
+            let wanted = databases.filter { scope.includes($0.description) }
             guard databases.isEmpty || !wanted.isEmpty else { return }
             guard wanted.count == databases.count else {
                 throw DataTransferError(
-                    "\(name) changes rows in databases that are imported and in others (\(databases.sorted().joined(separator: ", "))) "
+                    "\(name) changes rows in databases that are imported and in others (\(databases.sorted().map(\.description).joined(separator: ", "))) "
                         + "at once. Import them together")
             }
             try write(text)
@@ -132,7 +132,7 @@ struct ImportBinlogApplier {
 
     private mutating func write(_ text: [UInt8]) throws(DataTransferError) {
         try begin()
-        try run { session throws(SQLError) in _ = try session.query(bytes: text) }
+        try run { session throws(SQLError) in _ = try session.query(unchecked: text) }
         pendingBytes += text.count
     }
 
@@ -146,7 +146,7 @@ struct ImportBinlogApplier {
     private mutating func executeDDL(_ text: [UInt8]) throws(DataTransferError) {
         do throws(SQLError) {
             try ImportStateTable.requireLeader(session)
-            try session.query(bytes: text)
+            try session.query(unchecked: text)
         } catch {
             let mayBeDone = group?.gtid == unfinished || group.map { copyEnd.covers($0.gtid) } ?? false
             guard mayBeDone, Self.alreadyDone.contains(error.errno) else { throw importError(error) }
@@ -158,7 +158,7 @@ struct ImportBinlogApplier {
     private mutating func changeAccount(_ text: [UInt8]) throws(DataTransferError) {
         do throws(SQLError) {
             try ImportStateTable.requireLeader(administrator)
-            try administrator.query(bytes: text)
+            try administrator.query(unchecked: text)
         } catch {
             guard error.kind == .server, error.errno != 1290 else { throw importError(error) }
             // Report only the verb, because the statement may hold a password.

@@ -1,3 +1,4 @@
+import ClusterCore
 import DataTransfer
 import Foundation
 import Statements
@@ -5,10 +6,12 @@ import Statements
 /// Which of a source's databases are imported.
 struct ImportDatabaseFilter: Codable, Sendable, Equatable {
     /// The databases to import; nil for all databases and the accounts.
-    var databases: Set<String>?
+    var databases: Set<ExactText>?
+    /// Whether the source has `lower_case_table_names = 1`, so that its statements may spell a name in any case.
+    var lowercasesNames: Bool?
 
     func includes(_ database: String) -> Bool {
-        !SystemSchemasAndAccounts.isDatabase(database) && (databases?.contains(database) ?? true)
+        !SystemSchemasAndAccounts.isDatabase(database) && (databases?.contains(database.exact) ?? true)
     }
 
     enum StatementAction: Equatable, Sendable {
@@ -46,7 +49,7 @@ struct ImportDatabaseFilter: Codable, Sendable, Equatable {
         default: break
         }
         let named = schema ?? database
-        return named.isEmpty || includes(named) ? .run : .skip
+        return named.isEmpty || includes(lowercasesNames == true ? named.lowercased() : named) ? .run : .skip
     }
 
     private static let objects: Set = [

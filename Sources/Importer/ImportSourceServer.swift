@@ -23,18 +23,17 @@ struct ImportSourceServer: Codable, Sendable, Equatable {
 
     /// The option file with which MariaDB's client programs connect to the source.
     func optionFile(password: String) -> String {
-        let escaped = password.replacingOccurrences(of: "\\", with: "\\\\").replacingOccurrences(of: "\"", with: "\\\"")
-        return """
-            [client]
-            host=\(host)
-            port=\(port)
-            protocol=tcp
-            user="\(user)"
-            password="\(escaped)"
-            \(usesTLS ? "ssl" : "loose-skip-ssl")
-            loose-skip-ssl-verify-server-cert
+        """
+        [client]
+        host=\(host)
+        port=\(port)
+        protocol=tcp
+        user=\(user.quotedForOptionFile)
+        password=\(password.quotedForOptionFile)
+        \(usesTLS ? "ssl" : "loose-skip-ssl")
+        loose-skip-ssl-verify-server-cert
 
-            """
+        """
     }
 
     // MARK: Preflight checks
@@ -71,7 +70,7 @@ struct ImportSourceServer: Codable, Sendable, Equatable {
             throw DataTransferError(privileges(nil))
         }
         let present = try session.applicationDatabases()
-        for name in scope.databases?.sorted() ?? [] where !present.contains(name) {
+        for name in scope.databases?.sorted() ?? [] where !present.map(\.exact).contains(name) {
             throw DataTransferError("the source has no database \(name)")
         }
         guard present.contains(where: scope.includes) else {
@@ -106,8 +105,8 @@ struct ImportSourceServer: Codable, Sendable, Equatable {
             """
         ).rows.filter { scope.includes($0[0] ?? "") }
         guard !others.isEmpty else { return }
-        let statements = others.prefix(10).map { row in
-            "ALTER TABLE \(SQLSession.quoted(row[0] ?? "")).\(SQLSession.quoted(row[1] ?? "")) ENGINE = InnoDB;"
+        let statements: [String] = others.prefix(10).map { row in
+            "ALTER TABLE \(TableName(schema: row[0] ?? "", name: row[1] ?? "").quoted) ENGINE = InnoDB;"
         }
         throw DataTransferError(
             "\(others.count) tables are not InnoDB, and cannot be copied while clients write. Run at the source:\n"
@@ -116,13 +115,14 @@ struct ImportSourceServer: Codable, Sendable, Equatable {
 
     /// Throws if the cluster is itself the source, or already has tables in a database to be imported.
     static func checkCluster(_ here: SQLSession, against there: SQLSession, _ scope: ImportDatabaseFilter) throws {
-        let identity = "SELECT CONCAT_WS(' ', @@hostname, @@port, @@datadir)"
+        let identity: SQL = "SELECT CONCAT_WS(' ', @@hostname, @@port, @@datadir)"
         guard try here.query(identity).scalar != there.query(identity).scalar else {
             throw DataTransferError("the source is this cluster's own leader")
         }
-        let names = try there.applicationDatabases().filter(scope.includes)
-        let occupied = try here.query("SELECT DISTINCT TABLE_SCHEMA FROM information_schema.TABLES").rows
-            .compactMap { $0[0] }.filter(names.contains)
+        let names = try there.applicationDatabases().filter(scope.includes).map(\.exact)
+        let occupied: [String] = try here.query("SELECT DISTINCT BINARY TABLE_SCHEMA FROM information_schema.TABLES")
+            .rows
+            .compactMap { $0[0] }.filter { names.contains($0.exact) }
         guard occupied.isEmpty else {
             throw DataTransferError(
                 "the cluster has tables in \(occupied.sorted().joined(separator: ", ")) already. Drop these databases, or import only "
@@ -137,8 +137,8 @@ struct ImportSourceServer: Codable, Sendable, Equatable {
 
     /// A session that sees all rows as of one transaction.
     static func snapshot(_ login: SQLConfiguration) throws(SQLError) -> SQLSession {
-        let settings =
-            "SET SESSION time_zone = '+00:00', sql_mode = '', wait_timeout = 2000000, net_write_timeout = 3600"
+        let settings: SQL =
+            "SET SESSION time_zone = '+00:00', sql_mode = 0, wait_timeout = 2000000, net_write_timeout = 3600"
         return try SQLSession.snapshot(login, settings: [settings])
     }
 
@@ -216,7 +216,7 @@ extension ImportSourceServer {
     }
 
     private static func wsrep(_ name: String, _ session: SQLSession) throws(SQLError) -> String {
-        try session.query("SHOW STATUS LIKE 'wsrep_\(name)'").rows.first?[1] ?? ""
+        try session.query("SHOW STATUS LIKE \(literal: "wsrep_" + name)").rows.first?[1] ?? ""
     }
 
     /// Extracts the hosts from an address such as `gcomm://10.0.0.1,10.0.0.2:4567?pc.wait_prim=no`.

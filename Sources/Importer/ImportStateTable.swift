@@ -18,11 +18,11 @@ enum ImportStateTable {
         var notes: [String] = []
     }
 
-    private static let name = "mysql.wolfscale_import"
+    private static let name: SQL = "mysql.wolfscale_import"
 
     /// - Returns: nil if there was never an import, or it was aborted.
     static func load(_ session: SQLSession) throws(SQLError) -> State? {
-        let query = "SELECT record, position, unfinished, copy_end, notes FROM \(name) WHERE id = 1"
+        let query: SQL = "SELECT record, position, unfinished, copy_end, notes FROM \(name) WHERE id = 1"
         guard let row = try session.rowsIfTableExists(query)?.first, let text = row[0] else { return nil }
         do {
             let record = try JSONDecoder().decode(ImportJobRecord.self, from: Data(text.utf8))
@@ -83,13 +83,13 @@ enum ImportStateTable {
     }
 
     static func update(position: GTIDPosition, _ session: SQLSession) throws(SQLError) {
-        try session.query("UPDATE \(name) SET position = '\(position)', unfinished = NULL WHERE id = 1")
+        try session.query("UPDATE \(name) SET position = \(value: position), unfinished = NULL WHERE id = 1")
     }
 
     static func update(unfinished gtid: GTID, _ session: SQLSession) throws(SQLError) {
         // The statements of the source may have switched autocommit off.
         try session.query("START TRANSACTION")
-        try session.query("UPDATE \(name) SET unfinished = '\(gtid)' WHERE id = 1")
+        try session.query("UPDATE \(name) SET unfinished = \(value: gtid) WHERE id = 1")
         try session.query("COMMIT")
     }
 }

@@ -91,13 +91,9 @@ final class ImportSubprocesses: Sendable {
     /// Writes an option file for `mariadb-dump`, because thousands of table names do not fit on a command line.
     func dumpOptions(_ name: String, leavingOut tables: [String], leavingOutRows: [String]) throws -> String {
         let file = "\(directory)/\(name).cnf"
-        // Without quotes, `#` would begin a comment.
-        func option(_ name: String, _ table: String) -> String {
-            "\(name)=\"\(table.replacing("\\", with: "\\\\").replacing("\"", with: "\\\""))\""
-        }
         let lines =
-            ["!include \(sourceOptions)", "[mariadb-dump]"] + tables.map { option("ignore-table", $0) }
-            + leavingOutRows.map { option("ignore-table-data", $0) } + [""]
+            ["!include \(sourceOptions)", "[mariadb-dump]"] + tables.map { "ignore-table=\($0.quotedForOptionFile)" }
+            + leavingOutRows.map { "ignore-table-data=\($0.quotedForOptionFile)" } + [""]
         try DurableFile.write(lines.joined(separator: "\n"), to: file)
         return "--defaults-file=" + file
     }
@@ -125,4 +121,12 @@ final class ImportSubprocesses: Sendable {
     }
 
     private static func find(_ program: String) -> String? { MariaDBExecutable.find(program, fallback: ["/usr/bin"]) }
+}
+
+extension String {
+    /// The string as a value in an option file. Without quotes, `#` would begin a comment.
+    var quotedForOptionFile: String {
+        let escapes: [Unicode.Scalar: String] = ["\\": "\\\\", "\"": "\\\"", "\n": "\\n", "\r": "\\r"]
+        return "\"" + unicodeScalars.map { escapes[$0] ?? String($0) }.joined() + "\""
+    }
 }

@@ -25,7 +25,7 @@ struct InitialImportCopy {
         let session = try SQLSession(settings.source)
         defer { session.close() }
         // Drop the databases of an earlier, interrupted copy.
-        for name in state.record.databases { try leader.query("DROP DATABASE IF EXISTS \(SQLSession.quoted(name))") }
+        for name in state.record.databases { try leader.query("DROP DATABASE IF EXISTS \(identifier: name)") }
         let databases = try session.applicationDatabases().filter(scope.includes)
         state.record.databases = databases
         try ImportStateTable.update(state.record, leader)
@@ -86,21 +86,21 @@ struct InitialImportCopy {
         if parts.isEmpty { parts = [[]] }
         // MariaDB can dump the history of system-versioned tables since 10.11.
         let keepsHistory = (ServerVersion(session.serverVersion)?.series).map { $0 >= .init(10, 11) } ?? false
-        let query = "SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.COLUMNS WHERE DATA_TYPE = 'float'"
-        let floatTables = Set(try session.query(query).rows)
+        let query: SQL = "SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.COLUMNS WHERE DATA_TYPE = 'float'"
+        let floatTables = Set(try session.query(query).rows.map { TableName(schema: $0[0] ?? "", name: $0[1] ?? "") })
         func hasFloats(_ table: TableCatalogEntry) -> Bool {
-            !table.isView && floatTables.contains([table.schema, table.name])
+            !table.isView && floatTables.contains(table.tableName)
         }
         let commands = try parts.enumerated().map { index, part -> [String] in
-            let own = Set(part.map(\.description))
+            let own = Set(part.map(\.description.exact))
             let options = try programs.dumpOptions(
-                "stream-\(index)", leavingOut: tables.map(\.description).filter { !own.contains($0) },
+                "stream-\(index)", leavingOut: tables.map(\.description).filter { !own.contains($0.exact) },
                 leavingOutRows: part.filter(hasFloats).map(\.description))
-            let names = databases.filter { name in index == 0 || part.contains { $0.schema == name } }
+            let names = databases.filter { name in index == 0 || part.contains { $0.schema.exact == name.exact } }
             return [
                 "mariadb-dump", options, "--single-transaction", "--master-data=2", "--skip-lock-tables",
                 "--skip-add-locks", "--hex-blob", "--skip-disable-keys", "--skip-triggers",
-            ] + (keepsHistory ? ["--dump-history", "--databases"] : ["--databases"]) + names
+            ] + (keepsHistory ? ["--dump-history", "--databases"] : ["--databases"]) + ["--"] + names
         }
         let (offset, position, snapshot, dumps) = try begin(commands, session)
         defer { snapshot.close() }
@@ -226,7 +226,7 @@ struct SchemaObjectImporter {
         progress.note("not taken over: \(name): \(error.message)")
     }
 
-    private func existsDifferently(_ statement: String, _ name: String) throws(SQLError) -> Bool {
+    private func existsDifferently(_ statement: String, _ name: SQL) throws(SQLError) -> Bool {
         do throws(SQLError) {
             return try cluster.query("SHOW CREATE USER \(name)").scalar != statement
         } catch {

@@ -16,30 +16,30 @@ struct AppliedOrphansTable {
 
     let table: TableName
 
-    fileprivate static let schemaDefinition = "CREATE DATABASE IF NOT EXISTS `wolfscale`"
+    fileprivate static let schemaDefinition: SQL = "CREATE DATABASE IF NOT EXISTS `wolfscale`"
 
-    var definitions: [String] {
-        let definition = """
-            CREATE TABLE IF NOT EXISTS \(table.inBackticks) (digest BINARY(32) PRIMARY KEY, gtid VARBINARY(64) NOT NULL, \
+    var definitions: [SQL] {
+        let definition: SQL = """
+            CREATE TABLE IF NOT EXISTS \(table.quoted) (digest BINARY(32) PRIMARY KEY, gtid VARBINARY(64) NOT NULL, \
             written_at DATETIME NOT NULL) ENGINE=InnoDB DEFAULT CHARSET=binary
             """
         return table.schema == "mysql" ? [definition] : [Self.schemaDefinition, definition]
     }
 
-    func insertion(digest: String, gtid: String) -> String {
-        "INSERT INTO \(table.inBackticks) VALUES ('\(digest)', '\(gtid)', UTC_TIMESTAMP())"
+    func insertion(digest: String, gtid: String) -> SQL {
+        "INSERT INTO \(table.quoted) VALUES (\(value: digest), \(value: gtid), UTC_TIMESTAMP())"
     }
 
     func create(_ session: SQLSession) throws(SQLError) {
-        guard try session.rowsIfTableExists("SELECT 1 FROM \(table.inBackticks) LIMIT 0") == nil else { return }
+        guard try session.rowsIfTableExists("SELECT 1 FROM \(table.quoted) LIMIT 0") == nil else { return }
         for definition in definitions { try session.query(definition) }
     }
 
     /// Those of `digests` that the ledger has.
     func find(_ digests: [String], _ session: SQLSession) throws(SQLError) -> [String] {
-        let list = digests.filter { $0.allSatisfy(\.isHexDigit) }.map { "'\($0)'" }.joined(separator: ",")
-        if list.isEmpty { return [] }
-        let rows = try session.rowsIfTableExists("SELECT digest FROM \(table.inBackticks) WHERE digest IN (\(list))")
+        if digests.isEmpty { return [] }
+        let list: SQL = digests.map(SQL.init(value:)).joined(separator: ",")
+        let rows = try session.rowsIfTableExists("SELECT digest FROM \(table.quoted) WHERE digest IN (\(list))")
         return rows?.compactMap { $0[0] } ?? []
     }
 }
@@ -54,7 +54,7 @@ extension DecodedBinlogTransaction {
         if changes.first?.table.name == AppliedOrphansTable.undone.table { return true }
         guard problem == nil, changes.isEmpty, statements.count == 1 else { return false }
         let plain = statements[0].filter { $0 != "`" }
-        return statements[0] == AppliedOrphansTable.schemaDefinition
+        return statements[0] == AppliedOrphansTable.schemaDefinition.text
             || plain.hasPrefix("CREATE OR REPLACE TABLE mysql.wolfscale_")
             || ["mysql.wolfscale_", "wolfscale."].contains { plain.hasPrefix("CREATE TABLE IF NOT EXISTS \($0)") }
     }
@@ -91,7 +91,7 @@ enum OrphanScriptRewriter {
         try DurableFile.write("", to: temporary)
         guard let output = fopen(temporary, "we")
         else { throw ServerControlError.commandFailed("cannot write \(temporary)") }
-        if !digests.isEmpty { fputs(AppliedOrphansTable.applied.definitions.map { $0 + ";\n" }.joined(), output) }
+        if !digests.isEmpty { fputs(AppliedOrphansTable.applied.definitions.script, output) }
         copy(input, to: output, digests)
         let isComplete = ferror(input) == 0 && ferror(output) == 0
         guard fclose(output) == 0, isComplete else {
@@ -107,7 +107,17 @@ enum OrphanScriptRewriter {
         defer { free(buffer) }
         // The current GTID, set only between a transaction's GTID event and its first statement.
         var gtid: String?
+        // The lines so far of a comment that a line break in a table's name has interrupted.
+        var comment: [UInt8] = []
         while case let count = getline(&buffer, &capacity, input), count > 0, let buffer {
+            let bytes: UnsafeRawBufferPointer = UnsafeRawBufferPointer(start: buffer, count: count)
+            if !comment.isEmpty || BinlogTextParser.endsInsideName(comment: bytes) {
+                if !comment.isEmpty { fputs("# ", output) }
+                fwrite(buffer, 1, count, output)
+                comment += bytes
+                if !BinlogTextParser.endsInsideName(comment: comment) { comment = [] }
+                continue
+            }
             let first = UInt8(truncatingIfNeeded: buffer[0])
             let isOfInterest = count < 300 && (gtid != nil || first == UInt8(ascii: "#"))
             let line = isOfInterest ? String(cString: buffer) : ""

@@ -43,8 +43,10 @@ package struct CheckedRowChangeApplier {
     /// Sets the session variables for BINLOG statements, and reads the server's limits. Call it for each new session.
     package mutating func prepare(_ session: SQLSession) throws(SQLError) {
         try session.query(
-            "SET SESSION time_zone = '+00:00', sql_mode = 'ALLOW_INVALID_DATES', innodb_lock_wait_timeout = 10, "
-                + "lock_wait_timeout = 30, max_statement_time = 0")
+            """
+            SET SESSION time_zone = '+00:00', sql_mode = 'ALLOW_INVALID_DATES', innodb_lock_wait_timeout = 10, \
+            lock_wait_timeout = 30, max_statement_time = 0
+            """)
         let settings = try session.query("SELECT @@server_id, @@max_allowed_packet, @@slave_run_triggers_for_rbr")
         guard let row = settings.rows.first else { return }
         serverID = row[0].flatMap { UInt32($0) } ?? 0
@@ -70,18 +72,18 @@ package struct CheckedRowChangeApplier {
     /// - Returns: nil when the change was written. Otherwise the caller must roll back.
     package mutating func write(_ change: RowChange, _ session: SQLSession) throws(SQLError) -> Refusal? {
         guard let table = try catalog.table(change.table.name, session) else {
-            return Refusal(result: .unsupported, reason: "the table \(change.table.name.dotted) does not exist")
+            return Refusal(result: .unsupported, reason: "the table \(change.table.name) does not exist")
         }
         if let reason = table.obstacle(to: change) { return Refusal(result: .unsupported, reason: reason) }
         if forcesTriggers, table.hasTriggers {
             return Refusal(
                 result: .unsupported,
-                reason: "slave_run_triggers_for_rbr = ENFORCE would run the triggers of \(table.name.dotted) again")
+                reason: "slave_run_triggers_for_rbr = ENFORCE would run the triggers of \(table.name) again")
         }
         let events = change.events(serverID: serverID)
         guard events.readableBytes / 3 * 4 + 64 < packetBytesMax else {
             return Refusal(
-                result: .unsupported, reason: "a row of \(table.name.dotted) is too large for max_allowed_packet")
+                result: .unsupported, reason: "a row of \(table.name) is too large for max_allowed_packet")
         }
         do throws(SQLError) {
             if let (reason, condition) = try conflict(change, table, session) {
@@ -105,8 +107,8 @@ package struct CheckedRowChangeApplier {
     ]
     private static let constraintErrors: Set<UInt32> = [1022, 1032, 1062, 1451, 1452, 1586, 4025]
 
-    private static func statement(_ events: ByteBuffer) -> String {
-        "BINLOG '\(events.withUnsafeReadableBytes { Data($0) }.base64EncodedString())'"
+    private static func statement(_ events: ByteBuffer) -> SQL {
+        "BINLOG \(literal: events.withUnsafeReadableBytes { Data($0) }.base64EncodedString())"
     }
 
     // MARK: Checking
@@ -115,7 +117,7 @@ package struct CheckedRowChangeApplier {
     /// conflicting row.
     private mutating func conflict(
         _ change: RowChange, _ table: TableDefinition, _ session: SQLSession
-    ) throws(SQLError) -> (String, String?)? {
+    ) throws(SQLError) -> (String, SQL?)? {
         let (before, after) = (change.before, change.after)
         if let before, try !holds(before, table, session) {
             let key = table.keys(of: before).first.map { table.condition($0, before) }
@@ -126,7 +128,8 @@ package struct CheckedRowChangeApplier {
         if let after, isDryRun || before == nil {
             for key in table.keys(of: after) where key.contains(where: { before?[$0] != after[$0] }) {
                 let condition = table.condition(key, after)
-                let others = before.map { "\(condition) AND (\(table.condition(key, $0))) IS NOT TRUE" } ?? condition
+                let others: SQL =
+                    before.map { "\(condition) AND (\(table.condition(key, $0))) IS NOT TRUE" } ?? condition
                 var isTaken = simulatedRow(table.hash(key, after)).map { $0 != nil }
                 if isTaken == nil { isTaken = try count(table.name, others, locking: false, session) > 0 }
                 if isTaken == true { return ("another row has the same key", condition) }
@@ -142,7 +145,7 @@ package struct CheckedRowChangeApplier {
                 return column.equals(before[index])
             }
             if try count(key.child, condition.joined(separator: " AND "), locking: true, session) > 0 {
-                return ("it would cascade to rows of \(key.child.dotted), which may be newer", nil)
+                return ("it would cascade to rows of \(key.child), which may be newer", nil)
             }
         }
         return nil
@@ -165,20 +168,20 @@ package struct CheckedRowChangeApplier {
     }
 
     private func count(
-        _ table: TableName, _ condition: String, limit: Int = 1, locking: Bool, _ session: SQLSession
+        _ table: TableName, _ condition: SQL, limit: Int = 1, locking: Bool, _ session: SQLSession
     ) throws(SQLError) -> Int {
-        let lock = locking && !isDryRun ? " FOR UPDATE" : ""
-        return try session.query("SELECT 1 FROM \(table.inBackticks) WHERE \(condition) LIMIT \(limit)\(lock)").rows
+        let lock: SQL = locking && !isDryRun ? " FOR UPDATE" : ""
+        return try session.query("SELECT 1 FROM \(table.quoted) WHERE \(condition) LIMIT \(limit)\(lock)").rows
             .count
     }
 
     private func display(
-        _ change: RowChange, _ table: TableDefinition, _ condition: String?, _ session: SQLSession
+        _ change: RowChange, _ table: TableDefinition, _ condition: SQL?, _ session: SQLSession
     ) throws(SQLError) -> DisplayedRowChange {
         var displayed = DisplayedRowChange(change, table: table)
         guard let condition else { return displayed }
         let columns = table.columns.map(\.selection).joined(separator: ", ")
-        try session.stream("SELECT \(columns) FROM \(table.name.inBackticks) WHERE \(condition) LIMIT 1") { row in
+        try session.stream("SELECT \(columns) FROM \(table.name.quoted) WHERE \(condition) LIMIT 1") { row in
             var values: [String] = []
             for index in 0..<row.count {
                 values.append(table.columns[index].display(selected: row.bytes(index).map { Array($0) }))

@@ -154,13 +154,13 @@ package enum OrphanTransactionUndo {
         for change in transaction.changes.reversed() {
             if let refusal = try writer.write(change.inverse, session) {
                 return refusal.result == .conflict
-                    ? "in \(change.table.name.dotted), \(refusal.reason)" : refusal.reason
+                    ? "in \(change.table.name), \(refusal.reason)" : refusal.reason
             }
             guard change.checksForeignKeys, let before = change.before,
                 let table = try writer.catalog.table(change.table.name, session),
                 let cascade = try writer.catalog.cascades(in: table, from: before, to: change.after, session).first
             else { continue }
-            return "it may have cascaded to rows of \(cascade.key.child.dotted), which the binary log does not record"
+            return "it may have cascaded to rows of \(cascade.key.child), which the binary log does not record"
         }
         return nil
     }

@@ -48,7 +48,7 @@ extension DisplayedRowChange {
             ?? change.table.columns.indices.map { TableColumnDefinition(name: "@\($0 + 1)", dataType: "") }
         func display(_ row: [BinlogColumnValue]) -> [String] { zip(columns, row).map { $0.display($1) } }
         self.init(
-            table: change.table.name.dotted.shortened(to: 200), columns: columns.map { $0.name.shortened(to: 64) },
+            table: change.table.name.description.shortened(to: 200), columns: columns.map { $0.name.shortened(to: 64) },
             before: change.before.map(display), after: change.after.map(display))
     }
 

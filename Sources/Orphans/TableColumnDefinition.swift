@@ -20,7 +20,7 @@ struct TableColumnDefinition {
     private static let literalBytesMax = 3_072
     private static let displayedCharactersMax = 200
 
-    var quotedName: String { SQLSession.quoted(name) }
+    var quotedName: SQL { SQL(identifier: name) }
 
     /// How the binlog records this type; nil for a type that is not known here.
     var loggedKind: TableMapColumn.Kind? {
@@ -49,26 +49,27 @@ struct TableColumnDefinition {
 
     /// A condition that holds when the column equals `value` under its collation, as keys compare. It can use an index.
     /// The session's time zone must be UTC.
-    func equals(_ value: BinlogColumnValue) -> String {
+    func equals(_ value: BinlogColumnValue) -> SQL {
         switch value {
         case .null, .omitted: "\(quotedName) IS NULL"
-        case .integer, .decimal: "\(quotedName) = \(display(value))"
+        case .integer, .decimal: "\(quotedName) = \(setting: display(value))"
         // Cast a SET to unsigned, because the server compares one with 64 members as a signed number.
         case .unsigned(let bits):
             dataType == "set" ? "CAST(\(quotedName) AS UNSIGNED) = \(bits)" : "\(quotedName) = \(bits)"
         case .float(let number): equals(.double(Double(number)))
         case .double(let number): "\(quotedName) = \(number)\("\(number)".contains("e") ? "" : "e0")"
-        case .temporal(let text): "\(quotedName) = '\(text)'"
-        case .bytes(let bytes): "\(quotedName) = \(characterSet.map { "_\($0) " } ?? "")X'\(padded(bytes).hex)'"
+        case .temporal(let text): "\(quotedName) = \(value: text)"
+        case .bytes(let bytes):
+            "\(quotedName) = \(characterSet.map { "\(word: "_" + $0) " } ?? "")\(bytes: padded(bytes))"
         }
     }
 
     /// A condition that holds when the column has exactly `value`: case and trailing spaces count.
-    func isIdentical(to value: BinlogColumnValue) -> String {
+    func isIdentical(to value: BinlogColumnValue) -> SQL {
         guard case .bytes(let logged) = value else { return equals(value) }
-        let (column, bytes) = ("CAST(\(quotedName) AS BINARY)", padded(logged))
+        let (column, bytes): (SQL, [UInt8]) = ("CAST(\(quotedName) AS BINARY)", padded(logged))
         return bytes.count <= Self.literalBytesMax
-            ? "\(column) = X'\(bytes.hex)'" : "SHA2(\(column), 256) = '\(CryptoHash.sha256(bytes).hex)'"
+            ? "\(column) = \(bytes: bytes)" : "SHA2(\(column), 256) = \(value: CryptoHash.sha256(bytes).hex)"
     }
 
     /// Restores the trailing zeros that the binlog omits.
@@ -99,7 +100,7 @@ struct TableColumnDefinition {
     }
 
     /// An expression for the column's value, whose result ``display(selected:)`` takes.
-    var selection: String {
+    var selection: SQL {
         guard loggedKind == .string else { return loggedKind == .bit ? "CAST(\(quotedName) AS UNSIGNED)" : quotedName }
         return "LEFT(CAST(\(quotedName) AS BINARY), \(4 * Self.displayedCharactersMax + 4))"
     }
@@ -110,7 +111,7 @@ struct TableColumnDefinition {
         switch loggedKind {
         case .string, nil: return display(bytes)
         case .integer, .float, .double, .decimal, .bit, .year: return text
-        case .date, .time, .datetime, .timestamp, .enumeration, .set: return Self.quote(text)
+        case .date, .time, .datetime, .timestamp, .enumeration, .set: return Self.display(text: text)
         }
     }
 
@@ -119,13 +120,14 @@ struct TableColumnDefinition {
         let members = members.enumerated().filter { index, _ in
             dataType == "set" ? number >> index & 1 == 1 : number == index + 1
         }
-        return members.isEmpty && number > 0 ? "\(number)" : Self.quote(members.map(\.element).joined(separator: ","))
+        return members.isEmpty && number > 0
+            ? "\(number)" : Self.display(text: members.map(\.element).joined(separator: ","))
     }
 
     /// The values of an ENUM or SET, parsed from a column type such as `enum('a','it''s')`.
     private var members: [String] {
         var members: [String] = []
-        let parts = columnType.split(separator: "'", omittingEmptySubsequences: false)
+        let parts = columnType.fields(separatedBy: "'")
         for index in stride(from: 1, to: parts.count, by: 2) {
             let start = parts[index - 1].isEmpty ? members.popLast().map { $0 + "'" } : nil
             members.append((start ?? "") + parts[index])
@@ -143,7 +145,7 @@ struct TableColumnDefinition {
         case "inet4": return "'" + bytes.map { "\($0)" }.joined(separator: ".") + "'"
         default: break
         }
-        if let text = text(head) { return Self.quote(text) }
+        if let text = text(head) { return Self.display(text: text) }
         let count = Self.displayedCharactersMax / 2
         return (characterSet.map { "_\($0) " } ?? "") + "X'\(head.prefix(count).hex)'" + (head.count > count ? "…" : "")
     }
@@ -160,8 +162,8 @@ struct TableColumnDefinition {
         }
     }
 
-    private static func quote(_ text: String) -> String {
-        let escaped = text.replacingOccurrences(of: "\\", with: "\\\\").replacingOccurrences(of: "'", with: "''")
+    private static func display(text: String) -> String {
+        let escaped: String = String(SQL(literal: text).text.unicodeScalars.dropFirst().dropLast())
         return "'\(escaped.shortened(to: displayedCharactersMax))'"
     }
 }

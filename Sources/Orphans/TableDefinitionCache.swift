@@ -20,16 +20,16 @@ package struct TableDefinition {
 
     /// Why `change` cannot be checked and written safely; nil when it can.
     func obstacle(to change: RowChange) -> String? {
-        guard type == "BASE TABLE" else { return "\(name.dotted) is not a plain table (\(type))" }
-        guard engine == "InnoDB" else { return "\(name.dotted) uses \(engine), not InnoDB" }
+        guard type == "BASE TABLE" else { return "\(name) is not a plain table (\(type))" }
+        guard engine == "InnoDB" else { return "\(name) uses \(engine), not InnoDB" }
         if let column = columns.first(where: { $0.loggedKind == nil }) {
-            return "\(name.dotted).\(column.name) has the unsupported type \(column.dataType)"
+            return "\(name).\(column.name) has the unsupported type \(column.dataType)"
         }
         guard matches(change.table) else {
-            return "\(name.dotted) has other columns than when the row was written, or hidden ones"
+            return "\(name) has other columns than when the row was written, or hidden ones"
         }
         return change.hasValues(for: baseColumns)
-            ? nil : "a row of \(name.dotted) was logged without binlog_row_image = FULL"
+            ? nil : "a row of \(name) was logged without binlog_row_image = FULL"
     }
 
     /// The unique keys that identify `row`: those without a NULL.
@@ -37,12 +37,12 @@ package struct TableDefinition {
         uniqueKeys.filter { $0.allSatisfy { row[$0] != .null && !columns[$0].isGenerated } }
     }
 
-    func condition(_ key: [Int], _ row: [BinlogColumnValue]) -> String {
+    func condition(_ key: [Int], _ row: [BinlogColumnValue]) -> SQL {
         key.map { columns[$0].equals(row[$0]) }.joined(separator: " AND ")
     }
 
     /// A WHERE condition that matches the rows identical to `row`.
-    func condition(identicalTo row: [BinlogColumnValue]) -> String {
+    func condition(identicalTo row: [BinlogColumnValue]) -> SQL {
         let key = keys(of: row).first.map { [condition($0, row)] } ?? []
         return (key + baseColumns.map { columns[$0].isIdentical(to: row[$0]) }).joined(separator: " AND ")
     }
@@ -79,7 +79,7 @@ package struct TableDefinitionCache {
         if cascadingKeys == nil { cascadingKeys = try Self.readCascadingKeys(session) }
         return (cascadingKeys ?? []).filter { $0.parent == table.name }.compactMap { key in
             let columns = key.parentColumns.compactMap { name in
-                table.columns.firstIndex { $0.name.lowercased() == name.lowercased() }
+                table.columns.firstIndex { $0.name.lowercased().exact == name.lowercased().exact }
             }
             let cascades = after.map { after in key.onUpdate && columns.contains { before[$0] != after[$0] } }
             return cascades ?? key.onDelete ? (key, columns) : nil
@@ -87,11 +87,13 @@ package struct TableDefinitionCache {
     }
 
     private static func read(_ name: TableName, _ session: SQLSession) throws(SQLError) -> TableDefinition? {
-        let (schema, table) = (try session.escape(name.schema), try session.escape(name.name))
-        func rows(_ columns: String, _ view: String, _ rest: String = "") throws(SQLError) -> [[String?]] {
+        let (schema, table) = (SQL(value: name.schema), SQL(value: name.name))
+        func rows(_ columns: SQL, _ view: SQL, _ rest: SQL = "") throws(SQLError) -> [[String?]] {
             try session.query(
-                "SELECT \(columns) FROM information_schema.\(view) "
-                    + "WHERE TABLE_SCHEMA = '\(schema)' AND TABLE_NAME = '\(table)' \(rest)"
+                """
+                SELECT \(columns) FROM information_schema.\(view) \
+                WHERE TABLE_SCHEMA = \(schema) AND TABLE_NAME = \(table) \(rest)
+                """
             ).rows
         }
         guard let head = try rows("TABLE_TYPE, ENGINE", "TABLES").first else { return nil }
@@ -104,14 +106,18 @@ package struct TableDefinitionCache {
                 octets: row[4].flatMap { Int($0) } ?? 0, isGenerated: row[5]?.contains(" GENERATED") == true)
         }
         var keys: [[Int]] = []
-        let order = "AND NON_UNIQUE = 0 ORDER BY INDEX_NAME <> 'PRIMARY', INDEX_NAME, SEQ_IN_INDEX"
+        let order: SQL = "AND NON_UNIQUE = 0 ORDER BY INDEX_NAME <> 'PRIMARY', INDEX_NAME, SEQ_IN_INDEX"
         for row in try rows("SEQ_IN_INDEX, COLUMN_NAME", "STATISTICS", order) {
             if row[0] == "1" || keys.isEmpty { keys.append([]) }
-            if let column = columns.firstIndex(where: { $0.name == row[1] }) { keys[keys.count - 1].append(column) }
+            if let column = columns.firstIndex(where: { $0.name.exact == row[1]?.exact }) {
+                keys[keys.count - 1].append(column)
+            }
         }
         let triggers = try session.query(
-            "SELECT 1 FROM information_schema.TRIGGERS "
-                + "WHERE EVENT_OBJECT_SCHEMA = '\(schema)' AND EVENT_OBJECT_TABLE = '\(table)' LIMIT 1")
+            """
+            SELECT 1 FROM information_schema.TRIGGERS \
+            WHERE EVENT_OBJECT_SCHEMA = \(schema) AND EVENT_OBJECT_TABLE = \(table) LIMIT 1
+            """)
         return TableDefinition(
             name: name, type: head[0] ?? "", engine: head[1] ?? "", columns: columns,
             uniqueKeys: keys.filter { !$0.isEmpty }, hasTriggers: !triggers.rows.isEmpty)
@@ -129,9 +135,9 @@ package struct TableDefinitionCache {
             let columns = try session.query(
                 """
                 SELECT REFERENCED_TABLE_SCHEMA, REFERENCED_TABLE_NAME, REFERENCED_COLUMN_NAME, COLUMN_NAME \
-                FROM information_schema.KEY_COLUMN_USAGE WHERE TABLE_SCHEMA = '\(try session.escape(child.schema))' \
-                AND TABLE_NAME = '\(try session.escape(child.name))' AND REFERENCED_TABLE_NAME IS NOT NULL \
-                AND CONSTRAINT_NAME = '\(try session.escape(row[2] ?? ""))' ORDER BY ORDINAL_POSITION
+                FROM information_schema.KEY_COLUMN_USAGE WHERE TABLE_SCHEMA = \(value: child.schema) \
+                AND TABLE_NAME = \(value: child.name) AND REFERENCED_TABLE_NAME IS NOT NULL \
+                AND CONSTRAINT_NAME = \(value: row[2] ?? "") ORDER BY ORDINAL_POSITION
                 """
             ).rows
             guard let first = columns.first else { continue }
@@ -143,9 +149,4 @@ package struct TableDefinitionCache {
         }
         return keys
     }
-}
-
-extension TableName {
-    var dotted: String { "\(schema).\(name)" }
-    package var inBackticks: String { SQLSession.quoted(schema) + "." + SQLSession.quoted(name) }
 }

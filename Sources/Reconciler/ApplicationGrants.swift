@@ -7,8 +7,8 @@ package enum ApplicationGrants {
     ///
     /// Without `database`, this covers all but the system schemas. The server uses the most specific grant for a
     /// schema, so a harmless grant on `mysql` overrides the wildcard there.
-    package static func statements(to name: String, on database: String?) -> [String] {
-        if let database { return ["GRANT ALL PRIVILEGES ON \(SQLSession.quoted(database)).* TO \(name)"] }
+    package static func statements(to name: SQL, on database: String?) -> [SQL] {
+        if let database { return ["GRANT ALL PRIVILEGES ON \(schemaPattern: database).* TO \(name)"] }
         return [
             "GRANT CREATE TEMPORARY TABLES ON `mysql`.* TO \(name)", "GRANT SELECT, EXECUTE ON `sys`.* TO \(name)",
             "GRANT ALL PRIVILEGES ON `%`.* TO \(name)",

@@ -49,7 +49,7 @@ extension Log {
 extension SQLSession {
     /// Runs replicated statements under the agent's account, which `read_only` does not stop. At a fenced Galera site,
     /// they would be orphans.
-    package func runUnlessReadOnly(_ statements: [String]) throws(SQLError) {
+    package func runUnlessReadOnly(_ statements: [SQL]) throws(SQLError) {
         for statement in statements {
             guard try query("SELECT \(Self.isReadOnly)").scalar == "0" else {
                 throw SQLError(kind: .client, message: "the database is read-only")
@@ -60,7 +60,7 @@ extension SQLSession {
 
     /// Runs a statement, and returns false instead of throwing if it fails with `errno`.
     @discardableResult
-    package func attempt(_ statement: String, tolerating errno: UInt32) throws(SQLError) -> Bool {
+    package func attempt(_ statement: SQL, tolerating errno: UInt32) throws(SQLError) -> Bool {
         do throws(SQLError) { try query(statement) } catch {
             guard error.errno == errno else { throw error }
             return false

@@ -1,3 +1,4 @@
+import ClusterCore
 import MariaDBClient
 
 /// Controls MariaDB's event scheduler. Scheduled events run on the primary only.
@@ -11,19 +12,18 @@ package enum EventSchedulerControl {
 
     /// Enables the events that `isWanted` selects by `schema.name` and status. Returns a message for each failure.
     package static func enableEvents(
-        _ session: SQLSession, where isWanted: (String, String) -> Bool
+        _ session: SQLSession, where isWanted: (ExactText, String) -> Bool
     ) throws(SQLError) -> [String] {
         let events = try session.query("SELECT db, name, definer, status FROM mysql.event").rows
         var failures: [String] = []
         for event in events {
             guard let schema = event[0], let name = event[1], let definer = event[2], let status = event[3],
-                let at = definer.lastIndex(of: "@"), isWanted("\(schema).\(name)", status)
+                let (user, host) = definer.cut(atLast: "@"), isWanted("\(schema).\(name)", status)
             else { continue }
             // `ALTER EVENT` makes the current user the definer, unless the statement names one.
-            let host = definer[definer.index(after: at)...]
-            let account = SQLSession.quoted(definer[..<at]) + "@" + SQLSession.quoted(host)
+            let account: SQL = "\(identifier: user)@\(identifier: host)"
             do throws(SQLError) {
-                let event = SQLSession.quoted(schema) + "." + SQLSession.quoted(name)
+                let event = TableName(schema: schema, name: name).quoted
                 try session.query("ALTER DEFINER = \(account) EVENT \(event) ENABLE")
             } catch {
                 failures.append(

@@ -109,7 +109,7 @@ struct LiveTableChecksums {
     /// The first table whose rows differ on the restored server.
     func difference(_ restored: SQLSession) throws(SQLError) -> String? {
         // The checksums need the same session settings as the live snapshot had.
-        try restored.query("SET SESSION time_zone = '+00:00', sql_mode = ''")
+        try restored.query("SET SESSION time_zone = '+00:00', sql_mode = 0")
         let found = try Self.sums(of: tables, restored)
         return zip(tables, zip(sums, found)).first { $0.1.0 != $0.1.1 }?.0.description
     }

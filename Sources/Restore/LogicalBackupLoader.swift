@@ -34,7 +34,7 @@ struct LogicalBackupLoader {
         try DurableFile.makeDirectory(paths.temporary)
         try DataDirectoryInstaller(directory: paths.copy, options: options).run()
         try DurableFile.write(options.render(), to: paths.optionFile)
-        try DurableFile.write(account.statements.map { $0 + ";\n" }.joined(), to: paths.initFile)
+        try DurableFile.write(account.statements.script, to: paths.initFile)
 
         // The server is killed with this thread, so that an interrupted command leaves none running.
         let guardian = [try MariaDBExecutable.require("setpriv"), "--pdeathsig", "KILL"]

@@ -1,4 +1,5 @@
 import APIModel
+import ClusterCore
 import DataTransfer
 import Foundation
 import Jobs
@@ -99,7 +100,9 @@ package final class DataVerificationRunner {
 
     /// Records that something was not compared, and why.
     package func skip(_ text: String) {
-        if !status.skipped.contains(text), status.skipped.count < Self.listedMax { status.skipped.append(text) }
+        if !status.skipped.map(\.exact).contains(text.exact), status.skipped.count < Self.listedMax {
+            status.skipped.append(text)
+        }
     }
 
     package func record(_ definitions: [DataVerificationStatus.SchemaDifference]) {
@@ -120,7 +123,9 @@ package final class DataVerificationRunner {
             keys += try await comparison.locateDifferences(in: range, limit: Self.keysMax - keys.count)
         }
         if keys.isEmpty, mayVanish { return }
-        if let index = status.differences.firstIndex(where: { $0.node == id && $0.table == table.description }) {
+        if let index = status.differences.firstIndex(where: {
+            $0.node == id && $0.table.exact == table.description.exact
+        }) {
             keys = status.differences.remove(at: index).keys + keys
         }
         guard status.differences.count < Self.listedMax else { return skip("more tables differ than are listed") }
@@ -128,7 +133,8 @@ package final class DataVerificationRunner {
     }
 
     package func recordRepair(of table: String, at id: String) {
-        guard let index = status.differences.firstIndex(where: { $0.node == id && $0.table == table }) else { return }
+        guard let index = status.differences.firstIndex(where: { $0.node == id && $0.table.exact == table.exact })
+        else { return }
         let difference = status.differences.remove(at: index)
         status.repaired = Array(((status.repaired ?? []) + [difference]).prefix(Self.listedMax))
     }
@@ -147,7 +153,7 @@ package final class DataVerificationRunner {
     }
 
     /// The error for a requested table that cannot be compared.
-    package static func noTable(_ name: String, reason: String? = nil) -> AgentError {
+    package nonisolated static func noTable(_ name: String, reason: String? = nil) -> AgentError {
         AgentError(reason ?? "there is no table \(name); write SCHEMA.TABLE")
     }
 }
@@ -156,13 +162,14 @@ package final class DataVerificationRunner {
 /// member's applier.
 package struct TablesWithSchemaDrift {
     /// The differing objects, named as in ``SchemaAndGrantDefinitions``.
-    package var names: Set<String>
+    package var names: Set<ExactText>
     /// False if the list of differences was truncated, so that no table is known to be safe.
     package var isExhaustive = true
 
-    package init(names: Set<String> = []) { self.names = names }
+    package init(names: Set<ExactText> = []) { self.names = names }
 
     package func allows(_ table: String, in schema: String) -> Bool {
-        isExhaustive && !names.contains("table \(schema).\(table)") && !names.contains("database \(schema)")
+        let object: String = SchemaAndGrantDefinitions.object(of: "table \(schema).\(table)")
+        return isExhaustive && !names.contains(object.exact) && !names.contains("database \(schema)")
     }
 }

@@ -1,3 +1,4 @@
+import ClusterCore
 import DataTransfer
 import MariaDBClient
 
@@ -6,25 +7,25 @@ import MariaDBClient
 ///
 /// `GRANT` and `REVOKE` cannot do this: revoking a privilege that the leader lacks fails there, and is not logged.
 package struct MySQLSchemaTable: Sendable {
-    let name: String
+    let name: SQL
     /// An SQL expression for the object that a row belongs to, named as in ``SchemaAndGrantDefinitions``.
-    let owner: String
-    let key: [String]
-    let others: [String]
+    let owner: SQL
+    let key: [SQL]
+    let others: [SQL]
     /// The values that followers insert instead of the leader's, by column.
-    var replacements: [String: String] = [:]
+    var replacements: [SQL: SQL] = [:]
 
-    static let accountOwner = "IF(Host = '', CONCAT('role ', User), CONCAT('account ', User, '@', Host))"
-    static let serverOwner = "CONCAT('server ', Server_name)"
-    static let routineOwner = "CONCAT(LOWER(type), ' ', db, '.', name)"
-    static let eventOwner = "CONCAT('event ', db, '.', name)"
+    static let accountOwner: SQL = "IF(Host = '', CONCAT('role ', User), CONCAT('account ', User, '@', Host))"
+    static let serverOwner: SQL = "CONCAT('server ', Server_name)"
+    static let routineOwner: SQL = "CONCAT(LOWER(type), ' ', db, '.', name)"
+    static let eventOwner: SQL = "CONCAT('event ', db, '.', name)"
 
     /// The system tables, with the columns that all supported releases have. Newer columns are left unchanged.
     private static let all: [MySQLSchemaTable] = [
         MySQLSchemaTable(name: "global_priv", owner: accountOwner, key: ["Host", "User"], others: ["Priv"]),
         MySQLSchemaTable(
             name: "db", owner: accountOwner, key: ["Host", "Db", "User"],
-            others: SchemaDefinitionQueries.databaseRights.map { "\($0.key)_priv" }),
+            others: SchemaDefinitionQueries.databaseRights.map { "\(word: $0.key)_priv" }),
         MySQLSchemaTable(
             name: "tables_priv", owner: accountOwner, key: ["Host", "Db", "User", "Table_name"],
             others: ["Grantor", "Timestamp", "Table_priv", "Column_priv"]),
@@ -59,7 +60,7 @@ package struct MySQLSchemaTable: Sendable {
     ]
 
     static func tables(of object: String) -> [MySQLSchemaTable] {
-        let kind = object.prefix { $0 != " " }
+        let kind = object.cut(at: " ")?.before
         return all.filter { table in
             switch kind {
             case "account", "role": table.owner == accountOwner
@@ -73,7 +74,7 @@ package struct MySQLSchemaTable: Sendable {
 
     /// The checksums of the grant tables, as a cheap test for changed accounts, roles and privileges.
     package static func accountChecksums(_ session: SQLSession) throws(SQLError) -> [[String?]] {
-        let names = all.filter { $0.owner == accountOwner || $0.owner == serverOwner }.map { "mysql.\($0.name)" }
+        let names: [SQL] = all.filter { $0.owner == accountOwner || $0.owner == serverOwner }.map { "mysql.\($0.name)" }
         return try session.query("CHECKSUM TABLE \(names.joined(separator: ", "))").rows
     }
 
@@ -82,7 +83,9 @@ package struct MySQLSchemaTable: Sendable {
     package static func holds(_ object: String) -> Bool { !tables(of: object).isEmpty }
 
     /// The session settings that ``log(_:_:)`` requires.
-    package static let initStatements = ["SET SESSION binlog_format = STATEMENT, sql_mode = '', time_zone = '+00:00'"]
+    package static let initStatements: [SQL] = [
+        "SET SESSION binlog_format = STATEMENT, sql_mode = 0, time_zone = '+00:00'"
+    ]
 
     /// Writes the leader's rows of these objects to the binlog again.
     package static func log(_ objects: some Sequence<String>, _ session: SQLSession) throws(SQLError) {
@@ -98,31 +101,32 @@ package struct MySQLSchemaTable: Sendable {
         try session.between("LOCK TABLES mysql.\(name) WRITE", and: "UNLOCK TABLES") { () throws(SQLError) in
             let rows = try session.execute(select, [.string(object)]).rows
             try session.query(deletion(of: object, except: rows.compactMap { $0[0] }))
-            if !rows.isEmpty { try session.query(insertion(rows.compactMap { $0[1] })) }
+            if !rows.isEmpty { try session.query(insertion(rows.compactMap { $0[1].map(SQL.init(unchecked:)) })) }
         }
     }
 
-    private var rowKey: String { "CONCAT_WS(',', \(key.map { "HEX(\($0))" }.joined(separator: ", ")))" }
+    private var rowKey: SQL { "CONCAT_WS(',', \(key.map { "HEX(\($0))" }.joined(separator: ", ")))" }
 
     /// A query for each row's key, and for its values as SQL literals.
-    var select: String {
-        let values = (key + others).map { column in
-            replacements[column].map { "\"\($0)\"" } ?? "COALESCE(CONCAT('X''', HEX(CONCAT(\(column))), ''''), 'NULL')"
+    var select: SQL {
+        let values: [SQL] = (key + others).map { column in
+            replacements[column].map { SQL(value: $0.text) }
+                ?? "COALESCE(CONCAT('X''', HEX(CONCAT(\(column))), ''''), 'NULL')"
         }
-        let row = "CONCAT_WS(', ', \(values.joined(separator: ", ")))"
+        let row: SQL = "CONCAT_WS(', ', \(values.joined(separator: ", ")))"
         return "SELECT \(rowKey), \(row) FROM mysql.\(name) WHERE \(owner) = ?"
     }
 
     /// A DELETE for the rows that the leader lacks. It cannot use an index, so the leader logs it although it matches
     /// nothing there.
-    func deletion(of object: String, except keys: [String]) -> String {
-        let list = keys.map { "'\($0)'" }.joined(separator: ", ")
-        return "DELETE FROM mysql.\(name) WHERE \(owner) = \(TableNameRange.literal(object))"
-            + (keys.isEmpty ? "" : " AND \(rowKey) NOT IN (\(list))")
+    func deletion(of object: String, except keys: [String]) -> SQL {
+        let deletion: SQL = "DELETE FROM mysql.\(name) WHERE \(owner) = \(value: object)"
+        let list: SQL = keys.map(SQL.init(value:)).joined(separator: ", ")
+        return keys.isEmpty ? deletion : "\(deletion) AND \(rowKey) NOT IN (\(list))"
     }
 
-    func insertion(_ rows: [String]) -> String {
-        let updates = others.filter { replacements[$0] == nil }.map { "\($0) = VALUES(\($0))" }
+    func insertion(_ rows: [SQL]) -> SQL {
+        let updates: [SQL] = others.filter { replacements[$0] == nil }.map { "\($0) = VALUES(\($0))" }
         return """
             INSERT INTO mysql.\(name) (\((key + others).joined(separator: ", "))) VALUES \
             \(rows.map { "(\($0))" }.joined(separator: ", ")) ON DUPLICATE KEY UPDATE \(updates.joined(separator: ", "))

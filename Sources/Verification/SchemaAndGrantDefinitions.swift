@@ -1,4 +1,5 @@
 import APIModel
+import ClusterCore
 import DataTransfer
 import MariaDBClient
 
@@ -7,13 +8,13 @@ import MariaDBClient
 /// Two servers are equal when they have the same texts. A colon separates an object from one of its parts: `account
 /// app@%: rights on shop.*` is a part of `account app@%`.
 package struct SchemaAndGrantDefinitions: Sendable, Equatable {
-    var texts: [String: String]
+    var texts: [ExactText: String]
 
-    package init(_ texts: [String: String] = [:]) { self.texts = texts }
+    package init(_ texts: [ExactText: String] = [:]) { self.texts = texts }
 
     /// A definition that differs between the leader and another member.
     package struct Difference: Sendable, Hashable {
-        package var name: String
+        @ExactText package var name: String
         /// The leader's text; nil if it lacks the definition.
         package var leader: String?
         package var member: String?
@@ -32,20 +33,28 @@ package struct SchemaAndGrantDefinitions: Sendable, Equatable {
     package func differences(at member: SchemaAndGrantDefinitions) -> [Difference] {
         let all = Set(texts.keys).union(member.texts.keys).compactMap { name -> Difference? in
             let (mine, theirs) = (texts[name], member.texts[name])
-            return mine == theirs ? nil : Difference(name: name, leader: mine, member: theirs)
+            return mine?.exact == theirs?.exact ? nil : Difference(name: name.description, leader: mine, member: theirs)
         }
-        let missing = Set(all.filter { $0.leader == nil || $0.member == nil }.map(\.name))
+        let missing = Set(all.filter { $0.leader == nil || $0.member == nil }.map(\.name.exact))
         return all.filter { one in
-            if missing.contains("database \(one.schema)") { return false }
+            if one.schemas.contains(where: { missing.contains("database \($0)") }) { return false }
             // A view is also listed as a table with columns. Report it only once, as a view.
-            let view = one.object.hasPrefix("table ") ? "view " + one.object.dropFirst(6) : ""
+            let view: ExactText = one.object.after(prefix: "table ").map { "view \($0)" } ?? ""
             if texts[view] != nil || member.texts[view] != nil { return false }
-            return one.name == one.object || !missing.contains(one.object)
-        }.sorted { $0.name < $1.name }
+            return one.name == one.object || !missing.contains(one.object.exact)
+        }.sorted { $0.name.exact < $1.name.exact }
     }
 
+    /// How the names of parts begin, for each kind of object that has parts. An object's own name may contain a colon.
+    private static let parts: [String: [String]] = [
+        "table": ["column ", "key ", "foreign key on ", "check ", "partition ", "sequence"],
+        "account": accountParts, "role": accountParts,
+    ]
+    private static let accountParts: [String] = ["authentication", "default role", "rights on ", "role ", "proxy for "]
+
     package static func object(of name: String) -> String {
-        name.firstRange(of: ": ").map { String(name[..<$0.lowerBound]) } ?? name
+        let beginnings: [String] = parts[name.cut(at: " ")?.before ?? ""] ?? []
+        return beginnings.reduce(name) { $0.cut(at: ": " + $1)?.before ?? $0 }
     }
 
     /// Reads the definitions of these scopes. This is no snapshot: concurrent DDL may or may not be seen.
@@ -64,30 +73,31 @@ package struct SchemaAndGrantDefinitions: Sendable, Equatable {
     /// Parses the definitions that ``SchemaChecksumScope/list(_:run:)`` returns.
     package init(_ checks: some Sequence<ChecksumResult>) {
         self.init()
-        for check in checks.sorted(by: { $0.item < $1.item }) {
-            let parts = check.item.split(separator: "\n", maxSplits: 1, omittingEmptySubsequences: false)
-            guard parts.count > 1 else { continue }
+        for check in checks.sorted(by: { $0.item.exact < $1.item.exact }) {
+            guard let (listed, text) = check.item.cut(at: "\n") else { continue }
+            // The list has NUL, which no name can contain, for each line break in a name.
+            let name: String = listed.fields(separatedBy: "\0").joined(separator: "\n")
             // A long definition is truncated, so append the checksum, which covers all of it.
             let isCut = check.item.unicodeScalars.count >= SchemaChecksumScope.itemMax
-            add(String(parts[0]), isCut ? "\(parts[1])… (\(check.checksum))" : String(parts[1]))
+            add(name, isCut ? "\(text)… (\(check.checksum))" : text)
         }
     }
 
     private mutating func add(_ name: String, _ text: String) {
-        texts[name] = texts[name].map { "\($0); \(text)" } ?? text
+        texts[name.exact] = texts[name.exact].map { "\($0); \(text)" } ?? text
     }
 }
 
 extension SchemaAndGrantDefinitions.Difference {
-    /// The object's schema, such as `shop` for `table shop.orders`; empty if it has none.
-    package var schema: Substring {
+    /// The schemas that the object may be in, such as `shop` for `table shop.orders`. Only dots in names yield several.
+    package var schemas: [ExactText] {
         let kinds = ["table ", "view ", "trigger ", "event ", "procedure ", "function ", "package body ", "package "]
-        guard let kind = kinds.first(where: name.hasPrefix) else { return "" }
-        return name.dropFirst(kind.count).prefix { $0 != "." }
+        guard let qualified = kinds.compactMap(object.after(prefix:)).first else { return [] }
+        return TableName.candidates(for: qualified).map(\.schema.exact)
     }
 
     /// Whether the text holds part of a password hash. It is never shown, because it would allow offline guessing.
-    var isSecret: Bool { name.hasSuffix(": authentication") || name.hasPrefix("server ") }
+    var isSecret: Bool { name.hasSuffix(": authentication") || name.after(prefix: "server ") != nil }
 
     private static let shownMax = 200
 

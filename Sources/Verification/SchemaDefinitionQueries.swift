@@ -1,4 +1,5 @@
 import DataTransfer
+import MariaDBClient
 
 /// The SQL that reads the name and text of each definition in a ``SchemaChecksumScope``.
 ///
@@ -6,7 +7,7 @@ import DataTransfer
 /// counters. MariaDB 10.11 and 11.8 return the same texts.
 enum SchemaDefinitionQueries {
     /// One SELECT: the expressions for a definition's name and text, and the FROM clause.
-    typealias Select = (name: String, text: String, source: String)
+    typealias Select = (name: SQL, text: SQL, source: SQL)
 
     // MARK: Accounts
 
@@ -31,18 +32,19 @@ enum SchemaDefinitionQueries {
 
     static func accounts(except users: [String]) -> [Select] {
         let owner = MySQLSchemaTable.accountOwner
-        let names = users.map(TableNameRange.literal)
-        let condition = names.isEmpty ? "TRUE" : "User NOT IN (\(names.joined(separator: ", ")))"
-        func part(_ name: String, _ text: String, _ table: String, _ more: String = "TRUE") -> Select {
-            let source = "mysql.\(table) WHERE \(condition) AND \(more)"
-            return (name.isEmpty ? owner : "CONCAT(\(owner), ': ', \(name))", text, source)
+        let names = users.map(SQL.init(value:))
+        let condition: SQL = names.isEmpty ? "TRUE" : "User NOT IN (\(names.joined(separator: ", ")))"
+        func part(_ name: SQL, _ text: SQL, _ table: SQL, _ more: SQL = "TRUE") -> Select {
+            let source: SQL = "mysql.\(table) WHERE \(condition) AND \(more)"
+            return (name.text.isEmpty ? owner : "CONCAT(\(owner), ': ', \(name))", text, source)
         }
-        let global = globalRights.map { "'\($0)'" }.joined(separator: ", ")
-        let database = databaseRights.map { "IF(\($0.key)_priv = 'Y', '\($0.value)', NULL)" }.joined(separator: ", ")
-        let others = [
+        let global: SQL = globalRights.map { "\(value: $0)" }.joined(separator: ", ")
+        let database: SQL = databaseRights.map { "IF(\(word: $0.key)_priv = 'Y', \(value: $0.value), NULL)" }.joined(
+            separator: ", ")
+        let others: SQL = [
             "access", "version_id", "plugin", "authentication_string", "auth_or", "password_last_changed",
             "default_role", "is_role",
-        ].map { "'$.\($0)'" }.joined(separator: ", ")
+        ].map { SQL(value: "$.\($0)") }.joined(separator: ", ")
         return [
             part("", "JSON_COMPACT(JSON_REMOVE(Priv, \(others)))", "global_priv"),
             part(
@@ -76,7 +78,7 @@ enum SchemaDefinitionQueries {
 
     // MARK: Stored programs and databases
 
-    private static let charsets = "character_set_client, collation_connection, db_collation"
+    private static let charsets: SQL = "character_set_client, collation_connection, db_collation"
 
     static let routines: [Select] = [
         (
@@ -114,7 +116,7 @@ enum SchemaDefinitionQueries {
 
     static func sequence(_ name: TableNameRange.Name) -> Select {
         (
-            TableNameRange.literal("table \(name.description): sequence"),
+            SQL(literal: "table \(name.description): sequence"),
             """
             CONCAT_WS(' ', 'START', start_value, 'INCREMENT', increment, 'MINVALUE', minimum_value, \
             'MAXVALUE', maximum_value, 'CACHE', cache_size, IF(cycle_option, 'CYCLE', NULL))
@@ -123,8 +125,8 @@ enum SchemaDefinitionQueries {
     }
 
     static func tables(_ range: TableNameRange) -> [Select] {
-        let name = "'table ', TABLE_SCHEMA, '.', TABLE_NAME"
-        func source(_ table: String) -> String { "information_schema.\(table) WHERE \(range.condition())" }
+        let name: SQL = "'table ', TABLE_SCHEMA, '.', TABLE_NAME"
+        func source(_ table: SQL) -> SQL { "information_schema.\(table) WHERE \(range.condition())" }
         return [
             (
                 "CONCAT(\(name))",
@@ -176,7 +178,7 @@ enum SchemaDefinitionQueries {
                 """
                 CONCAT_WS(' ', PARTITION_ORDINAL_POSITION, PARTITION_METHOD, PARTITION_EXPRESSION, \
                 PARTITION_DESCRIPTION, SUBPARTITION_METHOD, SUBPARTITION_EXPRESSION, PARTITION_COMMENT)
-                """, source("PARTITIONS") + " AND PARTITION_NAME IS NOT NULL"
+                """, "\(source("PARTITIONS")) AND PARTITION_NAME IS NOT NULL"
             ),
             (
                 "CONCAT('view ', TABLE_SCHEMA, '.', TABLE_NAME)",
@@ -228,45 +230,46 @@ extension SchemaChecksumScope {
     /// The length of the `item` column in the checksum table.
     static let itemMax = 255
     static let buckets = 256
-    private static let checksum = "CRC32(CONCAT_WS('\\n', name, text))"
+    private static let checksum: SQL = "CRC32(CONCAT_WS('\\n', name, text))"
 
     /// A statement that stores one checksum over all definitions of the scope.
-    package func checksum(run: String, item: String) -> String {
+    package func checksum(run: String, item: String) -> SQL {
         """
-        INSERT INTO \(TableChecksumQueries.results) SELECT '\(run)', '\(item)', COUNT(*), \
+        INSERT INTO \(TableChecksumQueries.results) SELECT \(value: run), \(value: item), COUNT(*), \
         COALESCE(BIT_XOR(\(Self.checksum)), 0) FROM (\(facts)) AS facts
         """
     }
 
     /// A statement that hashes the definitions into buckets by name, and stores one checksum per bucket.
-    package func checksums(run: String) -> String { stored(bucketChecksums, run: run) }
+    package func checksums(run: String) -> SQL { stored(bucketChecksums, run: run) }
 
     /// A statement that stores the definitions in these buckets, each truncated to ``itemMax`` characters.
-    package func list(_ buckets: [Int], run: String) -> String { stored(list(buckets), run: run) }
+    package func list(_ buckets: [Int], run: String) -> SQL { stored(list(buckets), run: run) }
 
-    private func stored(_ query: String, run: String) -> String {
-        "INSERT INTO \(TableChecksumQueries.results) SELECT '\(run)', \(query.dropFirst("SELECT ".count))"
+    private func stored(_ query: SQL, run: String) -> SQL {
+        "INSERT INTO \(TableChecksumQueries.results) SELECT \(value: run), sums.* FROM (\(query)) AS sums"
     }
 
     /// A query for the count and checksum of the definitions in each hash bucket.
-    package var bucketChecksums: String {
+    package var bucketChecksums: SQL {
         """
-        SELECT CRC32(name) % \(Self.buckets) AS bucket, COUNT(*), BIT_XOR(\(Self.checksum)) \
+        SELECT CRC32(name) % \(Self.buckets) AS bucket, COUNT(*) AS found, BIT_XOR(\(Self.checksum)) AS crc \
         FROM (\(facts)) AS facts GROUP BY bucket
         """
     }
 
     /// A query for the definitions in these hash buckets.
-    package func list(_ buckets: [Int]) -> String {
+    package func list(_ buckets: [Int]) -> SQL {
         """
-        SELECT LEFT(CONVERT(CONCAT(name, '\\n', COALESCE(text, '')) USING utf8mb4), \(Self.itemMax)) COLLATE utf8mb4_bin AS fact, \
-        COUNT(*), BIT_XOR(\(Self.checksum)) FROM (\(facts)) AS facts \
-        WHERE CRC32(name) % \(Self.buckets) IN (\(buckets.map(String.init).joined(separator: ", "))) GROUP BY fact
+        SELECT LEFT(CONVERT(CONCAT(REPLACE(name, '\\n', '\\0'), '\\n', COALESCE(text, '')) USING utf8mb4), \
+        \(Self.itemMax)) COLLATE utf8mb4_bin AS fact, \
+        COUNT(*) AS found, BIT_XOR(\(Self.checksum)) AS crc FROM (\(facts)) AS facts \
+        WHERE CRC32(name) % \(Self.buckets) IN (\(buckets.map { "\($0)" }.joined(separator: ", "))) GROUP BY fact
         """
     }
 
     /// A query for the name and text of each definition in the scope.
-    var facts: String {
+    var facts: SQL {
         let parts =
             switch self {
             case .accounts(let users): SchemaDefinitionQueries.accounts(except: users)

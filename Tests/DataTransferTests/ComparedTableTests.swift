@@ -1,3 +1,5 @@
+import ClusterCore
+import MariaDBClient
 import Testing
 
 @testable import DataTransfer
@@ -8,22 +10,22 @@ import Testing
         key: [.init(name: "x", isBinary: false), .init(name: "y", isBinary: true)])
 
     @Test func rangesAreWrittenSoThatTheIndexServes() {
-        let text = table.checksum(of: .init(after: ["'1'", "0x02"], through: ["'3'", "0x04"]), run: "r", item: "0")
+        let text = table.checksum(of: .init(after: ["'1'", "0x02"], through: ["'3'", "0x04"]), run: "r", item: "0").text
         #expect(text.contains("`shop`.`a``b` FORCE INDEX (PRIMARY)"))
         #expect(text.contains("`x` >= '1' AND (`x` > '1' OR (`x` = '1' AND (`y` > 0x02)))"))
         #expect(text.contains("`x` <= '3' AND (`x` < '3' OR (`x` = '3' AND (`y` <= 0x04)))"))
-        #expect(table.checksum(of: .init(), run: "r", item: "0").hasSuffix("WHERE TRUE"))
-        #expect(table.boundary(of: .init(), rows: 10).hasSuffix("ORDER BY `x`, `y` LIMIT 9, 1"))
+        #expect(table.checksum(of: .init(), run: "r", item: "0").text.hasSuffix("WHERE TRUE"))
+        #expect(table.boundary(of: .init(), rows: 10).text.hasSuffix("ORDER BY `x`, `y` LIMIT 9, 1"))
     }
 
     /// They must mean the same rows as the statements that store their results.
     @Test func snapshotsAreReadByTheSameRanges() {
         let range = TableChecksumQueries.Range(after: ["'1'", "0x02"], through: nil)
-        let stored = table.checksum(of: range, run: "r", item: "0")
-        let read = table.sum(of: range)
+        let stored = table.checksum(of: range, run: "r", item: "0").text
+        let read = table.sum(of: range).text
         #expect(read.hasPrefix("SELECT '', COUNT(*)"))
         #expect(stored.split(separator: "COUNT(*)").last == read.split(separator: "COUNT(*)").last)
-        #expect(table.sums(of: range, rowsMax: 7).hasSuffix("ORDER BY `x`, `y` LIMIT 7"))
+        #expect(table.sums(of: range, rowsMax: 7).text.hasSuffix("ORDER BY `x`, `y` LIMIT 7"))
     }
 
     @Test func rowsThatDifferAreNamed() {

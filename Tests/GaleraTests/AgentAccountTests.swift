@@ -84,11 +84,11 @@ private struct AccountTestNode {
     func prepare(hosts: [String] = [], features: [BridgeFeature] = []) throws {
         let before: Set<String?> = try grants()
         let changes: [NodeChange] = try plan(hosts: hosts, features: features)
-        let undo: [String] = changes.reversed().flatMap(\.undo)
+        let undo: [String] = changes.reversed().flatMap(\.undo).map(\.text)
         #expect(!undo.isEmpty && !undo.joined().contains("secret"))
-        for statement in changes.flatMap(\.statements) + undo + undo { try run(statement) }
+        for statement in changes.flatMap(\.statements).map(\.text) + undo + undo { try run(statement) }
         #expect(try grants() == before)
-        for statement in changes.flatMap(\.statements) { try run(statement) }
+        for statement in changes.flatMap(\.statements).map(\.text) { try run(statement) }
         #expect(try plan(hosts: hosts, features: features).isEmpty)
     }
 

@@ -1,4 +1,5 @@
 import ClusterCore
+import MariaDBClient
 import Testing
 
 @testable import Galera
@@ -43,7 +44,7 @@ import Testing
         let nodes = [1, 2].map { node($0, Self.defaults, position: "1-5-9,101001-5-9") }
         let plan = PreparationPlan(nodes, .init(number: 1))
         #expect(
-            plan.changes(on: nodes[0]).flatMap(\.statements)
+            plan.changes(on: nodes[0]).flatMap(\.statements).map(\.text)
                 == ["wsrep_gtid_domain_id = 101", "wsrep_gtid_mode = ON", "gtid_domain_id = 101002"].map {
                     "SET GLOBAL " + $0
                 })

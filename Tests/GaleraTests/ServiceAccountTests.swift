@@ -1,3 +1,4 @@
+import ClusterCore
 import LabSupport
 import MariaDBClient
 import Platform

@@ -1,5 +1,6 @@
 import APIModel
 import ClusterCore
+import MariaDBClient
 import Platform
 import Testing
 

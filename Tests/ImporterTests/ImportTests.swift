@@ -20,7 +20,7 @@ import Testing
         /*M!100001 SET @@session.gtid_seq_no=4*//*!*/;
         # at 407
         #261217 21:08:17 server id 1  end_log_pos 963 CRC32 0xac42cc26 \tQuery\tthread_id=5\texec_time=0
-        use `a``b`/*!*/;
+        use `a``b/*!*/;\nDO 1`/*!*/;
         SET TIMESTAMP=1797541697/*!*/;
         /*!\\C utf8mb3 *//*!*/;
         create table t(id int) -- GTID 9-9-9
@@ -32,8 +32,9 @@ import Testing
         /*!*/;
         # at 812
         #261217 21:08:21 server id 1  end_log_pos 1258 CRC32 0x581273fd \tAnnotate_rows:
-        #Q> insert into t values(1)
-        #261217 21:08:21 server id 1  end_log_pos 1304 CRC32 0x02b7fca7 \tTable_map: `a``b`.`t` mapped to number 18
+        #Q> insert into t values('/*!*/;
+        #Q> server id \tGTID 9-9-9 ')
+        #261217 21:08:21 server id 1  end_log_pos 1304 CRC32 0x02b7fca7 \tTable_map: `a``b/*!*/;\nDO 1`.`t` mapped to number 18
         #261217 21:08:21 server id 1  end_log_pos 1350 CRC32 0x2ec611f2 \tWrite_rows: table id 18 flags: STMT_END_F
 
         BINLOG '
@@ -49,10 +50,11 @@ import Testing
     private static let steps: [BinlogTextParser.Step] = [
         .setting(Array("BINLOG '\nQU8kaw8BAAAA/AAAAAABAAAA\n'".utf8)),
         .begin(GTID(domain: 0, server: 1, sequence: 4), isDefinition: true),
-        .use(database: "a`b", statement: Array("use `a``b`".utf8)), .setting(Array("SET TIMESTAMP=1797541697".utf8)),
+        .use(database: "a`b/*!*/;\nDO 1", statement: Array("use `a``b/*!*/;\nDO 1`".utf8)),
+        .setting(Array("SET TIMESTAMP=1797541697".utf8)),
         .statement(Array("create table t(id int) -- GTID 9-9-9".utf8)), .end,
         .begin(GTID(domain: 0, server: 1, sequence: 5), isDefinition: false),
-        .rows(Array("BINLOG '\nRU8kaxMBAAAALgAAABgFAAAAABIAAAA\n'".utf8), databases: ["a`b"]), .end,
+        .rows(Array("BINLOG '\nRU8kaxMBAAAALgAAABgFAAAAABIAAAA\n'".utf8), databases: ["a`b/*!*/;\nDO 1"]), .end,
     ]
 
     /// However the bytes arrive.
@@ -220,6 +222,14 @@ import Testing
     ])
     func grantsChangeNoPasswords(grant: String, expected: String) {
         #expect(SchemaObjectReader.withoutPassword(grant) == expected)
+    }
+
+    @Test func schemasAreComparedAsAtTheSource() {
+        let statement: [UInt8] = Array("DROP TABLE Shop.t".utf8)
+        #expect(ImportDatabaseFilter(databases: ["shop"]).classify(statement, in: "") == .skip)
+        #expect(ImportDatabaseFilter(databases: ["shop"], lowercasesNames: true).classify(statement, in: "") == .run)
+        #expect(!ImportDatabaseFilter(databases: ["\u{E9}"]).includes("e\u{301}"))
+        #expect(ImportDatabaseFilter(databases: nil).includes("SYS"))
     }
 
     @Test func tablesAreSharedOutBySize() {

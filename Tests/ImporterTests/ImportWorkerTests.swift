@@ -1,4 +1,5 @@
 import APIModel
+import ClusterCore
 import Foundation
 import LabSupport
 import MariaDBClient

@@ -21,12 +21,6 @@ import Testing
         }
     }
 
-    @Test("A backtick in a name is doubled, even before a combining mark")
-    func quoting() {
-        #expect(SQLSession.quoted("a`b") == "`a``b`")
-        #expect(SQLSession.quoted("a`\u{301}b") == "`a``\u{301}b`")
-    }
-
     @Test("Bound values keep their types")
     func types() async throws {
         try await withSession(SharedServer.schema("client_types")) { session throws(SQLError) in
@@ -155,15 +149,6 @@ import Testing
             #expect(try session.query("CALL p()").columns == ["a"])
             #expect(try session.execute("CALL p()", []).rows == [["1"]])
             #expect(try session.query("SELECT 3").scalar == "3")
-        }
-    }
-
-    @Test("Escaped text survives between quotes")
-    func escaping() async throws {
-        try await withSession(SharedServer.schema("client_escape")) { session throws(SQLError) in
-            for text in ["", "'", "\\", "a'b\"c\\d\u{0}\n\r\u{1A}😀", "'; DROP TABLE t; --"] {
-                #expect(try session.query("SELECT '\(try session.escape(text))'").scalar == text)
-            }
         }
     }
 

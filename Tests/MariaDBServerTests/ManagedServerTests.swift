@@ -1,6 +1,7 @@
 import ClusterCore
 import Foundation
 import Logging
+import MariaDBClient
 import NIOPosix
 import Probes
 import Reconciler
@@ -127,7 +128,7 @@ import Testing
         options.extra = extra
         let lines = options.render().components(separatedBy: "\n")
         #expect(MariaDBOptionFileBuilder.value(of: "binlog_expire_logs_seconds", in: lines) == "0")
-        #expect(options.binlogExpiry == "SET GLOBAL " + expected)
+        #expect(options.binlogExpiry.text == "SET GLOBAL " + expected)
     }
 
     @Test func whatAnInterruptedCopyHasLeftMakesRoomForTheNext() throws {

@@ -1,4 +1,5 @@
 import ClusterCore
+import MariaDBClient
 import MariaDBWire
 import NIOCore
 import Statements
@@ -325,7 +326,7 @@ private let lost = BackendCloseReason.lost("the server closed the connection")
         #expect(try session.run("CALL p()") == .leader)
         session.machine.servers.leaderEpoch = nil
         #expect(session.settle(session.machine.serversChanged(offersReplica: false)) == .wait)
-        #expect(session.steps.last == UntrackedSessionState.temporaryTablesQuery)
+        #expect(session.steps.last == UntrackedSessionState.temporaryTablesQuery.text)
         #expect(session.machine.lost(.leader, lost) == .wait)
     }
 

@@ -1,9 +1,10 @@
+import ClusterCore
 import Testing
 
 @testable import Replication
 
 @Suite("Events follow the primary site") struct SiteEventSchedulerStateTests {
-    private func node(_ statuses: [String: String], runs: Bool = true) -> SiteEventSchedulerState.Node {
+    private func node(_ statuses: [ExactText: String], runs: Bool = true) -> SiteEventSchedulerState.Node {
         SiteEventSchedulerState.Node(runs: runs, statuses: statuses)
     }
 

@@ -72,7 +72,7 @@ public final class FailoverProbe: @unchecked Sendable {
     /// - Returns: how many acknowledged writes are missing on the node, and how many refused ones are there.
     public func check(_ node: LabNode) throws -> (lost: Int, phantom: Int) {
         var present: Set<UInt64> = []
-        try node.administrator().stream("SELECT id FROM \(LabNode.schema).probes") { row in
+        try node.administrator().stream("SELECT id FROM \(identifier: LabNode.schema).probes") { row in
             if let text = row[0], let id = UInt64(text) { present.insert(id) }
         }
         return lock.withLock { (acknowledged.subtracting(present).count, failed.intersection(present).count) }

@@ -210,7 +210,7 @@ public final class LabCluster: @unchecked Sendable {
             let sums = try checksums(node, schema: schema)
             let differences = try Set(sums.keys).union(expected.keys).filter { sums[$0] != expected[$0] }.sorted().map {
                 guard sums[$0] != nil, expected[$0] != nil else { return "only one of them has the table \($0)" }
-                return try differingRows(of: "`\(schema)`.\(SQLSession.quoted($0))", node, first)
+                return try differingRows(of: "`\(schema)`.\(SQL(identifier: $0))", node, first)
             }
             guard differences.isEmpty else {
                 throw LabError("\(node.id) differs from \(first.id): \(differences.joined(separator: "; "))")
@@ -237,7 +237,7 @@ public final class LabCluster: @unchecked Sendable {
         ).rows.compactMap { $0[0] }
         var sums: [String: String] = [:]
         for table in tables {
-            let name = "`\(schema)`.\(SQLSession.quoted(table))"
+            let name = "`\(schema)`.\(SQL(identifier: table))"
             sums[table] = try session.query("CHECKSUM TABLE \(name)").rows.first?[1] ?? "none"
         }
         return sums

@@ -239,7 +239,7 @@ public final class Workload: @unchecked Sendable {
     private static func writes(in session: SQLSession) throws -> Set<UInt64> {
         var present: Set<UInt64> = []
         for table in ["appends", "transfers"] {
-            try session.stream("SELECT id FROM \(LabNode.schema).\(table)") { row in
+            try session.stream("SELECT id FROM \(identifier: LabNode.schema).\(identifier: table)") { row in
                 if let text = row[0], let id = UInt64(text) { present.insert(id) }
             }
         }

@@ -1,3 +1,5 @@
+import ClusterCore
+import MariaDBClient
 import Testing
 
 @testable import DataTransfer
@@ -47,9 +49,10 @@ import Testing
 
     @Test func ofAMissingObjectThePartsAreNotListed() {
         #expect(
-            texts { member in member.texts = member.texts.filter { !$0.key.hasPrefix("account new@%") } } == [
-                "account new@% is missing at db-2"
-            ])
+            texts { member in member.texts = member.texts.filter { !$0.key.description.hasPrefix("account new@%") } }
+                == [
+                    "account new@% is missing at db-2"
+                ])
         let found = texts { member in
             member.texts["database crm"] = "utf8mb4_general_ci"
             member.texts["table crm.a"] = "BASE TABLE InnoDB"
@@ -77,14 +80,14 @@ import Testing
     }
 
     @Test func rangesCoverAllTablesOnce() {
-        let names = ["a.1", "a.2", "a.3", "b.1", "b.2"].compactMap { TableNameRange.Name($0) }
+        let names = ["a.1", "a.2", "a.3", "b.1", "b.2"].compactMap { TableName($0) }.map { TableNameRange.Name($0) }
         let parts = TableNameRange.parts(of: names, size: 2)
         #expect(parts.map(\.after) == [nil, names[1], names[3]] && parts.map(\.through) == [names[1], names[3], nil])
         #expect(TableNameRange.parts(of: [], size: 2) == [TableNameRange()])
         #expect(TableNameRange.parts(of: Array(names[..<2]), size: 2) == [TableNameRange()])
-        #expect(parts[1].condition().contains("TABLE_SCHEMA = 'b' AND TABLE_NAME <= '1'"))
+        #expect(parts[1].condition().text.contains("TABLE_SCHEMA = 'b' AND TABLE_NAME <= '1'"))
         #expect(
-            TableNameRange(only: TableNameRange.Name("it's.a.b")).condition()
+            TableNameRange(only: TableNameRange.Name(TableName(schema: "it's", name: "a.b"))).condition()
                 == "TABLE_SCHEMA = 'it''s' AND TABLE_NAME = 'a.b'"
         )
     }
@@ -93,16 +96,18 @@ import Testing
         let table = try #require(MySQLSchemaTable.tables(of: "account o'b@%").first { $0.name == "roles_mapping" })
         let owner = MySQLSchemaTable.accountOwner
         // With an index that finds nothing, the server would log nothing.
-        #expect(table.deletion(of: "account o'b@%", except: []).hasSuffix("WHERE \(owner) = 'account o''b@%'"))
+        #expect(table.deletion(of: "account o'b@%", except: []).text.hasSuffix("WHERE \(owner) = 'account o''b@%'"))
         #expect(
-            table.deletion(of: "role r1", except: ["25,61,72"]).hasSuffix(
+            table.deletion(of: "role r1", except: ["25,61,72"]).text.hasSuffix(
                 "AND CONCAT_WS(',', HEX(Host), HEX(User), HEX(Role)) NOT IN ('25,61,72')"))
         #expect(
-            table.insertion(["X'25', X'61', X'72', X'59'"]).hasSuffix(
+            table.insertion(["X'25', X'61', X'72', X'59'"]).text.hasSuffix(
                 "VALUES (X'25', X'61', X'72', X'59') ON DUPLICATE KEY UPDATE Admin_option = VALUES(Admin_option)"))
         // An event that runs at the leader does not at followers.
         let event = try #require(MySQLSchemaTable.tables(of: "event shop.e").first)
-        #expect(event.select.contains("'SLAVESIDE_DISABLED'") && !event.insertion([""]).contains("status = VALUES"))
+        #expect(
+            event.select.text.contains("'SLAVESIDE_DISABLED'")
+                && !event.insertion([""]).text.contains("status = VALUES"))
         #expect(!MySQLSchemaTable.holds("table shop.t") && MySQLSchemaTable.holds("package body shop.p"))
     }
 }

@@ -1,3 +1,5 @@
+import ClusterCore
+
 /// A JSON syntax error, or an exceeded parser limit.
 struct JSONError: Error, Sendable, Hashable, CustomStringConvertible {
     /// The byte offset of the error in the JSON text.
@@ -73,13 +75,13 @@ struct JSONParser {
 
     private mutating func object() throws(JSONError) -> JSONValue {
         var members: [JSONObjectField] = []
-        var names: Set<String> = []
+        var names: Set<ExactText> = []
         if take("}") { return .object([]) }
         repeat {
             skipWhitespace()
             guard next == UInt8(ascii: "\"") else { throw error("a member's name is expected") }
             let name = try string()
-            guard names.insert(name).inserted else { throw error("the name \"\(name)\" appears twice") }
+            guard names.insert(name.exact).inserted else { throw error("the name \"\(name)\" appears twice") }
             guard take(":") else { throw error("':' is expected") }
             members.append(JSONObjectField(name: name, value: try value()))
         } while take(",")

@@ -129,7 +129,8 @@ struct APIQueryExecutor: Sendable {
             do throws(SQLError) {
                 var writer = self
                 defer { self = writer }
-                let hasRows = try session.rows(run.request.statement.sql, run.request.parameters) { columns in
+                let hasRows = try session.rows(SQL(unchecked: run.request.statement.sql), run.request.parameters) {
+                    columns in
                     writer.run.format.begin(columns, gtid: gtid, &writer.bytes)
                 } row: { row throws(SQLError) in
                     if let most = writer.run.request.rowsMax, writer.rows >= most {
@@ -169,17 +170,18 @@ struct APIQueryExecutor: Sendable {
             do throws(SQLError) {
                 // Set the limits first: the pooled session still has the previous query's.
                 let left = max(0.001, run.deadline.timeIntervalSinceNow)
-                let most = run.request.rowsMax.map { String($0 + 1) } ?? "DEFAULT"
+                let most: SQL = run.request.rowsMax.map { "\($0 + 1)" } ?? "DEFAULT"
                 try session.query(
-                    "SET SESSION max_statement_time = \(left), sql_select_limit = \(most)" + run.start.settings)
+                    "SET SESSION max_statement_time = \(left), sql_select_limit = \(most)\(run.start.settings)")
                 if let schema = run.request.schema?.quoted
-                    ?? session.configuration.database.map({ SQLSession.quoted($0) })
+                    ?? session.configuration.database.map({ SQL(identifier: $0) })
                 {
                     try session.query("USE \(schema)")
                 }
                 if let position = run.start.replicaPosition {
                     let seconds = Double(run.causalTimeout / .milliseconds(1)) / 1_000
-                    guard try session.query("SELECT MASTER_GTID_WAIT('\(position)', \(seconds))").scalar == "0" else {
+                    guard try session.query("SELECT MASTER_GTID_WAIT(\(value: position), \(seconds))").scalar == "0"
+                    else {
                         return nil
                     }
                 }

@@ -1,4 +1,5 @@
 import ClusterCore
+import MariaDBClient
 
 /// How a query makes sure that its snapshot has the writes that it must see.
 struct APIQueryStart: Sendable {
@@ -17,7 +18,7 @@ struct APIQueryStart: Sendable {
     }
 
     /// Assignments to append to the query's SET SESSION.
-    var settings: String { galera == nil ? "" : ", wsrep_sync_wait = \(syncsWithGalera ? "1" : "DEFAULT")" }
+    var settings: SQL { galera == nil ? "" : ", wsrep_sync_wait = \(syncsWithGalera ? "1" : "DEFAULT")" }
 
     /// The position that the query reports.
     func position(binlog: GTIDPosition?, replicated: GTIDPosition?) -> GTIDPosition {

@@ -1,3 +1,4 @@
+import ClusterCore
 import Foundation
 import Hummingbird
 import MariaDBClient
@@ -49,10 +50,10 @@ struct JSONRequestFields {
         }
         if columns.isEmpty, !mayBeEmpty { throw .badRequest("The field '\(name)' must name at least one column.") }
         var values: [ColumnValuePair] = []
-        var seen: Set<String> = []
+        var seen: Set<ExactText> = []
         for member in columns {
             let column = try SQLIdentifier(member.name, field: name)
-            guard seen.insert(column.name.lowercased()).inserted else {
+            guard seen.insert(column.name.lowercased().exact).inserted else {
                 throw .badRequest("The field '\(name)' names the column '\(column.name)' twice.")
             }
             let value = try SQLValue(member.value, field: "\(name).\(column.name)")
@@ -209,7 +210,7 @@ extension SQLValue {
 struct SQLIdentifier: Sendable, Hashable {
     static let charactersMax = 64
 
-    let name: String
+    @ExactText private(set) var name: String
 
     /// - Parameter field: The request field that holds the name, for error messages.
     init(_ name: some StringProtocol, field: String) throws(HTTPProblem) {
@@ -228,8 +229,7 @@ struct SQLIdentifier: Sendable, Hashable {
         self.name = String(name)
     }
 
-    /// The name in backticks. Validation rejects backticks; doubling them is a second line of defence.
-    var quoted: String { "`\(name.replacing("`", with: "``"))`" }
+    var quoted: SQL { SQL(identifier: name) }
 
     /// MariaDB's identifiers are limited to Unicode's Basic Multilingual Plane.
     private static func isAllowed(_ scalar: Unicode.Scalar) -> Bool {
@@ -246,7 +246,7 @@ struct QualifiedTable: Sendable, Hashable {
     let table: SQLIdentifier
 
     init(_ text: String, field: String = "table") throws(HTTPProblem) {
-        let parts = text.split(separator: ".", omittingEmptySubsequences: false)
+        let parts = text.fields(separatedBy: ".")
         guard parts.count <= 2, let name = parts.last else {
             throw .badRequest("\(field): '\(text)' is neither a table nor database.table")
         }
@@ -254,5 +254,5 @@ struct QualifiedTable: Sendable, Hashable {
         table = try SQLIdentifier(name, field: field)
     }
 
-    var quoted: String { schema.map { "\($0.quoted).\(table.quoted)" } ?? table.quoted }
+    var quoted: SQL { schema.map { "\($0.quoted).\(table.quoted)" } ?? table.quoted }
 }

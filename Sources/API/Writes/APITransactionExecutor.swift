@@ -75,7 +75,9 @@ struct APITransactionExecutor: Sendable {
     private func run(
         _ step: PlannedStatement, _ dialect: SQLDialect, _ session: SQLSession
     ) throws(HTTPProblem) -> APITransactionStepResult {
-        if step.isClientSQL, !dialect.isEmpty, let reason = DMLStatement.refusal(step.statement.sql, dialect: dialect) {
+        if step.isClientSQL, !dialect.isEmpty,
+            let reason = DMLStatement.refusal(step.statement.sql.text, dialect: dialect)
+        {
             throw .badRequest("Under the server's sql_mode: \(reason)")
         }
         let answer: SQLResult

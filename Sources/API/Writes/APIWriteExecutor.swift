@@ -219,7 +219,8 @@ extension APIWriteExecutor {
                     step = APITransactionExecutor.PlannedStatement(statement: ParameterizedStatement(delete))
                 case .statement(let statement):
                     step = APITransactionExecutor.PlannedStatement(
-                        statement: ParameterizedStatement(sql: statement.sql, parameters: statement.parameters),
+                        statement: ParameterizedStatement(
+                            sql: SQL(unchecked: statement.sql), parameters: statement.parameters),
                         isClientSQL: true
                     )
                 }

@@ -1,3 +1,4 @@
+import ClusterCore
 import Cryptography
 import Foundation
 import HTTPTypes
@@ -42,16 +43,14 @@ extension HTTPField.Name {
 /// The replicated table of idempotency keys. A key is inserted in the same transaction as its write, so exactly the
 /// nodes that have the write have the key.
 public enum IdempotencyStore {
-    static let table = "`wolfscale`.`idempotency`"
+    static let table: SQL = "`wolfscale`.`idempotency`"
 
     /// The statements that create the table and grant `account` access. The leader runs them once, as administrator.
     /// - Throws: If `account` is not of the form `user@host`.
-    public static func creation(account: String) throws(SQLError) -> [String] {
-        guard let at = account.lastIndex(of: "@") else {
+    public static func creation(account: String) throws(SQLError) -> [SQL] {
+        guard let (user, host) = account.cut(atLast: "@") else {
             throw SQLError(kind: .client, message: "'\(account)' is not of the form user@host")
         }
-        let user = try quoted(account[..<at])
-        let host = try quoted(account[account.index(after: at)...])
         return [
             "CREATE DATABASE IF NOT EXISTS `wolfscale`",
             """
@@ -59,16 +58,8 @@ public enum IdempotencyStore {
             fingerprint BINARY(32) NOT NULL, answer MEDIUMTEXT CHARACTER SET utf8mb4, \
             created_at TIMESTAMP(3) NOT NULL DEFAULT CURRENT_TIMESTAMP(3), KEY (created_at)) ENGINE=InnoDB
             """,
-            "GRANT SELECT, INSERT, UPDATE, DELETE ON \(table) TO \(user)@\(host)",
+            "GRANT SELECT, INSERT, UPDATE, DELETE ON \(table) TO \(literal: user)@\(literal: host)",
         ]
-    }
-
-    /// Quotes a string literal so that it means the same in every SQL mode.
-    private static func quoted(_ text: some StringProtocol) throws(SQLError) -> String {
-        guard !text.contains("\\") else {
-            throw SQLError(kind: .client, message: "an account with a backslash in its name can't use idempotency keys")
-        }
-        return "'" + text.split(separator: "'", omittingEmptySubsequences: false).joined(separator: "''") + "'"
     }
 
     struct StoredResponse: Sendable {

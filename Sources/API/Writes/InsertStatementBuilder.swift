@@ -1,3 +1,4 @@
+import ClusterCore
 import MariaDBClient
 import Synchronization
 
@@ -25,7 +26,7 @@ struct InsertStatementBuilder: Sendable {
         var insert = insert
         var id: PrimaryKeyValue?
         if let key = table.key {
-            let position = insert.values.firstIndex { $0.column.name.lowercased() == key.lowercased() }
+            let position = insert.values.firstIndex { $0.column.name.lowercased().exact == key.lowercased().exact }
             let given = position.map { insert.values[$0].value } ?? .null
             if given != .null {
                 id = PrimaryKeyValue(given)

@@ -3,20 +3,20 @@ import Statements
 
 /// SQL with a `?` for each value. Values never become part of the text.
 struct ParameterizedStatement: Sendable, Hashable {
-    var sql: String
+    var sql: SQL
     var parameters: [SQLValue]
 }
 
 extension ParameterizedStatement {
     init(_ insert: APIWriteRequest.Insert) {
         let columns = insert.values.map(\.column.quoted).joined(separator: ", ")
-        let marks = Array(repeating: "?", count: insert.values.count).joined(separator: ", ")
+        let marks: SQL = Array(repeating: "?", count: insert.values.count).joined(separator: ", ")
         sql = "INSERT INTO \(insert.table.quoted) (\(columns)) VALUES (\(marks))"
         parameters = insert.values.map(\.value)
     }
 
     init(_ update: APIWriteRequest.Update) {
-        let set = update.set.map { "\($0.column.quoted) = ?" }.joined(separator: ", ")
+        let set: SQL = update.set.map { "\($0.column.quoted) = ?" }.joined(separator: ", ")
         sql = "UPDATE \(update.table.quoted) SET \(set) WHERE \(ParameterizedStatement.condition(update.whereKey))"
         parameters = update.set.map(\.value) + ParameterizedStatement.bound(update.whereKey)
     }
@@ -27,7 +27,7 @@ extension ParameterizedStatement {
     }
 
     /// - Precondition: `key` is not empty. Otherwise the statement would affect every row.
-    private static func condition(_ key: [ColumnValuePair]) -> String {
+    private static func condition(_ key: [ColumnValuePair]) -> SQL {
         precondition(!key.isEmpty, "a where_key without columns")
         return key.map { $0.value == .null ? "\($0.column.quoted) IS NULL" : "\($0.column.quoted) = ?" }
             .joined(separator: " AND ")
@@ -112,7 +112,7 @@ struct DDLStatement: Sendable, Hashable {
     static let verbs: Set<String> = ["CREATE", "ALTER", "DROP", "RENAME", "TRUNCATE"]
 
     /// The statement's text, without a trailing semicolon.
-    let sql: String
+    let sql: SQL
 
     /// Checks the leading keyword, and that nothing follows a semicolon. The server rejects multiple statements anyway;
     /// this check gives a clearer error.
@@ -151,6 +151,6 @@ struct DDLStatement: Sendable, Hashable {
                 throw .badRequest("The field 'ddl' takes one statement; something follows the first semicolon.")
             }
         }
-        sql = String(decoding: bytes[..<end], as: UTF8.self)
+        sql = SQL(unchecked: String(decoding: bytes[..<end], as: UTF8.self))
     }
 }

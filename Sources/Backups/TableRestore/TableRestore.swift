@@ -64,19 +64,21 @@ package final class TableRestore: Sendable {
 
     private func requireFree(_ table: TableName, _ session: SQLSession) throws {
         let unfinished = TableRestoreRequest.unfinishedName(of: table)
-        let found = try session.execute(
-            "SELECT TABLE_NAME FROM information_schema.TABLES WHERE TABLE_SCHEMA = ? AND TABLE_NAME IN (?, ?)",
-            [.string(table.schema), .string(table.name), .string(unfinished.name)]
-        ).rows.compactMap { $0[0] }
-        if found.contains(table.name) {
+        if try Self.exists(table, session) {
             throw DataTransferError(
                 "the table \(table) exists, and nothing is overwritten. Add --as with a new name, as --as \(table)_old")
         }
-        if !found.isEmpty {
+        if try Self.exists(unfinished, session) {
             throw DataTransferError(
                 "\(unfinished) is there: another restore is filling it, or was killed. In the second case, run: DROP TABLE \(unfinished.quoted)"
             )
         }
+    }
+
+    /// With `=`, the server looks the name up as it does in statements. With `IN`, it would ignore case and accents.
+    private static func exists(_ table: TableName, _ session: SQLSession) throws(SQLError) -> Bool {
+        let query: SQL = "SELECT ENGINE FROM information_schema.TABLES WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ?"
+        return try !session.execute(query, [.string(table.schema), .string(table.name)]).rows.isEmpty
     }
 
     private func requireEmptySchema(_ schema: String, _ session: SQLSession) throws {
@@ -88,7 +90,7 @@ package final class TableRestore: Sendable {
     }
 
     private static func isEmpty(_ schema: String, _ session: SQLSession) throws(SQLError) -> Bool {
-        let query = "SELECT COUNT(*) FROM information_schema.TABLES WHERE TABLE_SCHEMA = ?"
+        let query: SQL = "SELECT COUNT(*) FROM information_schema.TABLES WHERE TABLE_SCHEMA = ?"
         return try session.execute(query, [.string(schema)]).scalar == "0"
     }
 
@@ -145,7 +147,7 @@ package final class TableRestore: Sendable {
     private func createSchemas(
         _ items: [TableCatalogEntry], _ backup: TableRestoreDDLBuilder, _ session: SQLSession
     ) throws(SQLError) {
-        for schema in Set(items.map(\.schema)).sorted() {
+        for schema in Set(items.map(\.schema.exact)).sorted().map(\.description) {
             let new = request.newSchema ?? schema
             let known = try session.execute(
                 "SELECT 1 FROM information_schema.SCHEMATA WHERE SCHEMA_NAME = ?", [.string(new)])
@@ -157,7 +159,7 @@ package final class TableRestore: Sendable {
     private func create(_ what: CreatedObject, by statement: String, _ session: SQLSession) throws(SQLError) {
         // The object is recorded first, because a signal may arrive before the server's response.
         created.withLock { $0.append(what) }
-        do throws(SQLError) { try session.query(statement) } catch {
+        do throws(SQLError) { try session.query(SQL(unchecked: statement)) } catch {
             // If the server refused the statement, an object of that name is not ours to drop.
             if error.kind == .server { created.withLock { $0.removeAll { $0 == what } } }
             throw error
@@ -181,7 +183,7 @@ package final class TableRestore: Sendable {
         var (sent, written): (UInt64, UInt64) = (0, 0)
         var reportedAt = ContinuousClock.now
         var tables: [TableResult] = []
-        var renames: [String] = []
+        var renames: [SQL] = []
         for item in items {
             let new = request.newName(of: item.tableName)
             let unfinished = TableRestoreRequest.unfinishedName(of: new)
@@ -201,7 +203,7 @@ package final class TableRestore: Sendable {
             renames.append("\(unfinished.quoted) TO \(new.quoted)")
         }
         // One statement renames all tables atomically.
-        try session.query("RENAME TABLE " + renames.joined(separator: ", "))
+        try session.query("RENAME TABLE \(renames.joined(separator: ", "))")
         return tables
     }
 
@@ -231,7 +233,7 @@ package final class TableRestore: Sendable {
         case .sequence(let name): try session.query("DROP SEQUENCE IF EXISTS \(name.quoted)")
         case .schema(let name):
             // Somebody else may have created tables in the new schema meanwhile.
-            if try isEmpty(name, session) { try session.query("DROP DATABASE IF EXISTS \(SQLSession.quoted(name))") }
+            if try isEmpty(name, session) { try session.query("DROP DATABASE IF EXISTS \(identifier: name)") }
         }
     }
 }

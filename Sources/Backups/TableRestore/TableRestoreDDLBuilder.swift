@@ -19,13 +19,10 @@ struct TableRestoreDDLBuilder {
             }
             return items
         case .tables(let names):
-            let ignoresCase = try session.query("SELECT @@lower_case_table_names").scalar != "0"
             return try names.map { name in
                 let there = try TableCatalogEntry.all(in: name.schema, session)
-                let item = there.first { item in
-                    item.tableName == name || ignoresCase && item.name.lowercased() == name.name.lowercased()
-                }
-                guard let item else {
+                let stored: ExactText = try session.storedName(name.name).exact
+                guard let item = there.first(where: { $0.name.exact == stored }) else {
                     let others = there.prefix(20).map(\.name).joined(separator: ", ")
                     throw DataTransferError(
                         "there was no table \(name) at that moment"
@@ -44,8 +41,8 @@ struct TableRestoreDDLBuilder {
     // MARK: DDL statements
 
     func definition(ofSchema schema: String, as name: String) throws(SQLError) -> String {
-        let shown = try session.query("SHOW CREATE DATABASE \(SQLSession.quoted(schema))").rows.first ?? []
-        return Self.renamed((shown.count > 1 ? shown[1] : nil) ?? "", "DATABASE", schema, SQLSession.quoted(name))
+        let shown = try session.query("SHOW CREATE DATABASE \(identifier: schema)").rows.first ?? []
+        return Self.renamed((shown.count > 1 ? shown[1] : nil) ?? "", "DATABASE", schema, SQL(identifier: name))
     }
 
     func definition(of item: TableCatalogEntry, as name: TableName) throws(SQLError) -> String {
@@ -58,24 +55,24 @@ struct TableRestoreDDLBuilder {
             }
         }
         let kind = item.isSequence ? "SEQUENCE" : "TABLE"
-        try session.query("USE \(SQLSession.quoted(source.schema))")
+        try session.query("USE \(identifier: source.schema)")
         let statement = try ShowCreateTableReader.read(source.quoted, isSequence: item.isSequence, session)
         let text = Self.renamed(statement, kind, source.name, name.quoted)
         // Column defaults name sequences with their schema, and the sequences are restored into the new one.
         guard case .schema = request.selection else { return text }
-        return text.replacing(
-            "nextval(\(SQLSession.quoted(item.schema)).", with: "nextval(\(SQLSession.quoted(name.schema)).")
+        return text.fields(separatedBy: "nextval(\(SQL(identifier: item.schema)).")
+            .joined(separator: "nextval(\(SQL(identifier: name.schema)).")
     }
 
-    private static func renamed(_ statement: String, _ kind: String, _ old: String, _ new: String) -> String {
-        let head = "CREATE \(kind) \(SQLSession.quoted(old))"
-        return statement.hasPrefix(head) ? "CREATE \(kind) \(new)" + statement.dropFirst(head.count) : statement
+    private static func renamed(_ statement: String, _ kind: String, _ old: String, _ new: SQL) -> String {
+        statement.after(prefix: "CREATE \(kind) \(SQL(identifier: old))").map { "CREATE \(kind) \(new)" + $0 }
+            ?? statement
     }
 
     /// Creates an empty table of the same structure. `CREATE TABLE … LIKE` omits the foreign keys.
     private func withoutForeignKeys(_ table: TableName) throws(SQLError) -> TableName {
         let copy = TableName(schema: Self.scratch, name: table.name)
-        try session.query("CREATE DATABASE IF NOT EXISTS \(Self.scratch)")
+        try session.query("CREATE DATABASE IF NOT EXISTS \(identifier: Self.scratch)")
         try session.query("CREATE OR REPLACE TABLE \(copy.quoted) LIKE \(table.quoted)")
         return copy
     }
@@ -87,11 +84,12 @@ struct TableRestoreDDLBuilder {
             WHERE CONSTRAINT_SCHEMA = ? AND TABLE_NAME = ? AND UNIQUE_CONSTRAINT_SCHEMA <> CONSTRAINT_SCHEMA
             """, [.string(table.schema), .string(table.name)]
         ).rows.compactMap { $0[0] }
-        for key in keys { try session.query("ALTER TABLE \(table.quoted) DROP FOREIGN KEY \(SQLSession.quoted(key))") }
+        for key in keys { try session.query("ALTER TABLE \(table.quoted) DROP FOREIGN KEY \(identifier: key)") }
     }
 
-    func nextValue(of sequence: TableCatalogEntry) throws(SQLError) -> String {
-        try session.query("SELECT next_not_cached_value FROM \(sequence.quoted)").scalar ?? "1"
+    func nextValue(of sequence: TableCatalogEntry) throws(SQLError) -> SQL {
+        try session.query("SELECT next_not_cached_value FROM \(sequence.quoted)").scalar.flatMap(SQL.init(number:))
+            ?? "1"
     }
 
     // MARK: Triggers, views and routines
@@ -102,7 +100,7 @@ struct TableRestoreDDLBuilder {
     /// - Parameter skipped: Called with the name of each object that is left out, and the reason.
     func programs(_ skipped: @escaping (String, String) -> Void) throws(SQLError) -> [NonTableSchemaObject] {
         func reader(of schema: String) -> SchemaObjectReader {
-            SchemaObjectReader(source: session, includes: { $0 == schema }) { skipped($0, $1.message) }
+            SchemaObjectReader(source: session, includes: { $0.exact == schema.exact }) { skipped($0, $1.message) }
         }
         switch request.selection {
         case .tables(let names):
@@ -114,12 +112,12 @@ struct TableRestoreDDLBuilder {
             let programs = try reader(of: schema).programs()
             guard let new = request.newSchema else { return try programs + reader(of: schema).events() }
             var views: [NonTableSchemaObject] = []
-            for var view in programs where view.name.hasPrefix("view ") {
-                if view.statement.contains(SQLSession.quoted(schema) + ".") {
+            for var view in programs where view.name.after(prefix: "view ") != nil {
+                if view.statement.cut(at: "\(SQL(identifier: schema)).") != nil {
                     skipped(view.name, "it also names another schema, so it would read the present tables")
                     continue
                 }
-                view.settings[0] = "USE \(SQLSession.quoted(new))"
+                view.settings[0] = "USE \(identifier: new)"
                 views.append(view)
             }
             return views

@@ -33,7 +33,7 @@ package struct TableRestoreRequest: Sendable, Equatable {
                 "--as takes a new name: of a table for a single one, as shop.orders_old, and of a schema for several, as shop_old"
             )
         }
-        if let long = parts.first(where: { $0.count > Self.nameLengthMax }) {
+        if let long = parts.first(where: { $0.unicodeScalars.count > Self.nameLengthMax }) {
             throw CLIError("MariaDB takes names of at most \(Self.nameLengthMax) characters, not \(long)")
         }
     }
@@ -49,42 +49,9 @@ package struct TableRestoreRequest: Sendable, Equatable {
     /// The temporary name of a table while it is being filled.
     static func unfinishedName(of table: TableName) -> TableName {
         let ending = "_incomplete"
-        return TableName(schema: table.schema, name: table.name.prefix(nameLengthMax - ending.count) + ending)
+        return TableName(
+            schema: table.schema, name: String(table.name.unicodeScalars.prefix(nameLengthMax - ending.count)) + ending)
     }
-}
-
-/// Table names on the command line: `shop.orders`, with backquotes around a part that contains a dot.
-extension TableName: CustomStringConvertible {
-    /// - Parameter defaultSchema: The schema of an unqualified table name.
-    package init?(_ text: String, in defaultSchema: String? = nil) {
-        guard let parts = Self.parts(text) else { return nil }
-        switch parts.count {
-        case 1: if let defaultSchema { self.init(schema: defaultSchema, name: parts[0]) } else { return nil }
-        case 2: self.init(schema: parts[0], name: parts[1])
-        default: return nil
-        }
-    }
-
-    /// Splits a qualified name at its unquoted dots; nil if it is malformed.
-    static func parts(_ text: String) -> [String]? {
-        var parts = [""]
-        var isQuoted = false
-        var rest = text[...]
-        while let sign = rest.popFirst() {
-            switch sign {
-            case "`" where isQuoted && rest.first == "`":
-                rest.removeFirst()
-                parts[parts.count - 1].append(sign)
-            case "`": isQuoted.toggle()
-            case "." where !isQuoted: parts.append("")
-            default: parts[parts.count - 1].append(sign)
-            }
-        }
-        return isQuoted || parts.contains(where: \.isEmpty) ? nil : parts
-    }
-
-    package var quoted: String { SQLSession.quoted(schema) + "." + SQLSession.quoted(name) }
-    public var description: String { "\(schema).\(name)" }
 }
 
 extension BackupCapableDatabase {
@@ -108,12 +75,12 @@ extension BackupCapableDatabase {
         do throws(SQLError) {
             try await runner.run(deadline: .seconds(60)) { session throws(SQLError) in
                 try Self.dropOldAccounts(session, before: now - Self.restoreSecondsMax)
-                let name = "'\(user)'@'%'"
+                let name: SQL = "\(literal: user)@'%'"
                 // Password validation plugins refuse a hashed password in strict mode.
                 try session.query("SET @strict = @@GLOBAL.strict_password_validation")
                 try session.query("SET GLOBAL strict_password_validation = OFF")
                 let made = Result { () throws(SQLError) in
-                    try session.query("CREATE USER \(name) IDENTIFIED BY PASSWORD '\(request.passwordHash)'")
+                    try session.query("CREATE USER \(name) IDENTIFIED BY PASSWORD \(literal: request.passwordHash)")
                 }
                 try session.query("SET GLOBAL strict_password_validation = @strict")
                 _ = try made.get()
@@ -126,12 +93,12 @@ extension BackupCapableDatabase {
 
     /// Drops the accounts that killed restore commands have left behind.
     private nonisolated static func dropOldAccounts(_ session: SQLSession, before time: Int) throws(SQLError) {
-        let users = try session.query("SELECT User FROM mysql.global_priv WHERE User LIKE 'wolfscale\\_restore\\_%'")
+        let users = try session.query("SELECT User FROM mysql.global_priv WHERE INSTR(User, \(value: restoreUser)) = 1")
             .rows
         for user in users.compactMap({ $0.first ?? nil }) {
             let parts = user.dropFirst(restoreUser.count).split(separator: "_")
             guard let made = parts.first.flatMap({ Int($0) }), made < time else { continue }
-            try session.query("DROP USER IF EXISTS '\(try session.escape(user))'@'%'")
+            try session.query("DROP USER IF EXISTS \(literal: user)@'%'")
         }
     }
 }

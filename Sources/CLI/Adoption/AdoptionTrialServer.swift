@@ -73,13 +73,13 @@ struct AdoptionTrialServer {
     }
 
     private func run(
-        _ options: MariaDBOptionFileBuilder, _ arguments: [String] = [], initStatements: [String],
+        _ options: MariaDBOptionFileBuilder, _ arguments: [String] = [], initStatements: [SQL],
         login: SQLConfiguration,
         stopSignal: CInt
     ) throws -> MariaDBSettingsSnapshot {
         let paths = options.paths
         try DurableFile.write(options.render(), to: paths.optionFile)
-        try DurableFile.write(initStatements.map { $0 + ";\n" }.joined(), to: paths.initFile)
+        try DurableFile.write(initStatements.script, to: paths.initFile)
         try DurableFile.write("", to: paths.errorLog)
         try giveToOwner(paths.run, paths.errorLog)
         let server = try ChildProcess.spawn(

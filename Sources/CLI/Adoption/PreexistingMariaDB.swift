@@ -155,15 +155,17 @@ struct PreexistingMariaDB {
 
     /// The accounts whose logins depend on the server's OS user, or do not pass through the proxy.
     func loginChanges() throws -> [String] {
-        func uses(_ plugins: String) -> String { "Priv REGEXP '\"plugin\": *\"(\(plugins))\"'" }
-        let kinds = [
+        func uses(_ plugins: SQL) -> SQL { "Priv REGEXP '\"plugin\": *\"(\(plugins))\"'" }
+        let kinds: [(condition: SQL, effect: String)] = [
             (
                 uses("pam|gssapi"),
                 "log in by PAM or GSSAPI, which works only if the agent's user gets access to their files"
             ),
             (
-                "(\(uses("pam|gssapi|unix_socket|mysql_old_password")) OR JSON_VALUE(Priv, '$.ssl_type') > 1 OR "
-                    + "Host REGEXP '^[^:]*[a-z][^:]*$' AND Host <> 'localhost') AND User NOT IN ('', 'root', 'mysql')",
+                """
+                (\(uses("pam|gssapi|unix_socket|mysql_old_password")) OR JSON_VALUE(Priv, '$.ssl_type') > 1 OR \
+                Host REGEXP '^[^:]*[a-z][^:]*$' AND Host <> 'localhost') AND User NOT IN (\(value: ""), 'root', 'mysql')
+                """,
                 "can log in to the server, but not through the proxy"
             ),
         ]

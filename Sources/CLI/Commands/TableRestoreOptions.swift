@@ -143,7 +143,7 @@ struct TemporarySQLAccount {
         do throws(SQLError) {
             let session = try SQLSession(login)
             defer { session.close() }
-            try session.query("DROP USER '\(login.user)'@'%'")
+            try session.query("DROP USER \(literal: login.user)@'%'")
         } catch {
             printError("the account \(login.user) is left behind, and is dropped by a later restore (\(error))")
         }

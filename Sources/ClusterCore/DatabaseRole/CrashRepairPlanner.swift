@@ -27,16 +27,6 @@ public enum CrashUnsafeChange: Hashable, Sendable {
     case schemaDropped(String)
 }
 
-public struct TableName: Hashable, Codable, Sendable {
-    public var schema: String
-    public var name: String
-
-    public init(schema: String, name: String) {
-        self.schema = schema
-        self.name = name
-    }
-}
-
 /// Finds the changes that a killed server lacks although their GTIDs are in its binlog, and plans their repair. (I13)
 ///
 /// The caller adds, in log order, every transaction that may not have been durable when the server was killed.
@@ -123,7 +113,7 @@ public struct CrashRepairPlanner: Sendable {
         // An unrepeatable account statement also syncs all earlier account changes, and repeating those could undo it.
         var repeatsAccounts = true
         // The loop runs backwards, so these sets hold the objects that later transactions changed.
-        var (tables, schemas, branches) = (Set<TableName>(), Set<String>(), Set<String>())
+        var (tables, schemas, branches) = (Set<TableName>(), Set<ExactText>(), Set<String>())
         var moved = Set<TableName>()
         for (gtid, change) in changes.reversed() {
             switch change {
@@ -133,10 +123,10 @@ public struct CrashRepairPlanner: Sendable {
                 if !found.completed.covers(gtid) { uncertain.append(gtid) }
             case .routine(let schema):
                 // A routine that was dropped with its schema must not reappear in a new schema of the same name.
-                if !schemas.contains(schema) { repairs.append(.apply(gtid)) }
+                if !schemas.contains(schema.exact) { repairs.append(.apply(gtid)) }
             case .tableFilled(let table):
                 // Later DDL on the table or its schema proves that the table had been created.
-                let wasThere = tables.contains(table) || schemas.contains(table.schema)
+                let wasThere = tables.contains(table) || schemas.contains(table.schema.exact)
                 if !wasThere, !found.tables.contains(table) { repairs.append(.apply(gtid)) }
                 tables.insert(table)
             case .branchPrepared(let branch):
@@ -151,15 +141,15 @@ public struct CrashRepairPlanner: Sendable {
                 guard branches.insert(branch).inserted else { continue }
                 if found.preparedBranches.contains(branch) { repairs.append(.end(branch: branch, commits: commits)) }
             case .sequenceDefined(let name):
-                if !tables.contains(name), !schemas.contains(name.schema) { repairs.append(.apply(gtid)) }
+                if !tables.contains(name), !schemas.contains(name.schema.exact) { repairs.append(.apply(gtid)) }
                 // An altered sequence continues from its previous value, so the advance before it must be repeated too.
                 moved.remove(name)
             case .sequencesMoved(let names):
-                let last = names.subtracting(moved).subtracting(tables).filter { !schemas.contains($0.schema) }
+                let last = names.subtracting(moved).subtracting(tables).filter { !schemas.contains($0.schema.exact) }
                 if !last.isEmpty { repairs.append(.moveSequences(gtid, last)) }
                 moved.formUnion(names)
             case .tablesDefined(let names): tables.formUnion(names)
-            case .schemaDropped(let schema): schemas.insert(schema)
+            case .schemaDropped(let schema): schemas.insert(schema.exact)
             }
         }
         return Plan(repairs: repairs.reversed(), uncertain: uncertain)

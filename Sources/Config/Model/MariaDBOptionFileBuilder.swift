@@ -1,6 +1,7 @@
 import Channels
 import ClusterCore
 import Foundation
+import MariaDBClient
 import Platform
 
 /// The paths of a managed server's files, all under `node.data_dir`.
@@ -137,9 +138,11 @@ package struct MariaDBOptionFileBuilder: Sendable {
 
     /// The statement that enables binlog expiry at runtime. In the option file, it would also purge at startup. After a
     /// long outage that could delete orphaned transactions before the agent has exported them.
-    package var binlogExpiry: String {
+    package var binlogExpiry: SQL {
         for name in ["binlog_expire_logs_seconds", "expire_logs_days"] {
-            if let value = value(of: name), Double(value) != nil { return "SET GLOBAL \(name) = \(value)" }
+            if let value = value(of: name), Double(value) != nil {
+                return "SET GLOBAL \(word: name) = \(setting: value)"
+            }
         }
         return "SET GLOBAL binlog_expire_logs_seconds = 86400"
     }

@@ -14,17 +14,18 @@ package struct BinlogTextParser {
         case use(database: String, statement: [UInt8])
         case statement([UInt8])
         /// A BINLOG statement that changes rows in these databases.
-        case rows([UInt8], databases: Set<String>)
+        case rows([UInt8], databases: Set<ExactText>)
         case end
         /// The source server rolled the transaction back.
         case undone
     }
 
     private static let delimiter = Array("/*!*/;\n".utf8)
+    private static let tableMapCommentBytesMax: Int = 1_024
     private var buffer: [UInt8] = []
     /// The offset of the first unparsed byte in `buffer`.
     private var start = 0
-    /// The offset up to which `buffer` has been searched for a delimiter without success.
+    /// The offset up to which `buffer` has been searched for a delimiter, or for the end of a comment, without success.
     private var searched = 0
     private var steps: [Step] = []
     private var nextStep = 0
@@ -32,7 +33,7 @@ package struct BinlogTextParser {
     private var isInGroup = false
     private var hasBegun = false
     /// The databases that the Table_map comments before the next statement name.
-    private var databases: Set<String> = []
+    private var databases: Set<ExactText> = []
 
     /// Splits the oversized BINLOG statement that is being parsed; nil outside one.
     private var rows: BinlogStatementSplitter?
@@ -59,6 +60,8 @@ package struct BinlogTextParser {
             nextStep = 0
             if isInRows {
                 guard readRows() else { return nil }
+            } else if let first = buffer[start...].first, first == UInt8(ascii: "#") || first == UInt8(ascii: "\n") {
+                guard readComment() else { return nil }
             } else if let part = nextPart() {
                 read(part)
             } else if !beginRows() {
@@ -78,7 +81,9 @@ package struct BinlogTextParser {
         while found == nil, index + delimiter.count - mark <= buffer.count {
             guard let next = buffer[index...].firstIndex(of: delimiter[mark]) else { break }
             let end = next - mark + delimiter.count
-            if end <= buffer.count, buffer[next - mark..<end].elementsEqual(delimiter) { found = next - mark }
+            if end <= buffer.count, buffer[next - mark..<end].elementsEqual(delimiter), !isInsideSchemaName(next) {
+                found = next - mark
+            }
             index = next + 1
         }
         guard let end = found else {
@@ -91,26 +96,51 @@ package struct BinlogTextParser {
         return part
     }
 
+    private func isInsideSchemaName(_ offset: Int) -> Bool {
+        buffer[start...].starts(with: "use `".utf8) && Self.hasOpenBacktick(buffer[start..<offset])
+    }
+
+    private static func hasOpenBacktick(_ text: some Collection<UInt8>) -> Bool {
+        !text.count { $0 == UInt8(ascii: "`") }.isMultiple(of: 2)
+    }
+
+    /// Consumes a comment or an empty line. Comments quote names and statements, so they may contain the delimiter.
+    ///
+    /// - Returns: Whether the comment was complete.
+    private mutating func readComment() -> Bool {
+        while let end = buffer[max(searched, start)...].firstIndex(of: UInt8(ascii: "\n")) {
+            searched = end + 1
+            if Self.endsInsideName(comment: buffer[start..<end]) { continue }
+            read(comment: String(decoding: buffer[start..<end], as: UTF8.self))
+            start = searched
+            return true
+        }
+        searched = buffer.count
+        return false
+    }
+
+    /// Whether a comment continues on the next line. `mariadb-binlog` prints the line breaks in a table's name as they
+    /// are, so the rest of the name looks like SQL.
+    package static func endsInsideName(comment: some Collection<UInt8>) -> Bool {
+        comment.count <= tableMapCommentBytesMax && comment.first == UInt8(ascii: "#")
+            && !comment.starts(with: "#Q>".utf8)
+            && comment.drop { $0 != UInt8(ascii: "\t") }.starts(with: "\tTable_map: `".utf8)
+            && hasOpenBacktick(comment)
+    }
+
     // MARK: Parsing one statement
 
     private mutating func read(_ part: [UInt8]) {
         // Only the delimiter remains of a BINLOG statement that was split.
         if part.isEmpty { return }
         defer { if rows == nil { databases = [] } }
-        var rest = part[...]
-        // Consume the comment lines that precede the statement.
-        while let first = rest.first, first == UInt8(ascii: "#") || first == UInt8(ascii: "\n") {
-            let line = rest.prefix { $0 != UInt8(ascii: "\n") }
-            read(comment: String(decoding: line, as: UTF8.self))
-            rest = rest.dropFirst(line.count + 1)
-        }
         guard hasBegun else {
             // Skip the text before the first delimiter, which holds settings for the command-line client.
             hasBegun = true
             return
         }
-        let isQuery = rest.last == UInt8(ascii: "\n")
-        let text = Array(isQuery ? rest.dropLast() : rest)
+        let isQuery = part.last == UInt8(ascii: "\n")
+        let text = isQuery ? Array(part.dropLast()) : part
         let head = String(decoding: text.prefix(60), as: UTF8.self)
         // Skip the client's character set command, and GTID settings, because this cluster assigns its own GTIDs.
         if !isQuery, head.hasPrefix("/*") { return }
@@ -124,9 +154,9 @@ package struct BinlogTextParser {
         case "COMMIT": end(.end)
         case "ROLLBACK": if isInGroup { end(.undone) }
         default:
-            if head.hasPrefix("use `"), !isQuery {
+            if text.starts(with: "use `".utf8), !isQuery {
                 let name = String(decoding: text.dropFirst(5).dropLast(), as: UTF8.self)
-                steps.append(.use(database: name.replacing("``", with: "`"), statement: text))
+                steps.append(.use(database: name.fields(separatedBy: "``").joined(separator: "`"), statement: text))
             } else if isQuery {
                 steps.append(.statement(text))
                 if !isInTransaction { end(.end) }
@@ -144,11 +174,6 @@ package struct BinlogTextParser {
     /// - Returns: Whether parsing can continue without more input.
     private mutating func beginRows() -> Bool {
         guard hasBegun, buffer.count - start > pieceBytesMax else { return false }
-        while let first = buffer[start...].first, first == UInt8(ascii: "#") || first == UInt8(ascii: "\n") {
-            guard let end = buffer[start...].firstIndex(of: UInt8(ascii: "\n")) else { return false }
-            read(comment: String(decoding: buffer[start..<end], as: UTF8.self))
-            start = end + 1
-        }
         let head = buffer[start...].prefix(40)
         guard head.starts(with: "BINLOG '".utf8) || head.starts(with: "SET @binlog_fragment_".utf8),
             let quote = head.firstIndex(of: UInt8(ascii: "'"))
@@ -188,24 +213,24 @@ package struct BinlogTextParser {
     private mutating func read(comment line: String) {
         // An event's header comment looks like `#261217 21:08:59 server id 1  end_log_pos 5120 CRC32 0xc4f4bfcf`, a
         // tab, and `GTID 0-1-35 trans`.
-        guard line.hasPrefix("#"), line.contains("server id "), let tab = line.firstIndex(of: "\t") else { return }
+        guard !line.hasPrefix("#Q>"), line.contains("server id "), let tab = line.firstIndex(of: "\t") else { return }
         let event = line[tab...].dropFirst()
         if event.hasPrefix("GTID ") {
             let words = event.split(separator: " ")
             guard words.count > 1, let gtid = GTID(words[1]) else { return }
             (isInTransaction, isInGroup) = (false, true)
             steps.append(.begin(gtid, isDefinition: words.dropFirst(2).contains("ddl")))
-        } else if event.hasPrefix("Table_map: `"), let name = Self.name(in: event.dropFirst("Table_map: `".count)) {
-            databases.insert(name)
+        } else if let text = String(event).after(prefix: "Table_map: `"), let name = Self.name(in: text) {
+            databases.insert(name.exact)
         }
     }
 
     /// Reads an identifier up to its closing backtick. Backticks within it are doubled.
-    private static func name(in text: Substring) -> String? {
+    private static func name(in text: String) -> String? {
         var name = ""
-        var rest = text
+        var rest: Substring.UnicodeScalarView = text[...].unicodeScalars
         while let end = rest.firstIndex(of: "`") {
-            name += rest[..<end]
+            name.unicodeScalars += rest[..<end]
             rest = rest[rest.index(after: end)...]
             guard rest.first == "`" else { return name }
             name += "`"

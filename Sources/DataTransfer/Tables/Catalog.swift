@@ -7,15 +7,15 @@ package enum SystemSchemasAndAccounts {
 
     /// The server lists other folders of its data directory, such as `lost+found`, with the prefix `#mysql50#`.
     package static func isDatabase(_ name: String) -> Bool {
-        databases.contains(name.lowercased()) || name.hasPrefix("#mysql50#")
+        databases.contains(name) || name.hasPrefix("#mysql50#")
     }
 
     package static func isAccount(user: String, host: String) -> Bool {
-        switch user.lowercased() {
+        switch user {
         case "root": ["localhost", "127.0.0.1", "::1"].contains(host.lowercased())
         case "mysql", "mariadb.sys": host.lowercased() == "localhost"
-        case "wolfscale_agent", "wolfscale_import", "public": true
-        default: false
+        case "wolfscale_agent", "wolfscale_import": true
+        default: user.lowercased() == "public"
         }
     }
 
@@ -31,6 +31,12 @@ extension SQLSession {
     package func applicationDatabases() throws(SQLError) -> [String] {
         try query("SELECT SCHEMA_NAME FROM information_schema.SCHEMATA ORDER BY 1").rows.compactMap { $0[0] }
             .filter { !SystemSchemasAndAccounts.isDatabase($0) }
+    }
+
+    /// The name of a schema or table as this server stores it, which depends on `lower_case_table_names`.
+    package func storedName(_ name: String) throws(SQLError) -> String {
+        let text: SQL = "CONVERT(\(value: name) USING utf8mb3) COLLATE utf8mb3_general_ci"
+        return try query("SELECT IF(@@lower_case_table_names = 1, LOWER(\(text)), NULL)").scalar ?? name
     }
 }
 
@@ -51,13 +57,13 @@ package struct TableCatalogEntry {
     package var isVersioned: Bool { type == "SYSTEM VERSIONED" }
     package var tableName: TableName { TableName(schema: schema, name: name) }
     package var description: String { "\(schema).\(name)" }
-    package var quoted: String { SQLSession.quoted(schema) + "." + SQLSession.quoted(name) }
+    package var quoted: SQL { tableName.quoted }
     /// A text that changes when the table is altered or replaced.
-    package var identity: String { "\(quoted) \(engine) \(createdAt)" }
+    package var identity: ExactText { "\(quoted) \(engine) \(createdAt)" }
 
     /// Whether the table has not been altered, renamed or replaced since it was listed.
     package func isCurrent(_ session: SQLSession) throws(SQLError) -> Bool {
-        let query = "SELECT CREATE_TIME FROM information_schema.TABLES WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ?"
+        let query: SQL = "SELECT CREATE_TIME FROM information_schema.TABLES WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ?"
         return try session.execute(query, [.string(schema), .string(name)]).scalar ?? "" == createdAt
     }
 

@@ -1,3 +1,4 @@
+import ClusterCore
 import MariaDBClient
 
 /// The rows of a server's grant tables and of `mysql.servers`.
@@ -23,12 +24,12 @@ package struct GrantTables: Codable, Equatable, Sendable {
 
     /// A role has an empty host.
     private struct Account: Hashable {
-        var user: String
-        var host: String
+        @ExactText var user: String
+        @ExactText var host: String
 
         static let everyone = Account(user: "PUBLIC", host: "")
 
-        var name: String { host.isEmpty ? "role \(user)" : "account \(user)@\(host)" }
+        var name: ExactText { host.isEmpty ? "role \(user)" : "account \(user)@\(host)" }
         var isServerOwned: Bool { SystemSchemasAndAccounts.isLocalAccount(user: user, host: host) }
     }
 
@@ -46,7 +47,7 @@ package struct GrantTables: Codable, Equatable, Sendable {
     package init(readFrom session: SQLSession, except agent: String) throws(SQLError) {
         var tables: [Table] = []
         for name in Self.names {
-            let result = try session.query("SELECT * FROM mysql.\(name)")
+            let result = try session.query("SELECT * FROM mysql.\(word: name)")
             var table = Table(name: name, columns: result.columns, rows: [])
             let rows = result.rows.filter { row in
                 guard let account = table.account(of: row) else { return true }
@@ -63,14 +64,14 @@ package struct GrantTables: Codable, Equatable, Sendable {
     }
 
     /// The accounts, roles and servers in these tables, named as in the output of `wolfscale verify`.
-    package var objects: Set<String> {
+    package var objects: Set<ExactText> {
         let servers = tables.flatMap { table in table.rows.compactMap { table.value("Server_name", of: $0) } }
         return Set(accounts.subtracting([.everyone]).map(\.name) + servers.map { "server \($0)" })
     }
 
     /// These tables without the rows of some accounts, which are named like `root@%`. The roles that those
     /// accounts administer stay, because nobody else may be able to grant them.
-    package func removing(accounts names: Set<String>) -> GrantTables {
+    package func removing(accounts names: Set<ExactText>) -> GrantTables {
         var result: GrantTables = self
         for (index, table) in tables.enumerated() {
             result.tables[index].rows.removeAll { row in
@@ -102,7 +103,7 @@ package struct GrantTables: Codable, Equatable, Sendable {
             if table.name != "servers" {
                 let stale = table.name == "global_priv" ? [Account.everyone] : Array(replaced)
                 try Self.execute(
-                    "DELETE FROM mysql.\(table.name) WHERE (User, Host) IN (", ")",
+                    "DELETE FROM mysql.\(word: table.name) WHERE (User, Host) IN (", ")",
                     rows: stale.map { [$0.user, $0.host] }, session)
             }
             // Another release may have other columns.
@@ -113,8 +114,8 @@ package struct GrantTables: Codable, Equatable, Sendable {
                     return column == "Priv" && isBefore113 ? value.map(Self.withoutNewerPrivileges) : value
                 }
             }
-            let list = columns.map { SQLSession.quoted($0) }.joined(separator: ", ")
-            try Self.execute("REPLACE INTO mysql.\(table.name) (\(list)) VALUES ", "", rows: rows, session)
+            let list = columns.map { SQL(identifier: $0) }.joined(separator: ", ")
+            try Self.execute("REPLACE INTO mysql.\(word: table.name) (\(list)) VALUES ", "", rows: rows, session)
         }
         try session.query("FLUSH LOCAL PRIVILEGES")
     }
@@ -143,18 +144,19 @@ package struct GrantTables: Codable, Equatable, Sendable {
     }
 
     private static func columns(of table: String, _ session: SQLSession) throws(SQLError) -> [String] {
-        try session.query("SELECT * FROM mysql.\(table) LIMIT 0").columns
+        try session.query("SELECT * FROM mysql.\(word: table) LIMIT 0").columns
     }
 
     /// Executes `head`, a list of rows, and `tail`, as often as the number of rows requires.
     private static func execute(
-        _ head: String, _ tail: String, rows: [[String?]], _ session: SQLSession
+        _ head: SQL, _ tail: SQL, rows: [[String?]], _ session: SQLSession
     ) throws(SQLError) {
         for start in stride(from: 0, to: rows.count, by: rowsPerStatement) {
-            let list = rows[start...].prefix(rowsPerStatement).map { row in
-                "(" + row.map { $0.map(TableNameRange.literal) ?? "NULL" }.joined(separator: ", ") + ")"
+            let list: [SQL] = rows[start...].prefix(rowsPerStatement).map { row in
+                let values: [SQL] = row.map { $0.map(SQL.init(literal:)) ?? "NULL" }
+                return "(\(values.joined(separator: ", ")))"
             }
-            try session.query(head + list.joined(separator: ", ") + tail)
+            try session.query("\(head)\(list.joined(separator: ", "))\(tail)")
         }
     }
 }

@@ -22,7 +22,8 @@ package enum MaxAllowedPacketConnector {
         defer { holder.close() }
         if try isRaised(holder) { return try SQLSession(login) }
 
-        let statement = raise(whileConnected: try holder.query("SELECT CONNECTION_ID()").scalar ?? "0")
+        let statement = raise(
+            whileConnected: try holder.query("SELECT CONNECTION_ID()").scalar.flatMap { UInt64($0) } ?? 0)
         let raiser = try SQLSession(control)
         let raising = OneShotThread<String>("packet-limit") {
             defer { raiser.close() }
@@ -45,7 +46,7 @@ package enum MaxAllowedPacketConnector {
         try session.query("SELECT @@global.max_allowed_packet >= \(packetBytesMax)").scalar == "1"
     }
 
-    private static func raise(whileConnected id: String) -> String {
+    private static func raise(whileConnected id: UInt64) -> SQL {
         """
         BEGIN NOT ATOMIC \
         DECLARE saved BIGINT UNSIGNED DEFAULT @@global.max_allowed_packet; \

@@ -8,7 +8,7 @@ package struct NonTableSchemaObject: Codable, Equatable, Sendable {
     package var name: String
     /// The statement that creates the object. The `settings` statements must run first.
     package var statement: String
-    package var settings: [String] = []
+    package var settings: [SQL] = []
     /// For an account, role or grant, the user name that it belongs to.
     package var user: String?
     /// The `character_set_client` with which the object was created.
@@ -22,7 +22,7 @@ package struct NonTableSchemaObject: Codable, Equatable, Sendable {
         var current: String
     }
 
-    package init(name: String, statement: String, settings: [String] = [], user: String? = nil) {
+    package init(name: String, statement: String, settings: [SQL] = [], user: String? = nil) {
         self.name = name
         self.statement = statement
         self.settings = settings
@@ -57,28 +57,29 @@ extension SQLSession {
     /// Stored programs record the collation of their database, and use it for their variables.
     private func create(_ item: NonTableSchemaObject) throws(SQLError) {
         guard let collation = item.databaseCollation else { return try execute(item) }
-        let alter = "ALTER DATABASE \(SQLSession.quoted(collation.schema)) COLLATE "
-        let (old, current) = (SQLSession.quoted(collation.atCreation), SQLSession.quoted(collation.current))
-        try between(alter + old, and: alter + current) { () throws(SQLError) in try execute(item) }
+        let alter: SQL = "ALTER DATABASE \(identifier: collation.schema) COLLATE"
+        try between("\(alter) \(identifier: collation.atCreation)", and: "\(alter) \(identifier: collation.current)") {
+            () throws(SQLError) in try execute(item)
+        }
     }
 
     private func execute(_ item: NonTableSchemaObject) throws(SQLError) {
         for setting in item.settings { try query(setting) }
+        var bytes: [UInt8] = Array(item.statement.utf8)
         guard let name = item.characterSet, name != "utf8mb4" else {
-            try query(item.statement)
+            try query(unchecked: bytes)
             return
         }
-        var bytes = Array(item.statement.utf8)
-        let characterSet = SQLSession.quoted(name)
+        let characterSet = SQL(identifier: name)
         if !name.hasPrefix("utf8"), name != "binary", bytes.contains(where: { $0 >= 128 }) {
-            try stream("SELECT CAST(CONVERT(_utf8mb4 X'\(bytes.hex)' USING \(characterSet)) AS BINARY)") {
+            try stream("SELECT CAST(CONVERT(\(value: item.statement) USING \(characterSet)) AS BINARY)") {
                 row in
                 if let converted = row.bytes(0) { bytes = Array(converted) }
             }
         }
-        let set = "SET SESSION character_set_client = "
-        try between(set + characterSet, and: set + "utf8mb4") { () throws(SQLError) in
-            try query(bytes: bytes)
+        let set: SQL = "SET SESSION character_set_client ="
+        try between("\(set) \(characterSet)", and: "\(set) utf8mb4") { () throws(SQLError) in
+            try query(unchecked: bytes)
         }
     }
 }
@@ -111,9 +112,8 @@ package struct SchemaObjectReader {
 
     /// - Parameter table: The table whose triggers are read; nil for all tables.
     package func triggers(of table: TableName? = nil) throws(SQLError) -> [NonTableSchemaObject] {
-        let condition = try table.map { table throws(SQLError) in
-            "WHERE EVENT_OBJECT_SCHEMA = '\(try source.escape(table.schema))' "
-                + "AND EVENT_OBJECT_TABLE = '\(try source.escape(table.name))'"
+        let condition: SQL? = table.map {
+            "WHERE EVENT_OBJECT_SCHEMA = \(value: $0.schema) AND EVENT_OBJECT_TABLE = \(value: $0.name)"
         }
         return try objects(
             """
@@ -127,25 +127,26 @@ package struct SchemaObjectReader {
     }
 
     /// - Parameter query: Returns the schema, kind and name of each object.
-    private func objects(_ query: String) throws(SQLError) -> [NonTableSchemaObject] {
+    private func objects(_ query: SQL) throws(SQLError) -> [NonTableSchemaObject] {
         var items: [NonTableSchemaObject] = []
         for row in try source.query(query).rows {
             guard let schema = row[0], let kind = row[1], let name = row[2], includes(schema) else { continue }
             let label = "\(kind.lowercased()) \(schema).\(name)"
             do throws(SQLError) {
                 // After USE, SHOW CREATE prints names in this database without the qualifier.
-                let use = "USE \(SQLSession.quoted(schema))"
+                let use: SQL = "USE \(identifier: schema)"
                 try source.query(use)
+                let keywords: SQL = kind.fields(separatedBy: " ").map(SQL.init(word:)).joined(separator: " ")
                 let shown =
-                    try source.query("SHOW CREATE \(kind) \(SQLSession.quoted(name))").dictionaries.first ?? [:]
+                    try source.query("SHOW CREATE \(keywords) \(identifier: name)").dictionaries.first ?? [:]
                 let statement = shown.first { $0.key.hasPrefix("Create ") || $0.key == "SQL Original Statement" }
                 guard let statement = statement?.value else {
                     throw SQLError(kind: .server, message: "the account may not see its definition")
                 }
-                var settings = [use, "SET SESSION sql_mode = '\(shown["sql_mode"] ?? "")'"]
-                if let zone = shown["time_zone"] { settings.append("SET SESSION time_zone = '\(zone)'") }
+                var settings: [SQL] = [use, "SET SESSION sql_mode = \(value: shown["sql_mode"] ?? "")"]
+                if let zone = shown["time_zone"] { settings.append("SET SESSION time_zone = \(value: zone)") }
                 if let collation = shown["collation_connection"] {
-                    settings.append("SET SESSION collation_connection = '\(collation)'")
+                    settings.append("SET SESSION collation_connection = \(value: collation)")
                 }
                 var item = NonTableSchemaObject(name: label, statement: statement, settings: settings)
                 item.characterSet = shown["character_set_client"]
@@ -167,7 +168,7 @@ package struct SchemaObjectReader {
     ///
     /// - Parameter inspect: Called with each account's CREATE USER statement.
     package func accounts(
-        inspect: (_ statement: String, _ name: String) throws(SQLError) -> Void = { _, _ in }
+        inspect: (_ statement: String, _ name: SQL) throws(SQLError) -> Void = { _, _ in }
     ) throws(SQLError) -> [NonTableSchemaObject] {
         // Roles come first, because accounts refer to them.
         let rows = try source.query("SELECT User, Host, is_role = 'Y' FROM mysql.user ORDER BY 3 DESC, 1, 2").rows
@@ -178,7 +179,7 @@ package struct SchemaObjectReader {
                 !SystemSchemasAndAccounts.isAccount(user: user, host: host)
             else { continue }
             let isRole = row[2] == "1"
-            let name = isRole ? SQLSession.quoted(user) : "\(SQLSession.quoted(user))@\(SQLSession.quoted(host))"
+            let name: SQL = isRole ? SQL(identifier: user) : "\(identifier: user)@\(identifier: host)"
             do throws(SQLError) {
                 if isRole {
                     accounts.append(
@@ -212,9 +213,12 @@ package struct SchemaObjectReader {
 
     /// Removes the IDENTIFIED clause from a GRANT, which would change the password of an existing account.
     static func withoutPassword(_ grant: String) -> String {
-        guard let place = grant.range(of: " IDENTIFIED ") else { return grant }
-        let rest = grant[place.upperBound...]
+        // Only the text outside of backticks can hold the clause.
+        let parts: [String] = grant.fields(separatedBy: "`")
+        guard let index = stride(from: 0, to: parts.count, by: 2).first(where: { parts[$0].contains(" IDENTIFIED ") }),
+            let (head, rest) = parts[index...].joined(separator: "`").cut(at: " IDENTIFIED ")
+        else { return grant }
         let end = [" REQUIRE ", " WITH "].compactMap { rest.range(of: $0)?.lowerBound }.min() ?? rest.endIndex
-        return String(grant[..<place.lowerBound] + rest[end...])
+        return (parts[..<index] + [head]).joined(separator: "`") + rest[end...]
     }
 }

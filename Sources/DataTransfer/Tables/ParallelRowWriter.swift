@@ -114,10 +114,12 @@ package final class BulkInsertSession: @unchecked Sendable {
     }
 
     /// The source may hold rows that were written under another `sql_mode`, or with checks disabled.
-    private static let settings = [
+    private static let settings: [SQL] = [
         "SET NAMES binary", DataCopySessionSettings.statement,
-        "SET SESSION sql_mode = 'NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES', foreign_key_checks = 0, "
-            + "check_constraint_checks = 0 /*M!101100 , system_versioning_insert_history = 1 */",
+        """
+        SET SESSION sql_mode = 'NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES', foreign_key_checks = 0, \
+        check_constraint_checks = 0 /*M!101100 , system_versioning_insert_history = 1 */
+        """,
     ]
 
     /// - Returns: the number of rows written.
@@ -165,7 +167,7 @@ package final class BulkInsertSession: @unchecked Sendable {
         let session = session.withLock { $0 }
         var attempt = 1
         while true {
-            do throws(SQLError) { return try session.query(bytes: statement).affectedRows } catch {
+            do throws(SQLError) { return try session.query(unchecked: statement).affectedRows } catch {
                 guard error.isTransactionConflict || error.errno == 1047, attempt < attemptsMax else { throw error }
                 usleep(attempt < 5 ? 10_000 : 500_000)
                 attempt += 1

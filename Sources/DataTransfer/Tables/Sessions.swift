@@ -5,7 +5,7 @@ import MariaDBClient
 package enum DataCopySessionSettings {
     /// No limits on statements or idle time, UTC, and the plain SQL dialect. (Under `EMPTY_STRING_IS_NULL`, `sql_mode = ''`
     /// is an error.)
-    package static let statement = """
+    package static let statement: SQL = """
         SET SESSION sql_mode = 0, time_zone = '+00:00', sql_quote_show_create = 1, \
         sql_select_limit = 18446744073709551615, sql_big_selects = 1, max_statement_time = 0, \
         wait_timeout = 2000000, idle_transaction_timeout = 0, idle_readonly_transaction_timeout = 0
@@ -14,7 +14,7 @@ package enum DataCopySessionSettings {
 
 extension SQLSession {
     /// Opens a session, applies `settings`, and starts a transaction with a consistent snapshot.
-    package static func snapshot(_ login: SQLConfiguration, settings: [String]) throws(SQLError) -> SQLSession {
+    package static func snapshot(_ login: SQLConfiguration, settings: [SQL]) throws(SQLError) -> SQLSession {
         var login = login
         login.initStatements += settings
         login.initStatements += [
@@ -24,7 +24,7 @@ extension SQLSession {
     }
 
     /// Runs `body` between two statements. `cleanup` also runs if `body` throws, unless the connection is lost.
-    package func between(_ setup: String, and cleanup: String, _ body: () throws(SQLError) -> Void) throws(SQLError) {
+    package func between(_ setup: SQL, and cleanup: SQL, _ body: () throws(SQLError) -> Void) throws(SQLError) {
         try query(setup)
         do throws(SQLError) { try body() } catch {
             if !isLost { try query(cleanup) }
@@ -34,7 +34,7 @@ extension SQLSession {
     }
 
     /// The rows of a query; nil if its table does not exist.
-    package func rowsIfTableExists(_ sql: String) throws(SQLError) -> [[String?]]? {
+    package func rowsIfTableExists(_ sql: SQL) throws(SQLError) -> [[String?]]? {
         do throws(SQLError) { return try query(sql).rows } catch {
             guard error.errno == 1146 else { throw error }
             return nil
@@ -87,7 +87,7 @@ package final class ConsistentReadSession: Sendable {
     }
 
     /// Runs a checksum query of ``TableChecksumQueries`` in the snapshot.
-    package func checksums(_ query: String) async throws(SQLError) -> [ChecksumResult] {
+    package func checksums(_ query: SQL) async throws(SQLError) -> [ChecksumResult] {
         try await read { session throws(SQLError) in try session.query(query).rows.map(ChecksumResult.init) }
     }
 
@@ -102,9 +102,10 @@ package final class ConsistentReadSession: Sendable {
         for row in try session.query("SHOW STATUS LIKE 'binlog_snapshot_%'").rows {
             if let name = row[0]?.lowercased() { values[name] = row[1] }
         }
-        guard let file = values["binlog_snapshot_file"], let offset = values["binlog_snapshot_position"], !file.isEmpty
+        guard let file = values["binlog_snapshot_file"],
+            let offset = values["binlog_snapshot_position"].flatMap({ UInt64($0) }), !file.isEmpty
         else { return nil }
-        let query = "SELECT BINLOG_GTID_POS('\(file)', \(offset))"
+        let query: SQL = "SELECT BINLOG_GTID_POS(\(value: file), \(offset))"
         if let text = try session.query(query).scalar { return GTIDPosition(text) }
         guard mayRaisePacketLimit else { return nil }
         var login = session.configuration

@@ -5,13 +5,12 @@ import MariaDBClient
 package enum ShowCreateTableReader {
     /// A literal in the definition of a `CHAR`, `VARCHAR`, `ENUM` or `SET` column. Names are between backquotes.
     enum Literal: Equatable {
-        case defaultValue(column: String)
+        case defaultValue(column: SQL)
         /// A member of an ENUM or SET. Assigning `number` to the column selects it.
-        case member(column: String, number: UInt64)
+        case member(column: SQL, number: UInt64)
     }
 
-    /// - Parameter table: The table's name, quoted with backticks.
-    package static func read(_ table: String, isSequence: Bool, _ session: SQLSession) throws(SQLError) -> String {
+    package static func read(_ table: SQL, isSequence: Bool, _ session: SQLSession) throws(SQLError) -> String {
         var statement: [UInt8] = []
         try session.stream("SHOW CREATE \(isSequence ? "SEQUENCE" : "TABLE") \(table)") { row in
             if row.count > 1, let bytes = row.bytes(1) { statement = Array(bytes) }
@@ -38,13 +37,13 @@ package enum ShowCreateTableReader {
                 let value = readLiteral(&rest)
                 let literal = column?.literal(after: result, before: rest)
                 if String(validating: value, as: UTF8.self) == nil {
-                    result += "X'\(value.hex)'".utf8
+                    result += SQL(bytes: value).text.utf8
                     continue
                 }
                 if value.contains(UInt8(ascii: "?")), let literal, let exact = try exactValue(literal),
                     exact.unicodeScalars.contains(where: { $0.value > 0xFFFF })
                 {
-                    result += TableNameRange.literal(exact).utf8
+                    result += SQL(literal: exact).text.utf8
                     continue
                 }
             } else if rest.removeFirst() == UInt8(ascii: "\n") {
@@ -57,7 +56,7 @@ package enum ShowCreateTableReader {
 
     /// Tracks which literal of a column definition the parser has reached.
     private struct ColumnParseState {
-        private let name: String
+        private let name: SQL
         private let isSet: Bool
         private var isInMembers: Bool
         private var members: UInt64 = 0
@@ -67,7 +66,7 @@ package enum ShowCreateTableReader {
             guard
                 let type = [" enum(", " set(", " char(", " varchar("].first(where: { definition.starts(with: $0.utf8) })
             else { return nil }
-            self.name = String(decoding: name, as: UTF8.self)
+            self.name = SQL(unchecked: String(decoding: name, as: UTF8.self))
             isSet = type == " set("
             isInMembers = isSet || type == " enum("
         }
@@ -82,19 +81,22 @@ package enum ShowCreateTableReader {
         }
     }
 
-    private static func value(of literal: Literal, in table: String, _ session: SQLSession) throws(SQLError) -> String?
-    {
+    private static func value(of literal: Literal, in table: SQL, _ session: SQLSession) throws(SQLError) -> String? {
         switch literal {
         case .defaultValue(let column):
             // The join yields a row even if the table is empty.
             return try session.query(
-                "SELECT CONVERT(DEFAULT(\(column)) USING utf8mb4) FROM (SELECT 1) one "
-                    + "LEFT JOIN (SELECT \(column) FROM \(table) LIMIT 0) nothing ON TRUE"
+                """
+                SELECT CONVERT(DEFAULT(\(column)) USING utf8mb4) FROM (SELECT 1) one \
+                LEFT JOIN (SELECT \(column) FROM \(table) LIMIT 0) nothing ON TRUE
+                """
             ).scalar
         case .member(let column, let number):
             try session.query(
-                "BEGIN NOT ATOMIC DECLARE v TYPE OF \(table).\(column) DEFAULT \(number); "
-                    + "SET @wolfscale_member = CONVERT(v USING utf8mb4); END")
+                """
+                BEGIN NOT ATOMIC DECLARE v TYPE OF \(table).\(column) DEFAULT \(number); \
+                SET @wolfscale_member = CONVERT(v USING utf8mb4); END
+                """)
             return try session.query("SELECT @wolfscale_member").scalar
         }
     }

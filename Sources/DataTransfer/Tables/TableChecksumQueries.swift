@@ -1,15 +1,18 @@
+import ClusterCore
 import MariaDBClient
 
 /// A table's columns and primary key. Builds the statements that checksum ranges of its rows.
 package struct TableChecksumQueries: Codable, Sendable, Equatable {
     struct KeyColumn: Codable, Sendable, Equatable {
-        var name: String
+        @ExactText var name: String
         /// Whether the column's values must be written as hexadecimal literals.
         var isBinary: Bool
 
-        fileprivate var quoted: String { SQLSession.quoted(name) }
+        fileprivate var quoted: SQL { SQL(identifier: name) }
         /// An SQL expression that returns the column's value as a literal.
-        fileprivate var literal: String { isBinary ? "CONCAT('0x', HEX(\(quoted)))" : "QUOTE(\(quoted))" }
+        fileprivate var literal: SQL {
+            isBinary ? "IF(LENGTH(\(quoted)) = 0, QUOTE(''), CONCAT('0x', HEX(\(quoted))))" : "QUOTE(\(quoted))"
+        }
     }
 
     /// The primary keys above `after`, up to and including `through`. Each bound is a list of SQL literals; nil means
@@ -31,22 +34,23 @@ package struct TableChecksumQueries: Codable, Sendable, Equatable {
     }
 
     /// The table that stores checksums. Each server computes its own, because the INSERT is replicated as a statement.
-    package static let results = "mysql.wolfscale_checks"
+    package static let results: SQL = "mysql.wolfscale_checks"
 
-    package var schema: String
-    package var name: String
+    @ExactText package var schema: String
+    @ExactText package var name: String
     var columns: [String]
     var key: [KeyColumn]
     /// The names of the FLOAT columns.
-    var floats: Set<String> = []
+    var floats: Set<ExactText> = []
 
     package var description: String { "\(schema).\(name)" }
-    private var quoted: String { SQLSession.quoted(schema) + "." + SQLSession.quoted(name) }
+    package var tableName: TableName { TableName(schema: schema, name: name) }
+    private var quoted: SQL { tableName.quoted }
 
     // MARK: Statements
 
     /// A query for the key of the range's row number `rows`. It returns nothing if the range has fewer rows.
-    func boundary(of range: Range, rows: Int) -> String {
+    func boundary(of range: Range, rows: Int) -> SQL {
         "SELECT \(key.map(\.literal).joined(separator: ", ")) \(source(range)) \(keyOrder) LIMIT \(rows - 1), 1"
     }
 
@@ -56,69 +60,70 @@ package struct TableChecksumQueries: Codable, Sendable, Equatable {
         return Range(after: range.after, through: end ?? range.through)
     }
 
-    package func checksum(of range: Range, run: String, item: String) -> String {
-        "INSERT INTO \(Self.results) SELECT '\(run)', '\(item)', \(countAndChecksum) \(source(range))"
+    package func checksum(of range: Range, run: String, item: String) -> SQL {
+        "INSERT INTO \(Self.results) SELECT \(value: run), \(value: item), \(countAndChecksum) \(source(range))"
     }
 
     /// A statement that stores one checksum for each row of the range, named after the row's key.
-    package func rows(of range: Range, run: String) -> String {
+    package func rows(of range: Range, run: String) -> SQL {
         """
-        INSERT INTO \(Self.results) SELECT '\(run)', \(rowName), 1, \(rowChecksum) \(source(range)) \
+        INSERT INTO \(Self.results) SELECT \(value: run), \(rowName), 1, \(rowChecksum) \(source(range)) \
         ON DUPLICATE KEY UPDATE found = found + 1, crc = crc ^ VALUES(crc)
         """
     }
 
-    private var rowName: String {
-        let names = key.map { $0.isBinary ? "HEX(\($0.quoted))" : $0.quoted }.joined(separator: ", ")
+    private var rowName: SQL {
+        let names: SQL = key.map { $0.isBinary ? "HEX(\($0.quoted))" : $0.quoted }.joined(separator: ", ")
         return "LEFT(CONCAT_WS(',', \(names)), 250)"
     }
 
     /// A query that returns the range's checksum without storing it. Use it on snapshots of the same transaction.
-    package func sum(of range: Range) -> String { "SELECT '', \(countAndChecksum) \(source(range))" }
+    package func sum(of range: Range) -> SQL { "SELECT '', \(countAndChecksum) \(source(range))" }
 
     /// A query for the key and checksum of each of the range's first `rowsMax` rows.
-    package func sums(of range: Range, rowsMax: Int) -> String {
+    package func sums(of range: Range, rowsMax: Int) -> SQL {
         "SELECT \(rowName), 1, \(rowChecksum) \(source(range)) \(keyOrder) LIMIT \(rowsMax)"
     }
 
     /// A query for the row count and checksum of the whole table.
-    package var wholeChecksum: String { "SELECT \(countAndChecksum) FROM \(quoted)" }
+    package var wholeChecksum: SQL { "SELECT \(countAndChecksum) FROM \(quoted)" }
 
-    private func source(_ range: Range) -> String { "FROM \(quoted) FORCE INDEX (PRIMARY) WHERE \(condition(range))" }
-    private var keyOrder: String { "ORDER BY " + key.map(\.quoted).joined(separator: ", ") }
-    private var countAndChecksum: String { "COUNT(*), COALESCE(BIT_XOR(\(rowChecksum)), 0)" }
+    private func source(_ range: Range) -> SQL { "FROM \(quoted) FORCE INDEX (PRIMARY) WHERE \(condition(range))" }
+    private var keyOrder: SQL { "ORDER BY \(key.map(\.quoted).joined(separator: ", "))" }
+    private var countAndChecksum: SQL { "COUNT(*), COALESCE(BIT_XOR(\(rowChecksum)), 0)" }
 
     /// An SQL expression for a row's checksum. Hashing each column separately copes with NULL and with mixed character
     /// sets. CRC32 is linear: without the factor, the same change in two rows would cancel out in the XOR.
-    private var rowChecksum: String {
+    private var rowChecksum: SQL {
         // An import compares tables without a key, too.
-        let first = key.first?.quoted ?? columns.first.map { SQLSession.quoted($0) } ?? "''"
+        let first: SQL = key.first?.quoted ?? columns.first.map { SQL(identifier: $0) } ?? "''"
         return "\(rowHash("CRC32")) * (COALESCE(CRC32(\(first)), 2654435761) | 1)"
     }
 
-    private func rowHash(_ function: String) -> String {
-        let parts = columns.map { column in
-            let name = SQLSession.quoted(column)
+    private func rowHash(_ function: SQL) -> SQL {
+        let parts: [SQL] = columns.map { column in
+            let name = SQL(identifier: column)
             // As text, a FLOAT has only six digits.
-            return "COALESCE(\(function)(\(floats.contains(column) ? "CAST(\(name) AS DOUBLE)" : name)), '-')"
+            return "COALESCE(\(function)(\(floats.contains(column.exact) ? "CAST(\(name) AS DOUBLE)" : name)), '-')"
         }
         return "\(function)(CONCAT_WS(',', \(parts.joined(separator: ", "))))"
     }
 
-    private func condition(_ range: Range) -> String {
-        let lower = range.after.map {
-            "\(key[0].quoted) >= \($0[0]) AND (\(compare($0[...], 0, ">", isInclusive: false)))"
+    private func condition(_ range: Range) -> SQL {
+        // A server has written the literals of the bounds: see ``KeyColumn/literal``.
+        var both: [SQL] = []
+        if let after = range.after?.map(SQL.init(unchecked:)) {
+            both.append("\(key[0].quoted) >= \(after[0]) AND (\(compare(after[...], 0, ">", isInclusive: false)))")
         }
-        let upper = range.through.map {
-            "\(key[0].quoted) <= \($0[0]) AND (\(compare($0[...], 0, "<", isInclusive: true)))"
+        if let last = range.through?.map(SQL.init(unchecked:)) {
+            both.append("\(key[0].quoted) <= \(last[0]) AND (\(compare(last[...], 0, "<", isInclusive: true)))")
         }
-        let both = [lower, upper].compactMap { $0 }
         return both.isEmpty ? "TRUE" : both.joined(separator: " AND ")
     }
 
     /// Expands a key comparison to `a > 1 OR (a = 1 AND b > 2)`. With `(a, b) > (1, 2)`, the server may not use the
     /// index.
-    private func compare(_ values: ArraySlice<String>, _ index: Int, _ sign: String, isInclusive: Bool) -> String {
+    private func compare(_ values: ArraySlice<SQL>, _ index: Int, _ sign: SQL, isInclusive: Bool) -> SQL {
         guard let value = values.first else { return "TRUE" }
         let column = key[index].quoted
         let rest = values.dropFirst()
@@ -139,11 +144,11 @@ extension TableChecksumQueries {
     }
 
     /// An SQL expression that identifies a row by its content, in hexadecimal digits.
-    package var rowDigest: String { rowHash("SHA1") }
+    package var rowDigest: SQL { rowHash("SHA1") }
 
     /// Lists the range's rows in key order.
     package func summaries(of range: Range, _ session: SQLSession) throws(SQLError) -> [RowSummary] {
-        let lengths = columns.map { "OCTET_LENGTH(\(SQLSession.quoted($0)))" }
+        let lengths: [SQL] = columns.map { "OCTET_LENGTH(\(identifier: $0))" }
         let list = ([rowDigest] + key.map(\.literal) + lengths).joined(separator: ", ")
         return try session.query("SELECT \(list) \(source(range)) \(keyOrder)").rows.map { row in
             let sizes = row.suffix(columns.count).compactMap { Int($0 ?? "") }
@@ -153,9 +158,9 @@ extension TableChecksumQueries {
     }
 
     /// A query for the range's rows that have one of these digests, or for all its other rows.
-    package func select(_ list: String, in range: Range, digests: [String], areExcluded: Bool = false) -> String {
-        let literals = digests.map { $0.filter(\.isHexDigit) }.joined(separator: "','")
-        return "SELECT \(list) \(source(range)) AND \(rowDigest) \(areExcluded ? "NOT IN" : "IN") ('\(literals)')"
+    package func select(_ list: SQL, in range: Range, digests: [String], areExcluded: Bool = false) -> SQL {
+        let literals: SQL = digests.isEmpty ? "''" : digests.map(SQL.init(value:)).joined(separator: ",")
+        return "SELECT \(list) \(source(range)) AND \(rowDigest) \(areExcluded ? "NOT IN" : "IN") (\(literals))"
     }
 }
 
@@ -176,10 +181,9 @@ extension TableChecksumQueries {
     package static func find(
         only: String? = nil, needsKey: Bool = true, _ session: SQLSession
     ) throws(SQLError) -> ComparableTables {
-        var found = try find(
-            in: TableNameRange(only: only.flatMap { TableNameRange.Name($0) }), needsKey: needsKey, session)
-        if let only { found.tables.removeAll { $0.description != only } }
-        return found
+        guard let only else { return try find(in: TableNameRange(), needsKey: needsKey, session) }
+        guard let name = try TableNameRange.Name.resolve(only, session) else { return ComparableTables() }
+        return try find(in: TableNameRange(only: name), needsKey: needsKey, session)
     }
 
     /// Each statement reads one table of `information_schema`. With joins, the server would compare all of their rows with each other.
@@ -217,12 +221,12 @@ extension TableChecksumQueries {
             // A table without columns was dropped between the queries.
             guard let columns = columns[name] else { continue }
             let table = TableChecksumQueries(name, columns: columns, key: keys[name]?.compactMap { $0[2] } ?? [])
-            let types = Dictionary(columns.map { ($0[2], $0[3] ?? "") }) { first, _ in first }
+            let types = Dictionary(columns.map { ($0[2]?.exact, $0[3] ?? "") }) { first, _ in first }
             if row[2] != "InnoDB" {
                 found.skipped.append("\(name.description) is \(row[2] ?? "of an unknown engine"), not InnoDB")
             } else if needsKey, table.key.isEmpty {
                 found.skipped.append("\(name.description) has no primary key")
-            } else if needsKey, table.key.contains(where: { ["enum", "set"].contains(types[$0.name]) }) {
+            } else if needsKey, table.key.contains(where: { ["enum", "set"].contains(types[$0.name.exact]) }) {
                 found.skipped.append("\(name.description) has an ENUM or SET in its primary key")
             } else {
                 found.tables.append(table)
@@ -243,16 +247,16 @@ extension TableChecksumQueries {
 
     /// - Parameter columns: Rows with the schema, the table, the column, its type and whether it is virtual.
     private init(_ name: TableNameRange.Name, columns: [[String?]], key: [String]) {
-        var types: [String: String] = [:]
+        var types: [ExactText: String] = [:]
         self.init(schema: name.schema, name: name.table, columns: [], key: [])
         for row in columns {
             guard let column = row[2], let type = row[3] else { continue }
-            types[column] = type
+            types[column.exact] = type
             if row[4] != "1" { self.columns.append(column) }
-            if type == "float" { floats.insert(column) }
+            if type == "float" { floats.insert(column.exact) }
         }
         self.key = key.map { column in
-            let type = types[column] ?? ""
+            let type = types[column.exact] ?? ""
             let isBinary = type.hasSuffix("binary") || type.hasSuffix("blob") || type == "bit"
             return KeyColumn(name: column, isBinary: isBinary)
         }
@@ -261,7 +265,7 @@ extension TableChecksumQueries {
 
 /// One checksum, as one server computed it.
 package struct ChecksumResult: Codable, Sendable, Hashable {
-    package var item: String
+    @ExactText package var item: String
     package var rows: String
     package var checksum: String
 }
@@ -290,6 +294,6 @@ extension ChecksumResult {
     /// The items that differ or are missing from one list; nil if a list may have been truncated at `max`.
     package static func differing(_ one: [ChecksumResult], _ other: [ChecksumResult], max: Int) -> [String]? {
         guard one.count < max, other.count < max else { return nil }
-        return Set(Set(one).symmetricDifference(other).map(\.item)).sorted()
+        return Set(Set(one).symmetricDifference(other).map(\.item.exact)).sorted().map(\.description)
     }
 }

@@ -1,10 +1,11 @@
+import ClusterCore
 import MariaDBClient
 
 /// A range of table names. Restricting an `information_schema` query to it keeps the server from opening other tables.
 package struct TableNameRange: Codable, Sendable, Hashable {
     package struct Name: Codable, Sendable, Hashable {
-        package var schema: String
-        package var table: String
+        @ExactText package var schema: String
+        @ExactText package var table: String
 
         /// - Parameter row: A result row that starts with the schema and the table name.
         init?(_ row: [String?]) {
@@ -12,15 +13,25 @@ package struct TableNameRange: Codable, Sendable, Hashable {
             (self.schema, self.table) = (schema, table)
         }
 
-        /// Parses `schema.table`; nil if the text has no dot.
-        package init?(_ text: String) {
-            let parts = text.split(separator: ".", maxSplits: 1)
-            guard parts.count == 2 else { return nil }
-            (schema, table) = (String(parts[0]), String(parts[1]))
+        package init(_ name: TableName) { (schema, table) = (name.schema, name.name) }
+
+        /// The table that `schema.table` means on this server, spelled as the server stores it. Either part may contain
+        /// dots, or be in backquotes. If there is no such table, the first dot separates them; nil if there is none.
+        package static func resolve(_ text: String, _ session: SQLSession) throws(SQLError) -> Name? {
+            let text: String = try session.storedName(text)
+            let names: [Name] = (TableName.candidates(for: text) + [TableName(text)].compactMap { $0 }).map { Name($0) }
+            for name in names {
+                let condition: SQL = TableNameRange(only: name).condition()
+                if try session.query("SELECT ENGINE FROM information_schema.TABLES WHERE \(condition)").rows.count == 1
+                {
+                    return name
+                }
+            }
+            return names.first
         }
 
         package var description: String { "\(schema).\(table)" }
-        package var quoted: String { SQLSession.quoted(schema) + "." + SQLSession.quoted(table) }
+        package var quoted: SQL { TableName(schema: schema, name: table).quoted }
     }
 
     /// The exclusive lower bound; nil to start at the first table.
@@ -36,24 +47,20 @@ package struct TableNameRange: Codable, Sendable, Hashable {
         self.only = only
     }
 
-    package static let isOrdinary = "NOT IN ('mysql', 'sys', 'performance_schema', 'information_schema')"
+    /// Without `BINARY`, an application's schema `SYS` would count as a system schema.
+    package static let isOrdinary: SQL = "NOT IN (BINARY 'mysql', 'sys', 'performance_schema', 'information_schema')"
 
     /// - Parameter schema: The column with the schema's name.
-    package func condition(schema: String = "TABLE_SCHEMA") -> String {
+    package func condition(schema: SQL = "TABLE_SCHEMA") -> SQL {
         if let only {
-            return "\(schema) = \(Self.literal(only.schema)) AND TABLE_NAME = \(Self.literal(only.table))"
+            return "\(schema) = \(value: only.schema) AND TABLE_NAME = \(value: only.table)"
         }
-        func bound(_ name: Name, _ sign: String, _ last: String) -> String {
-            let (one, other) = (Self.literal(name.schema), Self.literal(name.table))
+        func bound(_ name: Name, _ sign: SQL, _ last: SQL) -> SQL {
+            let (one, other) = (SQL(value: name.schema), SQL(value: name.table))
             return "(\(schema) \(sign) \(one) OR \(schema) = \(one) AND TABLE_NAME \(last) \(other))"
         }
-        return
-            ([after.map { bound($0, ">", ">") }, through.map { bound($0, "<", "<=") }].compactMap { $0 }
-            + ["\(schema) \(Self.isOrdinary)"]).joined(separator: " AND ")
-    }
-
-    package static func literal(_ text: String) -> String {
-        "'\(text.replacing("\\", with: "\\\\").replacing("'", with: "''"))'"
+        let bounds: [SQL?] = [after.map { bound($0, ">", ">") }, through.map { bound($0, "<", "<=") }]
+        return (bounds.compactMap { $0 } + ["\(schema) \(Self.isOrdinary)"]).joined(separator: " AND ")
     }
 
     /// All tables, views and sequences in the order that ``parts(of:size:)`` needs.

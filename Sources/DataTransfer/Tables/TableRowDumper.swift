@@ -3,14 +3,14 @@ import MariaDBClient
 /// Reads all rows of a table as INSERT statements. Skips generated columns.
 package enum TableRowDumper {
     /// The settings for the session that reads rows. Strings keep their own character sets.
-    package static let settings = [
+    package static let settings: [SQL] = [
         DataCopySessionSettings.statement, "SET SESSION net_write_timeout = 86400, character_set_results = binary",
     ]
 
     /// - Parameter target: The quoted name of the table to insert into.
     /// - Parameter send: Called with each INSERT statement; may block.
     package static func read(
-        _ table: TableCatalogEntry, _ session: SQLSession, into target: String, withHistory: Bool = true,
+        _ table: TableCatalogEntry, _ session: SQLSession, into target: SQL, withHistory: Bool = true,
         _ send: ([UInt8]) throws -> Void
     ) throws {
         let isVersioned = table.isVersioned && withHistory
@@ -20,14 +20,14 @@ package enum TableRowDumper {
             WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ? \
             AND (IS_GENERATED = 'NEVER' OR GENERATION_EXPRESSION IN ('ROW START', 'ROW END')) ORDER BY ORDINAL_POSITION
             """, [.string(table.schema), .string(table.name)]
-        ).rows.map { (name: SQLSession.quoted($0[0] ?? ""), type: $0[1] ?? "", isPeriod: $0[2] != "") }
+        ).rows.map { (name: SQL(identifier: $0[0] ?? ""), type: $0[1] ?? "", isPeriod: $0[2] != "") }
         if !isVersioned { columns.removeAll(where: \.isPeriod) }
         // The period columns of a versioned table are hidden unless its definition names them.
         if isVersioned, !columns.contains(where: \.isPeriod) {
-            columns += ["row_start", "row_end"].map { (name: $0, type: "timestamp", isPeriod: true) }
+            columns += ["row_start", "row_end"].map { (name: SQL(word: $0), type: "timestamp", isPeriod: true) }
         }
         guard !columns.isEmpty else { return }
-        let selected = columns.map { column in
+        let selected: [SQL] = columns.map { column in
             switch column.type {
             // The server prints a FLOAT with only six digits.
             case "float": "CAST(\(column.name) AS DOUBLE)"
@@ -49,7 +49,7 @@ package enum TableRowDumper {
                 throw SQLError(kind: .client, message: "\(error)")
             }
         }
-        let history = isVersioned ? " FOR SYSTEM_TIME ALL" : ""
+        let history: SQL = isVersioned ? " FOR SYSTEM_TIME ALL" : ""
         do throws(SQLError) {
             try session.stream("SELECT \(selected.joined(separator: ",")) FROM \(table.quoted)\(history)") {
                 row throws(SQLError) in
@@ -92,8 +92,9 @@ struct InsertBuilder {
 
     static let bytesMax = 1 << 20
 
-    init(into table: String, columns: [String], kinds: [LiteralKind]) {
-        head = Array("INSERT INTO \(table) (\(columns.joined(separator: ","))) VALUES ".utf8)
+    init(into table: SQL, columns: [SQL], kinds: [LiteralKind]) {
+        let insert: SQL = "INSERT INTO \(table) (\(columns.joined(separator: ","))) VALUES "
+        head = Array(insert.text.utf8)
         self.kinds = kinds
         begin()
     }
@@ -124,10 +125,10 @@ struct InsertBuilder {
             }
             switch kinds[index] {
             case .number: statement.append(contentsOf: value)
-            case .text: quote(value)
+            case .text: SQL.appendLiteral(value, to: &statement)
             case .ascii:
                 statement += Self.introducer
-                quote(value)
+                SQL.appendLiteral(value, to: &statement)
             }
         }
         statement.append(UInt8(ascii: ")"))
@@ -162,17 +163,5 @@ struct InsertBuilder {
         }
         guard let cut else { return nil }
         return (Array(statement[..<(cut - 1)]), Array(statement[..<firstRow]) + statement[cut...])
-    }
-
-    private mutating func quote(_ value: UnsafeRawBufferPointer) {
-        statement.append(UInt8(ascii: "'"))
-        var start = 0
-        for index in 0..<value.count where value[index] == UInt8(ascii: "'") || value[index] == UInt8(ascii: "\\") {
-            statement.append(contentsOf: value[start..<index])
-            statement.append(UInt8(ascii: "\\"))
-            start = index
-        }
-        statement.append(contentsOf: value[start...])
-        statement.append(UInt8(ascii: "'"))
     }
 }

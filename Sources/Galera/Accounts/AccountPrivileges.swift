@@ -1,28 +1,29 @@
+import ClusterCore
 import DataTransfer
 import Foundation
 import MariaDBClient
 
 /// The user and host of an account. Its description is like `root@%`.
 struct GaleraAccountName: Hashable, Sendable, CustomStringConvertible {
-    let user: String
-    let host: String
+    @ExactText var user: String
+    @ExactText var host: String
 
     var description: String { "\(user)@\(host)" }
-    var quoted: String { SQLSession.quoted(user) + "@" + SQLSession.quoted(host) }
+    var quoted: SQL { "\(identifier: user)@\(identifier: host)" }
     /// Selects the account's rows in a grant table.
-    var condition: String { "User = \(TableNameRange.literal(user)) AND Host = \(TableNameRange.literal(host))" }
+    var condition: SQL { "User = \(value: user) AND Host = \(value: host)" }
 }
 
 extension GaleraAccountName {
-    init(_ description: some StringProtocol) {
-        let at: String.Index = description.lastIndex(of: "@") ?? description.endIndex
-        self.init(user: String(description[..<at]), host: String(description[at...].dropFirst()))
+    init(_ description: String) {
+        let (user, host) = description.cut(atLast: "@") ?? (description, "")
+        self.init(user: user, host: host)
     }
 
     /// Parses a name in the output of `wolfscale verify`; nil if it is not an account's.
     init?(object: String) {
-        guard object.hasPrefix("account ") else { return nil }
-        self.init(object.dropFirst("account ".count))
+        guard let description = object.after(prefix: "account ") else { return nil }
+        self.init(description)
     }
 }
 
@@ -50,7 +51,7 @@ struct AccountPrivileges: Sendable {
         ).scalar
         var grants: [PrivilegeGrant] = try Self.ownGrants(of: account, session)
         grants += try Self.read("SHOW GRANTS FOR PUBLIC", session)
-        if let role { grants += try Self.read("SHOW GRANTS FOR \(SQLSession.quoted(role))", session) }
+        if let role { grants += try Self.read("SHOW GRANTS FOR \(identifier: role)", session) }
         try self.init(account, grants: grants, session)
     }
 
@@ -65,7 +66,7 @@ struct AccountPrivileges: Sendable {
         try read("SHOW GRANTS FOR \(account.quoted)", session)
     }
 
-    private static func read(_ statement: String, _ session: SQLSession) throws(SQLError) -> [PrivilegeGrant] {
+    private static func read(_ statement: SQL, _ session: SQLSession) throws(SQLError) -> [PrivilegeGrant] {
         let noSuchGrant: UInt32 = 1141
         do throws(SQLError) { return try session.query(statement).rows.compactMap { $0[0].flatMap(parse) } } catch {
             guard error.errno == noSuchGrant else { throw error }
@@ -109,7 +110,7 @@ struct AccountPrivileges: Sendable {
 
     /// Why the agent cannot use the feature, and the remedy; nil if it can.
     func obstacle(to feature: BridgeFeature) -> String? {
-        let statements: [String] = missing(for: [feature]).map { $0.statement(to: account) + ";" }
+        let statements: [String] = missing(for: [feature]).map { $0.statement(to: account).text + ";" }
         guard !statements.isEmpty else { return nil }
         return "the agent's account lacks privileges for \(feature.purpose). Run `wolfscale bridge prepare --feature "
             + "\(feature.rawValue)` at that site, or on each of its nodes: SET SESSION wsrep_on = OFF, sql_log_bin = 0; "

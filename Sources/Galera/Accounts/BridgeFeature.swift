@@ -1,3 +1,6 @@
+import ClusterCore
+import MariaDBClient
+
 /// A part of the bridge for which the agent's account needs privileges. The manual has the same table.
 package enum BridgeFeature: String, CaseIterable, Sendable {
     case bridge, proxy, events, verify, repair, send, receive, api
@@ -72,14 +75,19 @@ struct PrivilegeGrant: Equatable, Sendable {
     }
 
     /// The part of a GRANT or REVOKE before the account. It leaves out the grant option.
-    var clause: String {
-        let names: [String] = privileges.filter { $0 != Self.grantOption }
-        return "\(names.isEmpty ? "USAGE" : names.joined(separator: ", ")) ON \(scope)"
+    var clause: SQL {
+        let names: [SQL] = privileges.filter { $0 != Self.grantOption }
+            .map { $0.fields(separatedBy: " ").map(SQL.init(word:)).joined(separator: " ") }
+        return "\(names.isEmpty ? "USAGE" : names.joined(separator: ", ")) ON \(quotedScope)"
+    }
+
+    var quotedScope: SQL {
+        scope.fields(separatedBy: ".").map { $0 == "*" ? "*" : SQL(word: $0) }.joined(separator: ".")
     }
 
     var hasGrantOption: Bool { privileges.contains(Self.grantOption) }
 
-    func statement(to account: GaleraAccountName) -> String {
+    func statement(to account: GaleraAccountName) -> SQL {
         "GRANT \(clause) TO \(account.quoted)\(hasGrantOption ? " WITH GRANT OPTION" : "")"
     }
 }

@@ -35,12 +35,14 @@ enum ServiceAccounts {
     ///
     /// - Parameter configured: The value of `galera.service_accounts`.
     static func find(_ session: SQLSession, configured: [String]) throws(SQLError) -> [String] {
-        let grantees: [String] = ["db", "tables_priv", "procs_priv"].map {
-            "SELECT User, Host FROM mysql.\($0) WHERE Db NOT IN ('mysql', 'sys') "
-                + "AND Db NOT RLIKE '^(performance.?_schema|PERCONA.?_SCHEMA)$'"
+        let grantees: [SQL] = ["db", "tables_priv", "procs_priv"].map {
+            """
+            SELECT User, Host FROM mysql.\(word: $0) WHERE Db NOT IN ('mysql', 'sys') \
+            AND Db NOT RLIKE '^(performance.?_schema|PERCONA.?_SCHEMA)$'
+            """
         }
         // A role may lead to an application's schema. One with ADMIN OPTION only shows who created it.
-        let query: String = (grantees + ["SELECT User, Host FROM mysql.roles_mapping WHERE Admin_option = 'N'"]).joined(
+        let query: SQL = (grantees + ["SELECT User, Host FROM mysql.roles_mapping WHERE Admin_option = 'N'"]).joined(
             separator: " UNION ")
         let schemaUsers: Set<[String?]> = Set(try session.query(query).rows)
         let rules: ServiceAccountRules = ServiceAccountRules(configured)

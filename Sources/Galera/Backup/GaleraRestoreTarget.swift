@@ -75,7 +75,7 @@ package struct GaleraRestoreTarget {
             progress(writer.progress.writtenBytes)
         }
         let failures = try EventSchedulerControl.enableEvents(session) { event, _ in
-            disabledEvents?.contains(event) == false
+            disabledEvents?.map(\.exact).contains(event) == false
         }
         try session.commit(.clearReloadMarker)
         // The nodes may not sync at each commit. (I20)

@@ -69,8 +69,8 @@ package enum LogicalBackup {
 
     /// A copy leaves out the agent's account, but definers and statements in the log may name it.
     private static func createLocked(_ account: String, at server: SQLConfiguration) throws(SQLError) {
-        guard let at = account.lastIndex(of: "@") else { return }
-        let name = SQLSession.quoted(account[..<at]) + "@" + SQLSession.quoted(account[at...].dropFirst())
+        guard account.utf8.contains(UInt8(ascii: "@")) else { return }
+        let name: SQL = GaleraAccountName(account).quoted
         let session = try SQLSession(server)
         defer { session.close() }
         try session.query("CREATE USER IF NOT EXISTS \(name) ACCOUNT LOCK")

@@ -13,7 +13,7 @@ final class ScheduledEventReconciler: GaleraSiteComponent {
     /// Why some events that should run here do not.
     private(set) var warnings: [String] = []
     private lazy var job = jobs.makeJob("reading the scheduled events", backoff: .fixed(Self.interval))
-    private var eventsToEnable: Set<String> = []
+    private var eventsToEnable: Set<ExactText> = []
     private var attempts = 0
 
     private static let interval = Duration.seconds(5)

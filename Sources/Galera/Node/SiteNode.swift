@@ -110,7 +110,7 @@ package protocol NodeWriting: AnyObject, Sendable {
     /// The node's GTID counter, once it has applied everything certified.
     func lastSequence() async throws(SQLError) -> UInt64
     /// Enables the events, given as `schema.name`, on this node only. Returns a message for each failure.
-    func enableEvents(_ names: Set<String>) async throws(SQLError) -> [String]
+    func enableEvents(_ names: Set<ExactText>) async throws(SQLError) -> [String]
     /// Reverses binlog transactions, all of them or none. Returns why that is impossible; nil on success.
     func undo(_ transactions: [ByteBuffer], isDryRun: Bool) async throws(SQLError) -> String?
 }

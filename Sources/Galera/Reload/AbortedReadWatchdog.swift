@@ -13,7 +13,7 @@ struct AbortedReadWatchdog {
 
     init(_ reader: SQLSession, login: SQLConfiguration) {
         let id = reader.threadID
-        let query = "SELECT COMMAND FROM information_schema.PROCESSLIST WHERE ID = \(id)"
+        let query: SQL = "SELECT COMMAND FROM information_schema.PROCESSLIST WHERE ID = \(id)"
         OneShotThread("copy-watchdog") { [stopped] in
             // The reader must not continue unwatched.
             defer { reader.interrupt() }

@@ -1,3 +1,4 @@
+import ClusterCore
 import DataTransfer
 import MariaDBClient
 
@@ -10,7 +11,7 @@ struct ServiceAccountFilter: Sendable {
 
     /// Lists the accounts that a copy in progress writes. An interrupted copy leaves them without their privileges, so
     /// the next one could mistake them for this site's service accounts.
-    private static let table: String = "mysql.wolfscale_unfinished_accounts"
+    private static let table: SQL = "mysql.wolfscale_unfinished_accounts"
     private static let rowsPerStatement: Int = 100
 
     /// Call this before the copy writes any account.
@@ -20,11 +21,14 @@ struct ServiceAccountFilter: Sendable {
         -> ServiceAccountFilter
     {
         try session.query(
-            "CREATE TABLE IF NOT EXISTS \(table) (name VARCHAR(400) COLLATE utf8mb4_bin PRIMARY KEY) "
-                + "ENGINE=InnoDB ROW_FORMAT=DYNAMIC")
+            """
+            CREATE TABLE IF NOT EXISTS \(table) (name VARCHAR(400) COLLATE utf8mb4_bin PRIMARY KEY) \
+            ENGINE=InnoDB ROW_FORMAT=DYNAMIC
+            """)
         let unfinished: [String] = try session.query("SELECT name FROM \(table)").rows.compactMap { $0[0] }
-        let kept: Set<GaleraAccountName> = Set(Set(found).subtracting(unfinished).map { GaleraAccountName($0) })
-        let sent: [GaleraAccountName] = source?.objects.compactMap { GaleraAccountName(object: $0) } ?? []
+        let kept: Set<GaleraAccountName> = Set(found.map { GaleraAccountName($0) })
+            .subtracting(unfinished.map { GaleraAccountName($0) })
+        let sent: [GaleraAccountName] = source?.objects.compactMap { GaleraAccountName(object: $0.description) } ?? []
         let existing: Set<[String?]> = Set(try session.query("SELECT User, Host FROM mysql.global_priv").rows)
         // A new sst@localhost would take the logins of a kept sst@'%'.
         let shadowing: [GaleraAccountName] = sent.filter {
@@ -32,9 +36,9 @@ struct ServiceAccountFilter: Sendable {
                 && kept.contains(GaleraAccountName(user: $0.user, host: "%"))
         }
         let skipped: Set<GaleraAccountName> = kept.union(shadowing)
-        let rows: [String] = sent.filter { !skipped.contains($0) }.map { "(\(TableNameRange.literal($0.description)))" }
+        let rows: [SQL] = sent.filter { !skipped.contains($0) }.map { "(\(value: $0.description))" }
         for start in stride(from: 0, to: rows.count, by: rowsPerStatement) {
-            let values: String = rows[start...].prefix(rowsPerStatement).joined(separator: ", ")
+            let values: SQL = rows[start...].prefix(rowsPerStatement).joined(separator: ", ")
             try session.query("REPLACE INTO \(table) VALUES \(values)")
         }
         return ServiceAccountFilter(kept: kept, skipped: skipped)
@@ -44,8 +48,10 @@ struct ServiceAccountFilter: Sendable {
     static func finish(_ session: SQLSession) throws(SQLError) { try session.query("DROP TABLE IF EXISTS \(table)") }
 
     func allows(_ object: NonTableSchemaObject) -> Bool {
-        !skipped.contains { $0.user == object.user && object.statement.contains(" " + $0.quoted) }
+        !skipped.contains { $0.user == object.user && object.statement.cut(at: " \($0.quoted)") != nil }
     }
 
-    func apply(to tables: GrantTables) -> GrantTables { tables.removing(accounts: Set(skipped.map(\.description))) }
+    func apply(to tables: GrantTables) -> GrantTables {
+        tables.removing(accounts: Set(skipped.map(\.description.exact)))
+    }
 }

@@ -157,15 +157,20 @@ final class SiteCopyReader: @unchecked Sendable {
     /// Marks an event DISABLE ON SLAVE, as MariaDB's replication does, so that it runs only at the primary site.
     static func disabled(_ event: NonTableSchemaObject) -> NonTableSchemaObject {
         var event = event
-        if let place = event.statement.firstRange(of: /PRESERVE ENABLE\b/) {
-            event.statement.replaceSubrange(place, with: "PRESERVE DISABLE ON SLAVE")
+        // Only the text outside of backticks can hold the status.
+        var parts: [String] = event.statement.fields(separatedBy: "`")
+        for index in stride(from: 0, to: parts.count, by: 2) {
+            guard let status = parts[index].firstMatch(of: /PRESERVE (ENABLE|DISABLE)\b/) else { continue }
+            if status.1 == "ENABLE" { parts[index].replaceSubrange(status.range, with: "PRESERVE DISABLE ON SLAVE") }
+            break
         }
+        event.statement = parts.joined(separator: "`")
         return event
     }
 
     private static func databases(_ session: SQLSession) throws(SQLError) -> [NonTableSchemaObject] {
         try session.applicationDatabases().map { name throws(SQLError) in
-            let shown = try session.query("SHOW CREATE DATABASE \(SQLSession.quoted(name))").rows.first ?? []
+            let shown = try session.query("SHOW CREATE DATABASE \(identifier: name)").rows.first ?? []
             return NonTableSchemaObject(name: "database \(name)", statement: (shown.count > 1 ? shown[1] : nil) ?? "")
         }
     }
@@ -177,7 +182,7 @@ final class SiteCopyReader: @unchecked Sendable {
             name: "table \(table.schema).\(table.name)",
             statement: try ShowCreateTableReader.read(table.quoted, isSequence: table.isSequence, session),
             // The defaults of TIMESTAMP columns were read in UTC.
-            settings: ["USE \(SQLSession.quoted(table.schema))", "SET SESSION time_zone = '+00:00'"])
+            settings: ["USE \(identifier: table.schema)", "SET SESSION time_zone = '+00:00'"])
     }
 }
 

@@ -1,3 +1,4 @@
+import ClusterCore
 import DataTransfer
 import Foundation
 import MariaDBClient
@@ -33,7 +34,7 @@ final class SiteCopyWriter: Sendable {
 
     /// The session settings that are restored before each object is created. The source may hold definitions that this
     /// server's `sql_mode` rejects.
-    private static let objectSettings =
+    private static let objectSettings: SQL =
         "SET NAMES utf8mb4, SESSION sql_mode = 'NO_ENGINE_SUBSTITUTION,ALLOW_INVALID_DATES', time_zone = DEFAULT"
 
     /// - Parameters:
@@ -73,7 +74,7 @@ final class SiteCopyWriter: Sendable {
             try findServiceAccounts(source: header.grantTables)
             // The old databases are dropped only once the other site has started to send.
             for name in try administrator.applicationDatabases() {
-                try administrator.query("DROP DATABASE IF EXISTS \(SQLSession.quoted(name))")
+                try administrator.query("DROP DATABASE IF EXISTS \(identifier: name)")
             }
         case .rows(let statement): try rows.write(statement)
         case .localRows(let statement):
@@ -115,11 +116,11 @@ final class SiteCopyWriter: Sendable {
     private func create(_ objects: [NonTableSchemaObject]) throws {
         let failures = try execute(objects)
         // A rejected table or database fails the copy, because its rows would be lost.
-        if let first = failures.first(where: { $0.name.hasPrefix("table ") || $0.name.hasPrefix("database ") }) {
+        if let first = failures.first(where: { ["table", "database"].contains($0.name.cut(at: " ")?.before) }) {
             throw DataTransferError("this cluster does not accept \(first)")
         }
-        let refused = Set(failures.map(\.name))
-        postponed.withLock { $0 += objects.filter { refused.contains($0.name) } }
+        let refused = Set(failures.map(\.name.exact))
+        postponed.withLock { $0 += objects.filter { refused.contains($0.name.exact) } }
     }
 
     private struct Refusal: CustomStringConvertible {
@@ -250,7 +251,7 @@ private final class WsrepOffSQLWriter: Sendable {
 /// The accounts, roles and servers that the last copy found at this site only, and kept. `wolfscale verify` accepts that the other
 /// site lacks them.
 enum AccountsKeptOnReload {
-    private static let table = "mysql.wolfscale_kept_accounts"
+    private static let table: SQL = "mysql.wolfscale_kept_accounts"
 
     /// The preserved accounts' names, as in ``GrantTables/objects``. Empty if the site was never reloaded.
     static func read(_ session: SQLSession) throws(SQLError) -> [String] {
@@ -258,10 +259,12 @@ enum AccountsKeptOnReload {
     }
 
     /// Replaces the list of preserved accounts on all nodes of the cluster.
-    static func record(_ names: Set<String>, _ session: SQLSession) throws(SQLError) {
+    static func record(_ names: Set<ExactText>, _ session: SQLSession) throws(SQLError) {
         try session.query(
             "CREATE OR REPLACE TABLE \(table) (name VARCHAR(400) COLLATE utf8mb4_bin PRIMARY KEY) ENGINE=InnoDB ROW_FORMAT=DYNAMIC"
         )
-        for name in names.sorted() { try session.execute("REPLACE INTO \(table) VALUES (?)", [.string(name)]) }
+        for name in names.sorted() {
+            try session.execute("REPLACE INTO \(table) VALUES (?)", [.string(name.description)])
+        }
     }
 }

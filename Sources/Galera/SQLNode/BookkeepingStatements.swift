@@ -3,7 +3,7 @@ import MariaDBClient
 
 /// A marker row that keeps every agent from replicating into a partly loaded site.
 enum IncompleteReloadMarker {
-    fileprivate static let table: String = "mysql.wolfscale_reload"
+    fileprivate static let table: SQL = "mysql.wolfscale_reload"
 
     static func isUnfinished(_ session: SQLSession) throws(SQLError) -> Bool {
         // The marker table does not exist if the site was never reloaded.

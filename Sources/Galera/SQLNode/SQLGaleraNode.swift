@@ -102,7 +102,7 @@ package final class SQLGaleraNode: SiteNode {
         let rows = try await control.query("SELECT CONCAT(db, '.', name), status FROM mysql.event").rows
         let state = try await control.query("SELECT @@GLOBAL.event_scheduler, \(SQLSession.isReadOnly)").rows.first
         guard let state, state[1] == "0" else { return nil }
-        let pairs = rows.compactMap { row in row[0].flatMap { name in row[1].map { (name, $0) } } }
+        let pairs = rows.compactMap { row in row[0].flatMap { name in row[1].map { (name.exact, $0) } } }
         return SiteEventSchedulerState.Node(runs: state[0] == "ON", statuses: Dictionary(pairs) { first, _ in first })
     }
 
@@ -124,7 +124,7 @@ package final class SQLGaleraNode: SiteNode {
         try await control.run(deadline: Self.fenceDeadline) { session throws(SQLError) in
             // A session keeps the global privileges of its login. SET ROLE reloads them, unless its account is gone.
             let role: String? = try session.query("SELECT CURRENT_ROLE()").scalar
-            _ = try? session.query("SET ROLE \(role.map { SQLSession.quoted($0) } ?? "NONE")")
+            _ = try? session.query("SET ROLE \(role.map { SQL(identifier: $0) } ?? "NONE")")
         }
         return nil
     }
@@ -153,7 +153,7 @@ package final class SQLGaleraNode: SiteNode {
     // MARK: Replica channels
 
     package func setReplicaPosition(_ position: GTIDPosition) async throws(SQLError) {
-        try await control.query("SET GLOBAL gtid_slave_pos = '\(position)'", deadline: Self.channelDeadline)
+        try await control.query("SET GLOBAL gtid_slave_pos = \(value: position)", deadline: Self.channelDeadline)
     }
 
     /// The server allows the change only without `wsrep_gtid_mode`. The compound statement restores the mode even if
@@ -181,16 +181,17 @@ package final class SQLGaleraNode: SiteNode {
             // All TLS options are explicit, because their defaults changed in MariaDB 11.4.
             var options = ReplicaStatusRow.withoutTLS
             if case .tls(let authority, let verifiesServer) = source.encryption {
-                options =
-                    "MASTER_SSL=1, MASTER_SSL_CA='\(try session.escape(authority))', "
-                    + "MASTER_SSL_VERIFY_SERVER_CERT=\(verifiesServer ? 1 : 0)"
+                options = """
+                    MASTER_SSL=1, MASTER_SSL_CA=\(literal: authority), \
+                    MASTER_SSL_VERIFY_SERVER_CERT=\(verifiesServer ? 1 : 0)
+                    """
             }
-            if let domain = source.ignoredDomain { options += ", IGNORE_DOMAIN_IDS=(\(domain))" }
+            if let domain = source.ignoredDomain { options.append(", IGNORE_DOMAIN_IDS=(\(domain))") }
             try session.queryChannels(
                 """
-                CHANGE MASTER '\(try session.escape(name))' TO MASTER_HOST='\(try session.escape(source.address.host))', \
-                MASTER_PORT=\(source.address.port), MASTER_USER='\(try session.escape(source.login.user))', \
-                MASTER_PASSWORD='\(try session.escape(source.login.password))', \
+                CHANGE MASTER \(literal: name) TO MASTER_HOST=\(literal: source.address.host), \
+                MASTER_PORT=\(source.address.port), MASTER_USER=\(literal: source.login.user), \
+                MASTER_PASSWORD=\(literal: source.login.password), \
                 MASTER_CONNECT_RETRY=1, MASTER_HEARTBEAT_PERIOD=1, MASTER_USE_GTID=slave_pos, \(options)
                 """)
         }
@@ -198,7 +199,7 @@ package final class SQLGaleraNode: SiteNode {
 
     package func startChannel(_ name: String) async throws(SQLError) {
         try await control.run(deadline: Self.channelDeadline) { session throws(SQLError) in
-            try session.query("START SLAVE '\(try session.escape(name))'")
+            try session.query("START SLAVE \(literal: name)")
         }
     }
 
@@ -206,7 +207,7 @@ package final class SQLGaleraNode: SiteNode {
         let stop: @Sendable (SQLSession) throws(SQLError) -> Void = {
             [errno = Self.noSuchChannel] session throws(SQLError) in
             // Stopping a stopped channel causes only a warning.
-            try session.attempt("STOP SLAVE '\(try session.escape(name))'", tolerating: errno)
+            try session.attempt("STOP SLAVE \(literal: name)", tolerating: errno)
         }
         // A native channel may run at a writable site, where nothing must delay a fence.
         guard name == ChannelSource.bridgeChannel else { return try await withNewSession(deadline: deadline, stop) }
@@ -216,7 +217,7 @@ package final class SQLGaleraNode: SiteNode {
     package func deleteChannel(_ name: String, deadline: Duration) async throws(SQLError) {
         do throws(SQLError) {
             try await control.run(deadline: deadline) { session throws(SQLError) in
-                try session.queryChannels("RESET SLAVE '\(try session.escape(name))' ALL")
+                try session.queryChannels("RESET SLAVE \(literal: name) ALL")
             }
         } catch {
             guard error.errno == Self.noSuchChannel else { throw error }
@@ -280,7 +281,7 @@ package final class SQLGaleraNode: SiteNode {
         try await control.run(deadline: Self.writeDeadline, MarkerTransactionTable.lastSequence)
     }
 
-    package func enableEvents(_ names: Set<String>) async throws(SQLError) -> [String] {
+    package func enableEvents(_ names: Set<ExactText>) async throws(SQLError) -> [String] {
         try await control.run(deadline: Self.writeDeadline) { session throws(SQLError) in
             try EventSchedulerControl.enableEvents(session) { event, _ in names.contains(event) }
         }

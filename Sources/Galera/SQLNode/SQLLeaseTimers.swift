@@ -27,9 +27,10 @@ final class SQLLeaseTimers {
 
     init(_ login: SQLLogin, at address: PeerAddress, clock: any NodeClock, logger: Logger) {
         // Without wsrep, the statements also run outside the primary component, and while queries are rejected.
-        let settings =
-            "SET SESSION wsrep_on = OFF, sql_mode = '', time_zone = '+00:00', "
-            + "max_statement_time = 0, lock_wait_timeout = 1"
+        let settings: SQL = """
+            SET SESSION wsrep_on = OFF, sql_mode = 0, time_zone = '+00:00', max_statement_time = 0, \
+            lock_wait_timeout = 1
+            """
         let configuration = login.configuration(at: address, initStatements: [settings])
         sleepers = SQLPool(configuration, size: LeaseTimer.renewalsPerLease + 2, name: "lease-\(address)")
         runner = SQLRunner(configuration, deadline: Self.deadline, name: "lease-\(address)")
@@ -73,7 +74,7 @@ final class SQLLeaseTimers {
 
     /// Returns when the timer's statement is in the node's process list.
     private func awaitStatement(of timer: LeaseTimer) async throws(SQLError) {
-        let search = "SELECT 1 \(Self.running) AND \(Self.issueTime) = '\(Self.unixTime(timer.issuedAt))'"
+        let search: SQL = "SELECT 1 \(Self.running) AND \(Self.issueTime) = \(value: Self.unixTime(timer.issuedAt))"
         let limit = clock.now + Self.deadline
         repeat {
             if let failure = starting?.failure { throw failure }
@@ -109,31 +110,31 @@ final class SQLLeaseTimers {
     // MARK: The statements
 
     /// The FROM and WHERE clauses that select the sleeping lease statements. Other accounts cannot imitate them.
-    private nonisolated static let running: String = """
+    private nonisolated static let running: SQL = """
         FROM information_schema.PROCESSLIST WHERE USER = SUBSTRING_INDEX(USER(), '@', 1) \
         AND INFO LIKE 'DO ''wolfscale lease %'
         """
     /// Unix time with microseconds has 17 characters, so it sorts as text.
-    private nonisolated static let issueTime: String = "SUBSTRING(INFO, 21, 17)"
+    private nonisolated static let issueTime: SQL = "SUBSTRING(INFO, 21, 17)"
 
     private nonisolated static func unixTime(_ time: Duration) -> String {
         String(format: "%ld.%06ld", time.components.seconds, time.components.attoseconds / 1_000_000_000_000)
     }
 
     /// `SET GLOBAL read_only` waits for running writes and table locks. After a second, their connections are killed.
-    private nonisolated static func statement(for timer: LeaseTimer) -> String {
+    private nonisolated static func statement(for timer: LeaseTimer) -> SQL {
         let (nodeTime, milliseconds) = (unixTime(timer.issuedAt), Int(timer.duration / .milliseconds(1)))
-        let left = "\(nodeTime) + \(milliseconds) / 1000 - UNIX_TIMESTAMP(SYSDATE(6))"
+        let left: SQL = "\(setting: nodeTime) + \(milliseconds) / 1000 - UNIX_TIMESTAMP(SYSDATE(6))"
         return """
             BEGIN NOT ATOMIC
               DECLARE rejects TEXT;
               DECLARE superseded BOOL DEFAULT FALSE;
               DECLARE CONTINUE HANDLER FOR SQLEXCEPTION BEGIN END;
               WHILE \(left) > 0 DO
-                DO 'wolfscale lease \(nodeTime)', SLEEP(GREATEST(0, \(left)));
+                DO \(literal: "wolfscale lease " + nodeTime), SLEEP(GREATEST(0, \(left)));
               END WHILE;
-              SET superseded = EXISTS (SELECT 1 \(running) AND \(issueTime) > '\(nodeTime)');
-              IF \(timer.fences) AND superseded IS NOT TRUE THEN
+              SET superseded = EXISTS (SELECT 1 \(running) AND \(issueTime) > \(value: nodeTime));
+              IF \(timer.fences ? "TRUE" : "FALSE") AND superseded IS NOT TRUE THEN
                 SET GLOBAL read_only = ON;
                 IF NOT \(SQLSession.isReadOnly) THEN
                   SET rejects = @@GLOBAL.wsrep_reject_queries;
@@ -149,7 +150,7 @@ final class SQLLeaseTimers {
 
     /// Makes the node writable only while a lease statement is running to fence it again, however late this arrives.
     nonisolated static func makeWritable(runsEvents: Bool, _ session: SQLSession) throws(SQLError) {
-        try session.query("SET SESSION sql_mode = ''")
+        try session.query("SET SESSION sql_mode = 0")
         defer { _ = try? session.query("SET SESSION sql_mode = DEFAULT") }
         try session.query(
             """

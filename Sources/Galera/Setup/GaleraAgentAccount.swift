@@ -17,7 +17,7 @@ struct GaleraAgentAccount {
     /// The features of a new account. If the user name exists, they are those that all its accounts have.
     private let initial: [BridgeFeature]
     /// The REQUIRE clause of the user's existing accounts, which a new one inherits.
-    private let tlsClause: String
+    private let tlsClause: SQL
 
     /// - Parameters:
     ///   - hosts: The account's host patterns; empty for the addresses by which the nodes see this host.
@@ -51,7 +51,7 @@ struct GaleraAgentAccount {
         hasNamedHosts = !hosts.isEmpty
         required = [.bridge] + features
         initial = required + shared
-        tlsClause = String(clause ?? "")
+        tlsClause = SQL(unchecked: String(clause ?? ""))
     }
 
     /// What the node needs; empty if the account is fine. It changes nothing. The statements may hold the password.
@@ -62,7 +62,7 @@ struct GaleraAgentAccount {
         for account in wantedAccounts(current: current) {
             let privileges: AccountPrivileges = try AccountPrivileges(of: account, node.session)
             guard existing.contains(account) else {
-                changes.append(try creation(of: account, with: privileges.missing(for: initial), node.session))
+                changes.append(creation(of: account, with: privileges.missing(for: initial)))
                 continue
             }
             if current == nil { changes.append(try passwordChange(of: account, node.session)) }
@@ -82,7 +82,7 @@ struct GaleraAgentAccount {
         // That account is not dropped, because views, routines and other programs may depend on it.
         return [
             "\(node.name): the agent no longer needs \(user)@'%'. Unless something else uses it, run there: "
-                + "SET SESSION wsrep_on = OFF, sql_log_bin = 0; DROP USER \(SQLSession.quoted(user))@'%'"
+                + "SET SESSION wsrep_on = OFF, sql_log_bin = 0; DROP USER \(SQL(identifier: user))@'%'"
         ]
     }
 
@@ -122,7 +122,7 @@ struct GaleraAgentAccount {
     }
 
     private static func accounts(of user: String, _ session: SQLSession) throws(SQLError) -> [GaleraAccountName] {
-        try session.query("SELECT Host FROM mysql.global_priv WHERE User = '\(try session.escape(user))'").rows
+        try session.query("SELECT Host FROM mysql.global_priv WHERE User = \(value: user)").rows
             .compactMap { $0[0] }.filter { !$0.isEmpty }.map { GaleraAccountName(user: user, host: $0) }
     }
 
@@ -139,10 +139,8 @@ struct GaleraAgentAccount {
 
     // MARK: Changes
 
-    private func creation(of account: GaleraAccountName, with grants: [PrivilegeGrant], _ session: SQLSession)
-        throws(SQLError) -> NodeChange
-    {
-        let create: String = "CREATE USER \(account.quoted) IDENTIFIED BY '\(try session.escape(password))'\(tlsClause)"
+    private func creation(of account: GaleraAccountName, with grants: [PrivilegeGrant]) -> NodeChange {
+        let create: SQL = "CREATE USER \(account.quoted) IDENTIFIED BY \(literal: password)\(tlsClause)"
         return NodeChange(
             summary: "create the account \(account)", statements: [create] + grants.map { $0.statement(to: account) },
             undo: ["DROP USER IF EXISTS \(account.quoted)"])
@@ -150,19 +148,21 @@ struct GaleraAgentAccount {
 
     /// Returns nil if the account has the password already.
     private func passwordChange(of account: GaleraAccountName, _ session: SQLSession) throws(SQLError) -> NodeChange? {
-        let fields: String = ["plugin", "authentication_string", "auth_or", "password_last_changed"]
-            .map { "'\($0)', JSON_EXTRACT(Priv, '$.\($0)')" }.joined(separator: ", ")
-        let query: String = "SELECT JSON_OBJECT(\(fields)) FROM mysql.global_priv WHERE \(account.condition)"
+        let fields: SQL = ["plugin", "authentication_string", "auth_or", "password_last_changed"]
+            .map { "\(value: $0), JSON_EXTRACT(Priv, \(value: "$." + $0))" }.joined(separator: ", ")
+        let query: SQL = "SELECT JSON_OBJECT(\(fields)) FROM mysql.global_priv WHERE \(account.condition)"
         guard let old = try session.query(query).scalar, !old.contains(NativePassword.stored(password)) else {
             return nil
         }
         return NodeChange(
             summary: "set the password of \(account)",
-            statements: ["ALTER USER \(account.quoted) IDENTIFIED BY '\(try session.escape(password))'"],
+            statements: ["ALTER USER \(account.quoted) IDENTIFIED BY \(literal: password)"],
             // Under strict password validation, ALTER USER would refuse the old hash.
             undo: [
-                "UPDATE mysql.global_priv SET Priv = JSON_COMPACT(JSON_MERGE_PATCH(Priv, '\(try session.escape(old))')) "
-                    + "WHERE \(account.condition)",
+                """
+                UPDATE mysql.global_priv SET Priv = JSON_COMPACT(JSON_MERGE_PATCH(Priv, \(value: old))) \
+                WHERE \(account.condition)
+                """,
                 "FLUSH LOCAL PRIVILEGES",
             ])
     }
@@ -170,14 +170,14 @@ struct GaleraAgentAccount {
     private static func addition(of grant: PrivilegeGrant, to account: GaleraAccountName, _ session: SQLSession)
         throws(SQLError) -> NodeChange
     {
-        var undo: [String] = ["REVOKE \(grant.clause) FROM \(account.quoted)"]
-        if grant.hasGrantOption { undo.append("REVOKE GRANT OPTION ON \(grant.scope) FROM \(account.quoted)") }
+        var undo: [SQL] = ["REVOKE \(grant.clause) FROM \(account.quoted)"]
+        if grant.hasGrantOption { undo.append("REVOKE GRANT OPTION ON \(grant.quotedScope) FROM \(account.quoted)") }
         if grant.privileges.contains(PrivilegeGrant.all) {
             undo += try AccountPrivileges.ownGrants(of: account, session).filter { $0.scope == grant.scope }
                 .map { $0.statement(to: account) }
         }
         // These errors mean that the account or the grant is gone already.
-        let handler: String = "DECLARE EXIT HANDLER FOR 1133, 1141, 1147 BEGIN END"
+        let handler: SQL = "DECLARE EXIT HANDLER FOR 1133, 1141, 1147 BEGIN END"
         return NodeChange(
             summary: "grant \(grant.privileges.joined(separator: ", ")) on \(grant.scope) to \(account)",
             statements: [grant.statement(to: account)],

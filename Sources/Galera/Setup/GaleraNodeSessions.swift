@@ -50,7 +50,7 @@ struct GaleraNodeSessions {
     /// The size of the Galera cluster, including arbitrators.
     private(set) var memberCount = 0
 
-    init(from known: [PeerAddress], login: SQLLogin, initStatements: [String] = []) {
+    init(from known: [PeerAddress], login: SQLLogin, initStatements: [SQL] = []) {
         for address in known {
             do { try connect(address, login, initStatements) } catch { failures.append((address, error)) }
         }
@@ -86,7 +86,7 @@ struct GaleraNodeSessions {
     }
 
     private mutating func connect(
-        _ address: PeerAddress, _ login: SQLLogin, _ initStatements: [String], expecting expected: String? = nil
+        _ address: PeerAddress, _ login: SQLLogin, _ initStatements: [SQL], expecting expected: String? = nil
     ) throws(SQLError) {
         let login = login.configuration(at: address, initStatements: initStatements)
         let session = try SQLSession(login)
@@ -128,7 +128,7 @@ package struct SQLLogin: Sendable {
             user: configuration.database.user, password: configuration.databasePassword(), encryptedAs: configuration)
     }
 
-    func configuration(at node: PeerAddress, initStatements: [String] = []) -> SQLConfiguration {
+    func configuration(at node: PeerAddress, initStatements: [SQL] = []) -> SQLConfiguration {
         SQLConfiguration(
             address: .tcp(host: node.host, port: node.port), user: user, password: password, tls: tls?.sql,
             connectTimeout: .seconds(1), initStatements: initStatements)

@@ -153,7 +153,7 @@ package struct GaleraSitePreparation {
         }
     }
 
-    private func apply(_ summary: String, _ statements: [String], on node: GaleraNodeSessions.ConnectedNode)
+    private func apply(_ summary: String, _ statements: [SQL], on node: GaleraNodeSessions.ConnectedNode)
         throws(CLIError)
     {
         say("\(node.name): \(isDryRun ? "would " : "")\(summary)")

@@ -5,9 +5,9 @@ import Probes
 /// The table in which the agent writes when it needs a marker transaction. The other site can apply a marker whatever
 /// its own copy of the table holds.
 enum MarkerTransactionTable {
-    static let table: String = "mysql.wolfscale_marks"
+    static let table: SQL = "mysql.wolfscale_marks"
     /// `IF NOT EXISTS` would not be logged where the table exists, and the other site may lack it.
-    static let definition =
+    static let definition: SQL =
         "CREATE OR REPLACE TABLE \(table) (id TINYINT PRIMARY KEY, mark CHAR(36)) ENGINE=InnoDB"
 
     /// Commits a transaction that leaves the table as it was.

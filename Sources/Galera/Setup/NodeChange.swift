@@ -4,22 +4,22 @@ import MariaDBClient
 struct NodeChange {
     /// What the change does, in the imperative.
     var summary: String
-    var statements: [String]
+    var statements: [SQL]
     /// The statements that reverse the change. They are stored, so they hold no password in clear text.
-    var undo: [String]
+    var undo: [SQL]
 }
 
 extension NodeChange {
     init(setting name: String, from old: String, to new: String) {
         self.init(
-            summary: "change \(name) from \(old) to \(new)", statements: ["SET GLOBAL \(name) = \(new)"],
-            undo: ["SET GLOBAL \(name) = \(old)"])
+            summary: "change \(name) from \(old) to \(new)", statements: ["SET GLOBAL \(word: name) = \(word: new)"],
+            undo: ["SET GLOBAL \(word: name) = \(word: old)"])
     }
 }
 
 extension GaleraNodeSessions.ConnectedNode {
     /// Runs statements on this node only.
-    func runLocally(_ statements: [String]) throws(SQLError) {
+    func runLocally(_ statements: [SQL]) throws(SQLError) {
         // On MariaDB 11.8, a session that turns wsrep_on back on can send write sets that the other nodes cannot read,
         // and they leave the cluster. So this session is not reused.
         let session = try SQLSession(login)

@@ -1,5 +1,6 @@
 import Config
 import Foundation
+import MariaDBClient
 import Platform
 
 /// What `wolfscale bridge prepare` has changed over all its runs, so that `--undo` can reverse it.
@@ -8,7 +9,7 @@ struct PreparationRecord: Codable, Equatable {
         /// The `host:port` of the node.
         var node: String
         var summary: String
-        var undo: [String]
+        var undo: [SQL]
     }
 
     /// The `wsrep_cluster_state_uuid` of the prepared cluster.

@@ -78,9 +78,9 @@ struct RequiredGaleraSetting {
         var failures: [String] = []
         for node in nodes {
             let trust = "log_bin_trust_function_creators"
-            let assignments = [
+            let assignments: [SQL?] = [
                 domains[node.name].map { "gtid_domain_id = \($0)" },
-                node.settings[trust] == "OFF" ? "\(trust) = ON" : nil,
+                node.settings[trust] == "OFF" ? "\(word: trust) = ON" : nil,
             ]
             for case let assignment? in assignments {
                 do { try survey[node].session.query("SET GLOBAL \(assignment)") } catch {

@@ -15,7 +15,7 @@ import Replication
 @NodeLoop
 final class GaleraAPIAccount: NodeComponent {
     nonisolated static let user: String = "wolfscale_api"
-    private nonisolated static let name: String = "'\(user)'@'%'"
+    private nonisolated static let name: SQL = "\(literal: user)@'%'"
     /// A state transfer or a reload replaces a node's accounts, so the password is checked again after this time.
     private static let checkInterval: Duration = .seconds(5)
 
@@ -65,7 +65,7 @@ final class GaleraAPIAccount: NodeComponent {
                 }
                 if found == nil { try session.runUnlessReadOnly(Self.creation(database: database)) }
                 try session.query("SET SESSION wsrep_on = OFF, sql_log_bin = 0")
-                try session.query("ALTER USER \(Self.name) IDENTIFIED BY '\(password)' ACCOUNT UNLOCK")
+                try session.query("ALTER USER \(Self.name) IDENTIFIED BY \(literal: password) ACCOUNT UNLOCK")
                 return try Self.passwordHash(session)
             }
             (lastCheck, failure) = (hash.map { (node.login.address, clock.now, $0) }, nil)
@@ -75,16 +75,20 @@ final class GaleraAPIAccount: NodeComponent {
     /// Returns nil if the account does not exist.
     private nonisolated static func passwordHash(_ session: SQLSession) throws(SQLError) -> String? {
         try session.query(
-            "SELECT IFNULL(JSON_VALUE(Priv, '$.authentication_string'), '') FROM mysql.global_priv "
-                + "WHERE User = '\(user)' AND Host = '%'"
+            """
+            SELECT IFNULL(JSON_VALUE(Priv, '$.authentication_string'), \(value: "")) FROM mysql.global_priv \
+            WHERE User = \(value: user) AND Host = '%'
+            """
         ).scalar
     }
 
     /// The account gets its name last, so that it never exists with only some of its grants. The DROP is for a standby
     /// site that has the account already. The password only satisfies validation plugins.
-    private nonisolated static func creation(database: String?) -> [String] {
-        let draft = "'\(user)_new'@'%'"
-        return ["CREATE OR REPLACE USER \(draft) IDENTIFIED BY '\(makePassword())' PASSWORD EXPIRE NEVER ACCOUNT LOCK"]
+    private nonisolated static func creation(database: String?) -> [SQL] {
+        let draft: SQL = "\(literal: user + "_new")@'%'"
+        return [
+            "CREATE OR REPLACE USER \(draft) IDENTIFIED BY \(literal: makePassword()) PASSWORD EXPIRE NEVER ACCOUNT LOCK"
+        ]
             + ApplicationGrants.statements(to: draft, on: database)
             + ["DROP USER IF EXISTS \(name)", "RENAME USER \(draft) TO \(name)"]
     }

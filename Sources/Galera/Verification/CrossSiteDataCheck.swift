@@ -89,7 +89,7 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
             }
             try Task.checkCancellation()
             verifier.status.finish(at: clock.date, isComplete: request.table == nil)
-            let count = Set(status.differences.map(\.table)).count
+            let count = Set(status.differences.map(\.table.exact)).count
             let text =
                 "compared the rows of both sites: \(count) of \(status.tables) tables differ, "
                 + "and \(status.definitions?.count ?? 0) definitions"
@@ -334,11 +334,9 @@ extension CrossSiteDataCheck {
 
     /// Compares the definitions and records the differences. Returns the tables whose rows cannot be compared.
     private func compareDefinitions(only: String?, with other: Member) async throws -> TablesWithSchemaDrift {
-        let name = only.flatMap { TableNameRange.Name($0) }
-        if let only, name == nil { throw DataVerificationRunner.noTable(only) }
         verifier.status.table = "definitions"
         let findings: CrossSiteSchemaComparison.Findings
-        do { findings = try await persistentFindings(only: name, with: other) } catch let refusal as RequestRefused {
+        do { findings = try await persistentFindings(only: only, with: other) } catch let refusal as RequestRefused {
             verifier.skip("accounts and definitions, because \(refusal)")
             return TablesWithSchemaDrift()
         }
@@ -354,7 +352,7 @@ extension CrossSiteDataCheck {
             verifier.skip(
                 "service accounts that differ at \(other.id): \(Self.list(findings.serviceAccounts.sorted()))")
         }
-        return TablesWithSchemaDrift(names: Set(findings.differences.map(\.object)))
+        return TablesWithSchemaDrift(names: Set(findings.differences.map(\.object.exact)))
     }
 
     private static func list(_ names: [String]) -> String {
@@ -365,7 +363,7 @@ extension CrossSiteDataCheck {
     /// Definitions are not part of a snapshot, and a DDL statement may be in flight. So the standby site catches up before each
     /// pass, and only differences that every pass finds count.
     private func persistentFindings(
-        only: TableNameRange.Name?, with other: Member
+        only: String?, with other: Member
     ) async throws -> CrossSiteSchemaComparison.Findings {
         var lasting = CrossSiteSchemaComparison.Findings()
         var (passes, failures) = (0, 0)
@@ -386,8 +384,7 @@ extension CrossSiteDataCheck {
         return lasting
     }
 
-    private func pass(only: TableNameRange.Name?, with other: Member) async throws -> CrossSiteSchemaComparison.Findings
-    {
+    private func pass(only: String?, with other: Member) async throws -> CrossSiteSchemaComparison.Findings {
         guard case .sourcing(.running(let id), _) = site.state else {
             throw AgentError("this site does not send its transactions now (it is \(site.state.name))")
         }

@@ -1,3 +1,4 @@
+import ClusterCore
 import DataTransfer
 import MariaDBClient
 import Platform
@@ -24,20 +25,23 @@ struct CrossSiteSchemaComparison: Sendable {
     /// The number of definitions that fit into one response frame.
     private static let definitionsPerAnswer = 700
 
-    /// - Parameter only: The one table to compare; nil for all definitions.
-    func run(only: TableNameRange.Name?) async throws -> Findings {
+    /// - Parameter only: The one table to compare, as `schema.table`; nil for all definitions.
+    func run(only: String?) async throws -> Findings {
         // Ask for the agents' users even for one table, so that an earlier release refuses at the first request.
         let agents = try await both(.agentUser)
         var scopes: [SchemaChecksumScope] = []
-        var ranges = [TableNameRange(only: only)]
-        if only == nil {
+        let ranges: [TableNameRange]
+        if let only {
+            guard let name = try await primary.resolve(only) else { throw DataVerificationRunner.noTable(only) }
+            ranges = [TableNameRange(only: name)]
+        } else {
             scopes = [.accounts(except: (agents.primary + agents.standby).map(\.item)), .routines, .databases]
             ranges = try await primary.tableRanges(size: Self.tablesPerRange)
         }
         var listed = FetchedDefinitions()
         for scope in scopes + ranges.map({ .tables($0) }) { try await list(scope, into: &listed) }
         // Reading a sequence fails at a site that lacks it.
-        let differing = TablesWithSchemaDrift(names: Set(listed.differences.map(\.object)))
+        let differing = TablesWithSchemaDrift(names: Set(listed.differences.map(\.object.exact)))
         for range in ranges {
             let names = try await primary.sequences(in: range).filter { differing.allows($0.table, in: $0.schema) }
             if !names.isEmpty { try await list(.sequences(names), into: &listed) }
@@ -45,27 +49,28 @@ struct CrossSiteSchemaComparison: Sendable {
         let kept = try await both(.keptAccounts)
         let differences: [SchemaAndGrantDefinitions.Difference] = listed.differences
         // The server hides a view's columns from an account that cannot execute its functions. Its definition suffices.
-        let views: Set<String> = differences.isEmpty ? [] : Set(try await primary.views().map { "table \($0)" })
+        let views: Set<ExactText> = differences.isEmpty ? [] : Set(try await primary.views().map { "table \($0)" })
         return Self.classify(
-            differences.filter { !views.contains($0.object) }, keptAtPrimary: Set(kept.primary.map(\.item)),
-            keptAtStandby: Set(kept.standby.map(\.item)))
+            differences.filter { !views.contains($0.object.exact) }, keptAtPrimary: Set(kept.primary.map(\.item.exact)),
+            keptAtStandby: Set(kept.standby.map(\.item.exact)))
     }
 
     /// Drops differences in built-in objects, and separates service accounts and those that a reload has preserved.
     static func classify(
-        _ differences: [SchemaAndGrantDefinitions.Difference], keptAtPrimary: Set<String>, keptAtStandby: Set<String>
+        _ differences: [SchemaAndGrantDefinitions.Difference], keptAtPrimary: Set<ExactText>,
+        keptAtStandby: Set<ExactText>
     ) -> Findings {
         var findings = Findings()
-        let entries: Set<String> = keptAtPrimary.union(keptAtStandby).filter { $0.hasPrefix(rulePrefix) }
-        let rules: ServiceAccountRules = ServiceAccountRules(entries.map { String($0.dropFirst(rulePrefix.count)) })
+        let rules: ServiceAccountRules = ServiceAccountRules(
+            keptAtPrimary.union(keptAtStandby).compactMap { $0.description.after(prefix: rulePrefix) })
         for one in differences where !isServerOwned(one) {
             if let account = GaleraAccountName(object: one.object), rules.decision(on: account) == true {
                 findings.serviceAccounts.insert(account.description)
                 continue
             }
             let isKept =
-                one.leader == nil && keptAtStandby.contains(one.name)
-                || one.member == nil && keptAtPrimary.contains(one.name)
+                one.leader == nil && keptAtStandby.contains(one.name.exact)
+                || one.member == nil && keptAtPrimary.contains(one.name.exact)
             if isKept { findings.kept.append(one) } else { findings.differences.append(one) }
         }
         return findings
@@ -74,12 +79,11 @@ struct CrossSiteSchemaComparison: Sendable {
     /// Whether the difference is in a built-in database or account. A reload skips those, so they may differ.
     private static func isServerOwned(_ difference: SchemaAndGrantDefinitions.Difference) -> Bool {
         let object = difference.object
-        let name = object.drop { $0 != " " }.dropFirst()
-        if object.hasPrefix("database ") { return SystemSchemasAndAccounts.isDatabase(String(name)) }
-        guard object.hasPrefix("account "), let at = name.lastIndex(of: "@") else {
-            return SystemSchemasAndAccounts.isDatabase(String(difference.schema))
+        if let name = object.after(prefix: "database ") { return SystemSchemasAndAccounts.isDatabase(name) }
+        guard let account = GaleraAccountName(object: object) else {
+            return difference.schemas.last.map { SystemSchemasAndAccounts.isDatabase($0.description) } ?? false
         }
-        return SystemSchemasAndAccounts.isLocalAccount(user: String(name[..<at]), host: String(name[at...].dropFirst()))
+        return SystemSchemasAndAccounts.isLocalAccount(user: account.user, host: account.host)
     }
 
     /// The definitions of all buckets that differ.
@@ -144,6 +148,10 @@ struct SiteSchemaReader: Sendable {
         }
     }
 
+    func resolve(_ table: String) async throws(SQLError) -> TableNameRange.Name? {
+        try await runner.run { session throws(SQLError) in try TableNameRange.Name.resolve(table, session) }
+    }
+
     /// Ranges that together cover all table names, including those that only the other site has.
     func tableRanges(size: Int) async throws(SQLError) -> [TableNameRange] {
         let names = try await runner.run { session throws(SQLError) in try TableNameRange.names(session) }
@@ -161,7 +169,7 @@ struct SiteSchemaReader: Sendable {
         ).rows.compactMap { $0[0] }
     }
 
-    private func checks(_ query: String) async throws(SQLError) -> [ChecksumResult] {
+    private func checks(_ query: SQL) async throws(SQLError) -> [ChecksumResult] {
         try await runner.query(query).rows.map { ChecksumResult($0) }
     }
 }

@@ -14,8 +14,7 @@ struct RepairableTable: Sendable {
 
     /// Reads the table's definition. Throws if row events cannot reproduce its rows.
     init(_ queries: TableChecksumQueries, _ session: SQLSession) throws(SQLError) {
-        let (schema, name) = (try session.escape(queries.schema), try session.escape(queries.name))
-        let condition = "WHERE TABLE_SCHEMA = '\(schema)' AND TABLE_NAME = '\(name)'"
+        let condition: SQL = "WHERE TABLE_SCHEMA = \(value: queries.schema) AND TABLE_NAME = \(value: queries.name)"
         let type = try session.query("SELECT TABLE_TYPE FROM information_schema.TABLES \(condition)").scalar
         guard type == "BASE TABLE" else { throw Self.failure("it is \(type?.lowercased() ?? "missing")") }
         let rows = try session.query(
@@ -25,13 +24,13 @@ struct RepairableTable: Sendable {
             """
         ).rows
         let columns = try rows.map { row throws(SQLError) -> RowImageColumnEncoder in
-            let (name, type, octets) = (SQLSession.quoted(row[0] ?? ""), row[1] ?? "", Int(row[2] ?? "") ?? 0)
+            let (name, type, octets) = (SQL(identifier: row[0] ?? ""), row[1] ?? "", Int(row[2] ?? "") ?? 0)
             if let column = RowImageColumnEncoder(quotedName: name, columnType: type, octets: octets) { return column }
             throw Self.failure("the column \(name) has the unsupported type \(type)")
         }
         self.queries = queries
         encoder = RowEventEncoder(
-            table: TableName(schema: queries.schema, name: queries.name), columns: columns,
+            table: queries.tableName, columns: columns,
             key: rows.indices.filter { rows[$0][3] == "PRI" })
     }
 
@@ -69,10 +68,10 @@ struct RepairableTable: Sendable {
     }
 
     static func apply(_ events: Data, _ session: SQLSession) throws(SQLError) {
-        if !events.isEmpty { try session.query("BINLOG '\(events.base64EncodedString())'") }
+        if !events.isEmpty { try session.query("BINLOG \(literal: events.base64EncodedString())") }
     }
 
-    private func events(_ operation: RowEventEncoder.Operation, _ query: String, _ session: SQLSession) throws(SQLError)
+    private func events(_ operation: RowEventEncoder.Operation, _ query: SQL, _ session: SQLSession) throws(SQLError)
         -> Data
     {
         var rows: [[[UInt8]?]] = []

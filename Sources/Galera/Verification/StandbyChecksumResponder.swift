@@ -124,7 +124,7 @@ final class StandbyChecksumResponder: UsesBridgeActionExecutor {
         return try await definitions.answer(request)
     }
 
-    private func read(_ statement: String) async throws -> [ChecksumResult] {
+    private func read(_ statement: SQL) async throws -> [ChecksumResult] {
         guard let snapshot else { throw ServerControlError.wrongState("the site's snapshot is closed") }
         return try await snapshot.checksums(statement)
     }

@@ -13,12 +13,12 @@ final class StandbyTableRepair {
     private let sessions: [SQLRunner]
     private let table: RepairableTable
     /// The primary site's checksum of each range in this round.
-    private var expected: [(query: String, checksum: [ChecksumResult])] = []
+    private var expected: [(query: SQL, checksum: [ChecksumResult])] = []
     private var pendingEvents: Data = Data()
 
     private static let pendingBytesMax: Int = 2 * CrossSiteTableRepair.rowBytesMax
     private static let duplicateKey: UInt32 = 1062
-    private static let settings: [String] = [
+    private static let settings: [SQL] = [
         DataCopySessionSettings.statement,
         // The node must have applied all that the replica channel has committed on another node.
         "SET SESSION wsrep_sync_wait = 1", "SELECT 1 FROM mysql.gtid_slave_pos LIMIT 1",

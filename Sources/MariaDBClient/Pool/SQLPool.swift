@@ -153,7 +153,7 @@ public final class SQLRunner: Sendable {
 
     /// Runs one statement in the text protocol.
     @discardableResult
-    public func query(_ sql: String, deadline: Duration? = nil) async throws(SQLError) -> SQLResult {
+    public func query(_ sql: SQL, deadline: Duration? = nil) async throws(SQLError) -> SQLResult {
         try await run(deadline: deadline) { session throws(SQLError) in try session.query(sql) }
     }
 

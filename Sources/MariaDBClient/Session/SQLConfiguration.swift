@@ -40,11 +40,11 @@ public struct SQLConfiguration: Sendable, Hashable {
     /// The character set requested in the handshake. Results are always decoded as UTF-8.
     public var characterSet = "utf8mb4"
     /// Statements that run in order after each login, before the session is used.
-    public var initStatements: [String]
+    public var initStatements: [SQL]
 
     public init(
         address: Address, user: String, password: String? = nil, database: String? = nil, tls: TLS? = nil,
-        connectTimeout: Duration = .seconds(5), readTimeout: Duration? = nil, initStatements: [String] = []
+        connectTimeout: Duration = .seconds(5), readTimeout: Duration? = nil, initStatements: [SQL] = []
     ) {
         self.address = address
         self.user = user
@@ -64,7 +64,7 @@ extension SQLConfiguration: CustomStringConvertible, CustomDebugStringConvertibl
 
     public var description: String { "\(user)@\(address)\(database.map { "/\($0)" } ?? "")" }
 
-    private static let gtidTracking = "SET SESSION session_track_system_variables = 'last_gtid'"
+    private static let gtidTracking: SQL = "SET SESSION session_track_system_variables = 'last_gtid'"
 
     /// A copy that makes the server return each write's GTID (`last_gtid` in ``SQLResult/trackedVariables``), which
     /// saves a round trip.

@@ -4,7 +4,7 @@ extension SQLSession {
     /// Runs `sql` as a prepared statement with one value per `?`, and buffers the whole result. libmariadb converts its
     /// values to text.
     @discardableResult
-    public func execute(_ sql: String, _ parameters: [SQLValue]) throws(SQLError) -> SQLResult {
+    public func execute(_ sql: SQL, _ parameters: [SQLValue]) throws(SQLError) -> SQLResult {
         try withExecutedStatement(sql, parameters) { statement, began throws(SQLError) in
             var result = SQLResult()
             if let metadata = mysql_stmt_result_metadata(statement) {
@@ -35,7 +35,7 @@ extension SQLSession {
     /// - Returns: Whether there was a result set.
     @discardableResult
     public func rows(
-        _ sql: String, _ parameters: [SQLValue], columns: ([SQLColumn]) throws(SQLError) -> Void,
+        _ sql: SQL, _ parameters: [SQLValue], columns: ([SQLColumn]) throws(SQLError) -> Void,
         row: (borrowing SQLBinaryResultRow) throws(SQLError) -> Bool
     ) throws(SQLError) -> Bool {
         try withExecutedStatement(sql, parameters) { statement, began throws(SQLError) in
@@ -67,14 +67,15 @@ extension SQLSession {
 
     /// Prepares, binds and executes a statement, lets `read` fetch its result, and closes it.
     private func withExecutedStatement<Value>(
-        _ sql: String, _ parameters: [SQLValue],
+        _ sql: SQL, _ parameters: [SQLValue],
         read: (StatementHandle, _ began: ContinuousClock.Instant) throws(SQLError) -> Value
     ) throws(SQLError) -> Value {
+        let text: String = try text(of: sql)
         let handle = try openHandle()
         let began = ContinuousClock.now
         guard let statement = mysql_stmt_init(handle) else { throw failure(of: handle, since: began) }
         defer { mysql_stmt_close(statement) }
-        let prepared = sql.withCString { mysql_stmt_prepare(statement, $0, UInt(sql.utf8.count)) }
+        let prepared = text.withCString { mysql_stmt_prepare(statement, $0, UInt(text.utf8.count)) }
         guard prepared == 0 else { throw failure(of: statement, since: began) }
         let wanted = Int(mysql_stmt_param_count(statement))
         guard wanted == parameters.count else {

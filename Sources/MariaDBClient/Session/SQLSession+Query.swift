@@ -4,13 +4,14 @@ extension SQLSession {
     /// Runs one statement in the text protocol and buffers its result. With several results (CALL), it returns the rows
     /// of the first and the counters of the last.
     @discardableResult
-    public func query(_ sql: String) throws(SQLError) -> SQLResult {
-        try query(sql, length: sql.utf8.count)
+    public func query(_ sql: SQL) throws(SQLError) -> SQLResult {
+        let text: String = try text(of: sql)
+        return try query(text, length: text.utf8.count)
     }
 
-    /// Runs a statement that is given as raw bytes in the session's `character_set_client`.
+    /// Runs a statement from a binlog or a dump, given as raw bytes in the session's `character_set_client`.
     @discardableResult
-    public func query(bytes: [UInt8]) throws(SQLError) -> SQLResult {
+    public func query(unchecked bytes: [UInt8]) throws(SQLError) -> SQLResult {
         try query(bytes, length: bytes.count)
     }
 
@@ -26,9 +27,17 @@ extension SQLSession {
     /// - Returns: The column names.
     @discardableResult
     public func stream(
-        _ sql: String, row body: (borrowing SQLRow) throws(SQLError) -> Void
+        _ sql: SQL, row body: (borrowing SQLRow) throws(SQLError) -> Void
     ) throws(SQLError) -> [String] {
-        try run(sql, length: sql.utf8.count, row: body).columns
+        let text: String = try text(of: sql)
+        return try run(text, length: text.utf8.count, row: body).columns
+    }
+
+    /// The statement's text under the session's current `sql_mode`.
+    func text(of sql: SQL) throws(SQLError) -> String {
+        guard let textWithoutEscapes = sql.textWithoutEscapes else { return sql.text }
+        // The protocol has a status flag for this, but it is wrong after a stored program has set `sql_mode`.
+        return try query(#"SELECT CHAR_LENGTH('\\') LIMIT 1"#).scalar == "2" ? textWithoutEscapes : sql.text
     }
 
     /// Sends a statement and reads all its results. The rows of the first result set go to `row`.
@@ -83,5 +92,5 @@ extension SQLSession {
     }
     /// An SQL expression that is 1 on a read-only server, and otherwise 0. From MariaDB 12 on, the variable is an enumeration whose
     /// values all count as false.
-    public static let isReadOnly = "(CONCAT(@@global.read_only) NOT IN ('0', 'OFF'))"
+    public static let isReadOnly: SQL = "(CONCAT(@@global.read_only) NOT IN ('0', 'OFF'))"
 }

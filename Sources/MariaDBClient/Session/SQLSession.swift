@@ -17,7 +17,7 @@ public final class SQLSession: @unchecked Sendable {
     public internal(set) var isLost = false
 
     /// Enables plain autocommit, regardless of the server's defaults.
-    private static let autocommit = "SET SESSION completion_type = 'NO_CHAIN', autocommit = 1"
+    private static let autocommit: SQL = "SET SESSION completion_type = 'NO_CHAIN', autocommit = 1"
 
     /// Connects, logs in and runs the initial statements.
     public init(_ configuration: SQLConfiguration) throws(SQLError) {
@@ -57,22 +57,6 @@ public final class SQLSession: @unchecked Sendable {
         let handle = try openHandle()
         let began = ContinuousClock.now
         guard mysql_ping(handle) == 0 else { throw failure(of: handle, since: began) }
-    }
-
-    /// Quotes the name of a table, column or account with backticks.
-    public static func quoted(_ name: some StringProtocol) -> String {
-        // Split bytes, not characters: a backtick followed by a combining mark is a different `Character`.
-        let parts = name.utf8.split(separator: UInt8(ascii: "`"), omittingEmptySubsequences: false)
-        return "`" + parts.map { String(decoding: $0, as: UTF8.self) }.joined(separator: "``") + "`"
-    }
-
-    /// Makes `text` safe between single quotes, for this session's character set and SQL mode.
-    public func escape(_ text: String) throws(SQLError) -> String {
-        let handle = try openHandle()
-        let count = text.utf8.count
-        return String(unsafeUninitializedCapacity: count * 2 + 1) { output in
-            text.withCString { Int(mysql_real_escape_string(handle, output.baseAddress, $0, UInt(count))) }
-        }
     }
 
     /// Shuts the socket down, from any thread. A blocked call returns at once with ``SQLError/Kind/lost``. The

@@ -106,7 +106,7 @@ extension MariaDBBackend: RoleActionExecutor {
         promotionJob.start { [self] in
             do {
                 if let disabled = records.disabledEvents {
-                    try await control.enableEvents(except: Set(disabled))
+                    try await control.enableEvents(except: Set(disabled.map(\.exact)))
                 }
             } catch {
                 logger.warning("cannot enable the events of the cluster here", metadata: ["error": "\(error)"])

@@ -215,7 +215,9 @@ package struct DonorBinlogEndFinder: Sendable {
         if let partial = PartialTransaction(channel, applied: seen.slavePosition, logged: logged) {
             throw DataTransferError(partial.description)
         }
-        let answer = try session.execute("SELECT BINLOG_GTID_POS(?, \(place.2))", [.string(String(place.1))]).scalar
+        let answer = try session.execute(
+            "SELECT BINLOG_GTID_POS(?, \(setting: String(place.2)))", [.string(String(place.1))]
+        ).scalar
         // Keep only GTIDs that are in the replicated log: a follower also logs local statements, such as ANALYZE TABLE.
         return try answer.flatMap { GTIDPosition($0) }.map { GTIDPosition(try $0.gtids.filter(log.contains)) }
     }

@@ -38,7 +38,8 @@ final class RoleTransitions: UsesMariaDBSupervisor {
         if target.isEmpty { return }
         var last = try await control.observe().slavePosition
         while !Task.isCancelled {
-            let wait = try await control.runner.query("SELECT MASTER_GTID_WAIT('\(target)', 1)", deadline: .seconds(10))
+            let wait = try await control.runner.query(
+                "SELECT MASTER_GTID_WAIT(\(value: target), 1)", deadline: .seconds(10))
             if wait.scalar == "0" { return }
             if let error = try await control.channelError() {
                 try await driver.health.channelFailedDuringPromotion()

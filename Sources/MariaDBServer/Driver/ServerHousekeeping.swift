@@ -83,7 +83,7 @@ final class ServerHousekeeping: UsesLocalDatabase {
                 }
             }
             // Without LOCAL, the statement would be a transaction that only this server has.
-            try session.query("FLUSH LOCAL \(kind) LOGS")
+            try session.query("FLUSH LOCAL \(word: kind) LOGS")
         }
     }
 }

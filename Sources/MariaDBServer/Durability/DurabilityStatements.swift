@@ -39,7 +39,7 @@ enum DurabilityStatements {
 
     /// The binlog coordinates of the last transaction that the engine has committed.
     static func committedCoordinates(_ session: SQLSession) throws(SQLError) -> SourceBinlogPosition {
-        let rows = try session.query("SHOW STATUS LIKE 'Binlog\\_snapshot\\_%'").rows
+        let rows = try session.query("SHOW STATUS LIKE 'Binlog_snapshot_%'").rows
         guard rows.count == 2, let file = rows[0][1], let offset = rows[1][1].flatMap({ UInt64($0) }) else {
             throw SQLError(kind: .client, message: "the server reports no binlog snapshot")
         }
@@ -51,20 +51,20 @@ enum DurabilityStatements {
     static func describeCatalog(_ session: SQLSession) throws(SQLError) -> String {
         // A statement that waits for the barrier may hold a lock on these tables.
         try session.query("SET SESSION lock_wait_timeout = 1")
-        let tables = [
+        let tables: [SQL] = [
             "db", "tables_priv", "columns_priv", "procs_priv", "proxies_priv", "roles_mapping", "proc", "func",
             "servers",
         ]
-        let accounts = """
+        let accounts: SQL = """
             SELECT COUNT(*), BIT_XOR(CRC32(CONCAT_WS(',', HEX(Host), HEX(User), HEX(Priv)))) FROM mysql.global_priv \
-            WHERE User <> '\(AgentAccount.name)'
+            WHERE User <> \(value: AgentAccount.name)
             """
         // TRUNCATE TABLE changes a table's id, and none of its definitions. So does setting `gtid_slave_pos`.
-        let tableIDs = """
+        let tableIDs: SQL = """
             SELECT BIT_XOR(CRC32(CONCAT(TABLE_ID, HEX(NAME)))) FROM information_schema.INNODB_SYS_TABLES \
             WHERE NAME NOT LIKE '%/#sql%' AND NAME <> 'mysql/gtid_slave_pos'
             """
-        let checksums = "CHECKSUM TABLE mysql." + tables.joined(separator: ", mysql.")
+        let checksums: SQL = "CHECKSUM TABLE mysql.\(tables.joined(separator: ", mysql."))"
         var lines = [try DDLIdleCheckpoint.readCatalog(session)]
         for query in [checksums, accounts, tableIDs, "XA RECOVER"] {
             lines += try session.query(query).rows.map { $0.map { $0 ?? "NULL" }.joined(separator: ",") }.sorted()

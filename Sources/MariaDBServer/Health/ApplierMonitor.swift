@@ -74,7 +74,7 @@ final class ApplierMonitor: UsesLocalDatabase {
         -> [String]
     {
         let seconds = waited.components.seconds
-        let suspects =
+        let suspects: SQL =
             waited >= limit * 2
             ? "TRUE"
             : """
@@ -92,7 +92,7 @@ final class ApplierMonitor: UsesLocalDatabase {
         ).rows
         var disconnected: [String] = []
         for row in rows {
-            guard let id = row[0],
+            guard let id = row[0].flatMap({ UInt64($0) }),
                 try session.attempt("KILL SOFT CONNECTION \(id)", tolerating: MariaDBErrno.unknownThread)
             else { continue }
             disconnected.append("\(id) (\(row[1] ?? "")@\(row[2] ?? ""))")

@@ -51,7 +51,9 @@ struct CrashRepairReplay: Sendable {
                 group = []
             case .end(let branch, let commits):
                 try apply(group)
-                try withSession { session in try session.query("XA \(commits ? "COMMIT" : "ROLLBACK") \(branch)") }
+                try withSession { session in
+                    try session.query("XA \(commits ? "COMMIT" : "ROLLBACK") \(SQL(unchecked: branch))")
+                }
                 group = []
             }
             if group.count == Self.groupMax {
@@ -133,10 +135,10 @@ struct CrashRepairReplay: Sendable {
             // Apply the rows of a `CREATE TABLE … SELECT` atomically. The rows of an XA branch are already in a
             // transaction.
             if !session.isInTransaction { try session.query("START TRANSACTION") }
-            try session.query(bytes: text)
-        case .setting(let text), .use(_, let text): try session.query(bytes: text)
+            try session.query(unchecked: text)
+        case .setting(let text), .use(_, let text): try session.query(unchecked: text)
         case .statement(let text):
-            do throws(SQLError) { try session.query(bytes: text) } catch {
+            do throws(SQLError) { try session.query(unchecked: text) } catch {
                 // Ignore a statement whose target object a later statement has dropped.
                 guard Self.missing.contains(error.errno) else { throw error }
             }

@@ -198,7 +198,7 @@ extension MariaDBAdminSession {
     }
 
     func sequences() async throws -> Set<TableName> {
-        let query = "SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES WHERE TABLE_TYPE = 'SEQUENCE'"
+        let query: SQL = "SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES WHERE TABLE_TYPE = 'SEQUENCE'"
         let rows = try await runner.query(query, deadline: .seconds(60)).rows
         return Set(rows.map { TableName(schema: $0[0] ?? "", name: $0[1] ?? "") })
     }
@@ -208,7 +208,7 @@ extension MariaDBAdminSession {
         try await runner.run { session throws(SQLError) in
             try session.query("SET SESSION sql_log_bin = 0")
             for table in tables {
-                try session.query("DROP TABLE IF EXISTS \(table.inBackticks)")
+                try session.query("DROP TABLE IF EXISTS \(table.quoted)")
             }
             try session.query("SET SESSION sql_log_bin = 1")
         }

@@ -43,18 +43,18 @@ package struct AgentAccount: Sendable {
     ///
     /// `password_reuse_check` refuses a password that was used before, so a hash is given. With a validation plugin
     /// loaded, the server accepts a hash only while `strict_password_validation` is off.
-    package var statements: [String] {
+    package var statements: [SQL] {
         [
             "SET SESSION sql_log_bin = 0",
             "SET @strict = @@GLOBAL.strict_password_validation", "SET GLOBAL strict_password_validation = OFF",
             // Create the account and its privileges in one statement, so that no session logs in between the two.
             """
-            GRANT ALL PRIVILEGES ON *.* TO '\(Self.name)'@'localhost' \
-            IDENTIFIED VIA mysql_native_password USING '\(storedPassword)' WITH GRANT OPTION
+            GRANT ALL PRIVILEGES ON *.* TO \(literal: Self.name)@'localhost' \
+            IDENTIFIED VIA mysql_native_password USING \(literal: storedPassword) WITH GRANT OPTION
             """,
             "SET GLOBAL strict_password_validation = @strict",
             // `default_password_lifetime` would lock the agents out, all on the same day.
-            "ALTER USER '\(Self.name)'@'localhost' ACCOUNT UNLOCK PASSWORD EXPIRE NEVER",
+            "ALTER USER \(literal: Self.name)@'localhost' ACCOUNT UNLOCK PASSWORD EXPIRE NEVER",
         ]
     }
 
@@ -75,11 +75,11 @@ package struct AgentAccount: Sendable {
 
     /// A statement that drops the superuser which earlier releases named after the agent's OS user. An application
     /// account of the same name would be mistaken for it.
-    static func removingSuperuser(named user: String) -> String? {
+    static func removingSuperuser(named user: String) -> SQL? {
         guard user != "root", user.allSatisfy({ $0.isLetter || $0.isNumber || "_-.".contains($0) }) else { return nil }
         return """
-            BEGIN NOT ATOMIC IF EXISTS (SELECT 1 FROM mysql.global_priv WHERE User = '\(user)' AND Host = 'localhost' AND \
-            JSON_VALUE(Priv, '$.authentication_string') = 'invalid') THEN DROP USER '\(user)'@'localhost'; END IF; END
+            BEGIN NOT ATOMIC IF EXISTS (SELECT 1 FROM mysql.global_priv WHERE User = \(value: user) AND Host = 'localhost' AND \
+            JSON_VALUE(Priv, '$.authentication_string') = 'invalid') THEN DROP USER \(literal: user)@'localhost'; END IF; END
             """
     }
 }

@@ -11,7 +11,7 @@ enum DirtyPageFlusher {
         defer { runner.close(interrupting: false) }
         try await runner.run { session throws(SQLError) in
             // With `sql_mode = ORACLE`, compound statements have a different syntax.
-            try session.query("SET SESSION sql_mode = ''")
+            try session.query("SET SESSION sql_mode = 0")
             try session.query(statement(within: limit))
         }
     }
@@ -20,7 +20,7 @@ enum DirtyPageFlusher {
     /// dies. A value of 0 is left alone, because a dead agent's statement may still be running.
     ///
     /// Under load there are always dirty pages. The oldest are flushed first, so flushing the initial number is enough.
-    static func statement(within limit: Duration) -> String {
+    static func statement(within limit: Duration) -> SQL {
         let (dirty, written) = (pages("DIRTY"), pages("FLUSHED"))
         return """
             BEGIN NOT ATOMIC
@@ -36,7 +36,7 @@ enum DirtyPageFlusher {
             """
     }
 
-    private static func pages(_ kind: String) -> String {
+    private static func pages(_ kind: SQL) -> SQL {
         "(SELECT VARIABLE_VALUE + 0 FROM information_schema.GLOBAL_STATUS WHERE VARIABLE_NAME = 'INNODB_BUFFER_POOL_PAGES_\(kind)')"
     }
 }

@@ -10,7 +10,7 @@ extension MariaDBAdminSession {
     func ensureApplication(user: String, password: String, database: String?) async throws {
         try await runner.run(deadline: .seconds(60)) { session throws(SQLError) in
             if let database {
-                let quoted = SQLSession.quoted(database)
+                let quoted = SQL(identifier: database)
                 let known = try session.execute(
                     "SELECT 1 FROM information_schema.SCHEMATA WHERE SCHEMA_NAME = ?", [.string(database)])
                 if known.rows.isEmpty { try session.query("CREATE DATABASE IF NOT EXISTS \(quoted)") }
@@ -20,8 +20,8 @@ extension MariaDBAdminSession {
                 for warning in try Self.excessPrivileges(of: user, session) { logger.warning("\(warning)") }
                 return
             }
-            let name = "'\(try session.escape(user))'@'%'"
-            try session.query("CREATE USER IF NOT EXISTS \(name) IDENTIFIED BY '\(try session.escape(password))'")
+            let name: SQL = "\(literal: user)@'%'"
+            try session.query("CREATE USER IF NOT EXISTS \(name) IDENTIFIED BY \(literal: password)")
             for statement in ApplicationGrants.statements(to: name, on: database) { try session.query(statement) }
         }
     }
@@ -31,7 +31,7 @@ extension MariaDBAdminSession {
         var warnings: [String] = []
         let hosts = try session.execute("SELECT Host FROM mysql.global_priv WHERE User = ?", [.string(user)]).rows
         for host in hosts.compactMap({ $0[0] }) {
-            let account = "'\(try session.escape(user))'@'\(try session.escape(host))'"
+            let account: SQL = "\(literal: user)@\(literal: host)"
             let grants = try session.query("SHOW GRANTS FOR \(account)").rows.compactMap { $0.first ?? nil }
             let excess = grants.flatMap(DatabaseProbe.excess)
             guard !excess.isEmpty else { continue }
@@ -88,15 +88,15 @@ extension MariaDBAdminSession {
                 """
                 WITH RECURSIVE holders (User, Host) AS ( \
                 SELECT User, Host FROM mysql.global_priv WHERE User IN (?, 'PUBLIC') \
-                UNION SELECT Role, '' FROM mysql.roles_mapping JOIN holders USING (User, Host)) \
+                UNION SELECT Role, \(value: "") FROM mysql.roles_mapping JOIN holders USING (User, Host)) \
                 SELECT User, Host, is_role FROM mysql.user JOIN holders USING (User, Host) WHERE Repl_slave_priv = 'Y'
                 """, [.string(user)]
             ).rows
             for row in rows {
-                let (name, host) = (SQLSession.quoted(row[0] ?? ""), SQLSession.quoted(row[1] ?? ""))
-                let holder = row[2] == "Y" ? name : "\(name)@\(host)"
+                let (name, host) = (SQL(identifier: row[0] ?? ""), SQL(identifier: row[1] ?? ""))
+                let holder: SQL = row[2] == "Y" ? name : "\(name)@\(host)"
                 try session.query("REVOKE REPLICATION SLAVE ON *.* FROM \(holder)")
-                holders.append(holder)
+                holders.append(holder.text)
             }
         }
         return holders

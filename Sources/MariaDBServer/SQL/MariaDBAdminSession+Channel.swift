@@ -29,17 +29,17 @@ extension MariaDBAdminSession {
             // Set `gtid_slave_pos` only if necessary: clients in MASTER_GTID_WAIT block that statement, and with it the
             // whole server.
             if hasNewTable || before.slavePosition != held {
-                try session.query("SET GLOBAL gtid_slave_pos = '\(held)'")
+                try session.query("SET GLOBAL gtid_slave_pos = \(value: held)")
             }
             try Self.applySettings(.replica, serverID: serverID, session)
             if !held.isEmpty, try DatabaseProbe.observe(session).binlogState.gtids.isEmpty {
                 // Restore the binlog state after RESET MASTER, because promotion needs a GTID history.
-                try Self.resetBinlog(with: ["SET GLOBAL gtid_binlog_state = '\(held)'"], session)
+                try Self.resetBinlog(with: ["SET GLOBAL gtid_binlog_state = \(value: held)"], session)
             }
             try session.query(
                 """
-                CHANGE MASTER TO MASTER_HOST='127.0.0.1', MASTER_PORT=\(relayPort), MASTER_USER='\(user)', \
-                MASTER_PASSWORD='\(password)', MASTER_CONNECT_RETRY=1, MASTER_HEARTBEAT_PERIOD=2, \
+                CHANGE MASTER TO MASTER_HOST='127.0.0.1', MASTER_PORT=\(relayPort), MASTER_USER=\(literal: user), \
+                MASTER_PASSWORD=\(literal: password), MASTER_CONNECT_RETRY=1, MASTER_HEARTBEAT_PERIOD=2, \
                 MASTER_USE_GTID=slave_pos, \(ReplicaStatusRow.withoutTLS)
                 """)
             return try Self.start(at: held, session)
@@ -68,7 +68,7 @@ extension MariaDBAdminSession {
             let beginsThere = channel?.receivedPosition == position
             if isThere, beginsThere, try session.query("SELECT @@global.sql_slave_skip_counter").scalar == "0" { break }
             try session.query("STOP SLAVE SQL_THREAD")
-            if !isThere { try session.query("SET GLOBAL gtid_slave_pos = '\(position)'") }
+            if !isThere { try session.query("SET GLOBAL gtid_slave_pos = \(value: position)") }
         }
         try session.query("START SLAVE IO_THREAD")
         return starts + 1
@@ -121,7 +121,7 @@ extension MariaDBAdminSession {
     /// The FEDERATED and SPIDER tables, whose rows are stored on other servers.
     func remoteTables() async throws -> Set<TableName> {
         try await runner.run(deadline: .seconds(60)) { session throws(SQLError) in
-            let engines = "('FEDERATED', 'SPIDER')"
+            let engines: SQL = "('FEDERATED', 'SPIDER')"
             guard try session.query("SELECT 1 FROM information_schema.ENGINES WHERE ENGINE IN \(engines)").scalar != nil
             else { return [] }
             let rows = try session.query(
@@ -144,20 +144,21 @@ extension MariaDBAdminSession {
     static func setPosition(_ position: GTIDPosition, _ session: SQLSession) throws(SQLError) {
         // A primary runs without `mysql.gtid_slave_pos`, so it and its copies may lack that table.
         try makePositionTable(session)
-        let statements = [
-            "RESET MASTER", "SET GLOBAL gtid_slave_pos = '\(position)'", "SET GLOBAL gtid_binlog_state = '\(position)'",
+        let statements: [SQL] = [
+            "RESET MASTER", "SET GLOBAL gtid_slave_pos = \(value: position)",
+            "SET GLOBAL gtid_binlog_state = \(value: position)",
         ]
         try resetBinlog(with: statements, session)
     }
 
     /// `RESET MASTER` and `SET gtid_binlog_state` wait for InnoDB's next sync of the redo log. On an idle server that is
     /// the periodic one, which may be configured to take up to 45 minutes. So it runs every second meanwhile.
-    private static func resetBinlog(with statements: [String], _ session: SQLSession) throws(SQLError) {
-        let variable = "@@global.innodb_flush_log_at_timeout"
+    private static func resetBinlog(with statements: [SQL], _ session: SQLSession) throws(SQLError) {
+        let variable: SQL = "@@global.innodb_flush_log_at_timeout"
         let longInterval = try session.query("SELECT \(variable) FROM DUAL WHERE \(variable) > 1").scalar
         if longInterval != nil { try session.query("SET \(variable) = 1") }
         // If the session is lost, the server keeps the default interval until it restarts, which does no harm.
-        defer { if let longInterval { _ = try? session.query("SET \(variable) = \(longInterval)") } }
+        defer { if let longInterval { _ = try? session.query("SET \(variable) = \(setting: longInterval)") } }
         for statement in statements { try session.query(statement) }
     }
 

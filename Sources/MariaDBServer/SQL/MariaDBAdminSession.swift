@@ -65,8 +65,7 @@ package struct MariaDBAdminSession: Sendable {
             guard let value = found[setting.name], !setting.isMet(by: value),
                 role == .replica || setting.name != "read_only"
             else { continue }
-            let isNumber = !setting.value.isEmpty && setting.value.allSatisfy(\.isNumber)
-            try session.query("SET GLOBAL \(setting.name) = \(isNumber ? setting.value : "'\(setting.value)'")")
+            try session.query("SET GLOBAL \(word: setting.name) = \(setting: setting.value)")
         }
     }
 
@@ -115,7 +114,7 @@ package struct MariaDBAdminSession: Sendable {
     /// `SLAVESIDE_DISABLED`. The change reaches the followers through the log.
     ///
     /// - Parameter disabled: The events that an administrator has disabled, as `schema.name`.
-    func enableEvents(except disabled: Set<String>) async throws {
+    func enableEvents(except disabled: Set<ExactText>) async throws {
         let failures = try await runner.run(deadline: .seconds(60)) { session throws(SQLError) in
             try EventSchedulerControl.enableEvents(session) { $1 == "SLAVESIDE_DISABLED" && !disabled.contains($0) }
         }
@@ -168,7 +167,7 @@ package struct MariaDBAdminSession: Sendable {
         try await runner.run(deadline: .seconds(30)) { session throws(SQLError) in
             let names = try DatabaseProbe.replicaChannels(session).filter { $0.io != .stopped || $0.isApplying }.map(
                 \.name)
-            for name in names { try session.query("STOP SLAVE '\(try session.escape(name))'") }
+            for name in names { try session.query("STOP SLAVE \(literal: name)") }
             return names
         }
     }
@@ -176,7 +175,7 @@ package struct MariaDBAdminSession: Sendable {
     func startChannels(_ names: [String]) async throws {
         if names.isEmpty { return }
         try await runner.run { session throws(SQLError) in
-            for name in names { try session.query("START SLAVE '\(try session.escape(name))'") }
+            for name in names { try session.query("START SLAVE \(literal: name)") }
         }
     }
 

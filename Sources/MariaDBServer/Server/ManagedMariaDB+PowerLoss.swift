@@ -70,7 +70,8 @@ extension ManagedMariaDB {
         try await withSession(on: threads) { session in
             try session.query("SET SESSION sql_log_bin = 0")
             try session.query("START TRANSACTION")
-            try session.query("INSERT INTO mysql.innodb_table_stats VALUES ('', '', NOW(), 0, 0, 0)")
+            try session.query(
+                "INSERT INTO mysql.innodb_table_stats VALUES (\(value: ""), \(value: ""), NOW(), 0, 0, 0)")
             try session.query("ROLLBACK")
             try session.query("SET GLOBAL innodb_fast_shutdown = 2")
         }

@@ -29,8 +29,7 @@ extension ManagedMariaDB {
     private func writeInitFile() throws {
         let own = [AgentAccount.removingSuperuser(named: application), options.binlogExpiry].compactMap { $0 }
         let statements = account.statements + own
-        let text = statements.map { $0 + ";\n" }.joined()
-        try DurableFile.write(text, to: paths.initFile)
+        try DurableFile.write(statements.script, to: paths.initFile)
     }
 
     /// Installs under a temporary name, so that a partial data directory is never taken for a complete one.

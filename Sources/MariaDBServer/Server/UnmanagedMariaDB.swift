@@ -102,7 +102,7 @@ package struct UnmanagedMariaDB: DatabaseServer, RunningMariaDBHandle {
             }
             let session = try SQLSession(administration)
             defer { session.close() }
-            try session.query("SET GLOBAL server_id = \(number)")
+            try session.query("SET GLOBAL server_id = \(number.rawValue)")
         }
     }
 

@@ -101,7 +101,7 @@ struct DDLIdleCheckpoint: Codable, Sendable {
     /// Takes a checkpoint; returns nil while a DDL statement may be running. Blocks.
     static func take(_ session: SQLSession) throws(SQLError) -> DDLIdleCheckpoint? {
         let time = UnsyncedSchemaFiles.now
-        let running = """
+        let running: SQL = """
             SELECT 1 FROM information_schema.PROCESSLIST WHERE ID <> CONNECTION_ID() \
             AND LEFT(INFO, 300) REGEXP '(?i)(CREATE|ALTER|DROP|TRUNCATE)[[:space:]]' LIMIT 1
             """

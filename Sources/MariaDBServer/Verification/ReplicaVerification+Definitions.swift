@@ -21,7 +21,7 @@ extension ReplicaVerification {
             verifier.status.table = "definitions"
             let found = try await persistentDifferences(in: scope, checks)
             for (id, differences) in found.members.sorted(by: { $0.key < $1.key }) {
-                tables.names.formUnion(differences.map(\.object))
+                tables.names.formUnion(differences.map(\.object.exact))
                 verifier.record(differences.map { $0.reported(at: id) })
             }
             guard !found.isExhaustive else { continue }
@@ -86,7 +86,8 @@ extension ReplicaVerification {
                 SchemaAndGrantDefinitions.Difference(name: one.name, leader: one.leader, member: one.member)
             )
         }
-        let objects = Set(all.filter { SchemaDriftRepair.canRepair($1) }.map(\.1.object)).sorted()
+        let objects = Set(all.filter { SchemaDriftRepair.canRepair($1) }.map(\.1.object.exact)).sorted().map(
+            \.description)
         if !objects.isEmpty {
             let checks = ReplicatedChecksums(driver, name: "repair")
             defer { checks.close() }
@@ -103,9 +104,9 @@ extension ReplicaVerification {
 private enum SchemaDriftRepair {
     /// Whether logging the definition again repairs the difference. Tables and missing databases need a rebuild.
     static func canRepair(_ difference: SchemaAndGrantDefinitions.Difference) -> Bool {
-        let object = difference.object
-        if MySQLSchemaTable.holds(object) || object.hasPrefix("view ") || object.hasPrefix("trigger ") { return true }
-        return object.hasPrefix("database ") && difference.leader != nil && difference.member != nil
+        let kind: String? = difference.object.cut(at: " ")?.before
+        if MySQLSchemaTable.holds(difference.object) || kind == "view" || kind == "trigger" { return true }
+        return kind == "database" && difference.leader != nil && difference.member != nil
     }
 
     /// - Parameter objects: Names as in ``SchemaAndGrantDefinitions``, such as `view shop.totals`.
@@ -113,18 +114,18 @@ private enum SchemaDriftRepair {
         let rows = objects.filter(MySQLSchemaTable.holds)
         if !rows.isEmpty { try MySQLSchemaTable.log(rows, session) }
         for object in objects {
-            let parts = object.split(separator: " ", maxSplits: 1).map(String.init)
-            guard parts.count == 2 else { continue }
-            switch parts[0] {
-            case "view": if let name = TableNameRange.Name(parts[1]) { try logView(name, session) }
-            case "trigger": if let name = TableNameRange.Name(parts[1]) { try logTriggers(like: name, session) }
-            case "database": try logDatabase(parts[1], session)
+            guard let (kind, name) = object.cut(at: " ") else { continue }
+            // A name with several dots is ambiguous. It does no harm to log an object that does not differ.
+            switch kind {
+            case "view": for view in TableName.candidates(for: name) { try logView(view, session) }
+            case "trigger": for trigger in TableName.candidates(for: name) { try logTriggers(like: trigger, session) }
+            case "database": try logDatabase(name, session)
             default: continue
             }
         }
     }
 
-    private static func logView(_ name: TableNameRange.Name, _ session: SQLSession) throws(SQLError) {
+    private static func logView(_ name: TableName, _ session: SQLSession) throws(SQLError) {
         let found: [String: String]?
         do throws(SQLError) { found = try session.query("SHOW CREATE VIEW \(name.quoted)").dictionaries.first } catch {
             // There is no such view, or a table has its name.
@@ -139,30 +140,29 @@ private enum SchemaDriftRepair {
     }
 
     /// Recreates all triggers of the trigger's table. Their order matters, and a recreated trigger moves to the end.
-    private static func logTriggers(like name: TableNameRange.Name, _ session: SQLSession) throws(SQLError) {
-        let schema = TableNameRange.literal(name.schema)
+    private static func logTriggers(like name: TableName, _ session: SQLSession) throws(SQLError) {
         let triggers = try session.query(
             """
             SELECT EVENT_OBJECT_TABLE, TRIGGER_NAME, SQL_MODE FROM information_schema.TRIGGERS \
-            WHERE TRIGGER_SCHEMA = \(schema) ORDER BY ACTION_ORDER
+            WHERE EVENT_OBJECT_SCHEMA = \(value: name.schema) ORDER BY ACTION_ORDER
             """
         ).rows
-        guard let table = triggers.first(where: { $0[1] == name.table })?[0] else {
+        guard let table = triggers.first(where: { $0[1]?.exact == name.name.exact })?[0] else {
             try session.query("DROP TRIGGER IF EXISTS \(name.quoted)")
             return
         }
-        try session.query("USE \(SQLSession.quoted(name.schema))")
+        try session.query("USE \(identifier: name.schema)")
         // Lock the table, so that no client fires the triggers while they are out of order.
-        try session.between("LOCK TABLES \(SQLSession.quoted(table)) WRITE", and: "UNLOCK TABLES") {
+        try session.between("LOCK TABLES \(identifier: table) WRITE", and: "UNLOCK TABLES") {
             () throws(SQLError) in
-            for row in triggers where row[0] == table {
+            for row in triggers where row[0]?.exact == table.exact {
                 guard let trigger = row[1], let mode = row[2] else { continue }
-                let found = try session.query("SHOW CREATE TRIGGER \(SQLSession.quoted(trigger))").dictionaries.first
+                let found = try session.query("SHOW CREATE TRIGGER \(identifier: trigger)").dictionaries.first
                 guard let found, let text = found["SQL Original Statement"] else { continue }
-                try session.query("SET SESSION sql_mode = \(TableNameRange.literal(mode))")
+                try session.query("SET SESSION sql_mode = \(value: mode)")
                 try create(text, like: found, session)
             }
-            try session.query("SET SESSION sql_mode = ''")
+            try session.query("SET SESSION sql_mode = 0")
         }
     }
 
@@ -178,16 +178,16 @@ private enum SchemaDriftRepair {
         }
         let create = "CREATE "
         let statement = text.hasPrefix(create) ? create + "OR REPLACE " + text.dropFirst(create.count) : text
-        try session.query("SET character_set_client = \(client), collation_connection = \(collation)")
-        try session.query(statement)
+        try session.query("SET character_set_client = \(word: client), collation_connection = \(word: collation)")
+        try session.query(SQL(unchecked: statement))
         try session.query("SET NAMES utf8mb4")
     }
 
     private static func logDatabase(_ name: String, _ session: SQLSession) throws(SQLError) {
         let create = "CREATE DATABASE "
-        guard let text = try session.query("SHOW CREATE DATABASE \(SQLSession.quoted(name))").rows.first?.last ?? nil,
+        guard let text = try session.query("SHOW CREATE DATABASE \(identifier: name)").rows.first?.last ?? nil,
             text.hasPrefix(create)
         else { return }
-        try session.query("ALTER DATABASE " + text.dropFirst(create.count))
+        try session.query(SQL(unchecked: "ALTER DATABASE " + text.dropFirst(create.count)))
     }
 }

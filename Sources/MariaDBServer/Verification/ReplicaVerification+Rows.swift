@@ -38,7 +38,7 @@ extension ReplicaVerification {
     func damageReport(only: String?) -> String? {
         let lines = cluster.membership.members.flatMap { member in
             let objects = cluster.report(of: member.number)?.damaged ?? []
-            return objects.filter { only == nil || $0 == only }.map { "\(member.id) cannot read \($0)" }
+            return objects.filter { only == nil || $0.exact == only?.exact }.map { "\(member.id) cannot read \($0)" }
         }
         guard !lines.isEmpty else { return nil }
         return lines.joined(separator: "; ")
@@ -51,7 +51,10 @@ extension ReplicaVerification {
     /// Compares accounts, routines and databases, and returns the ranges of tables to compare next.
     private func plan(_ only: String?, _ checks: ReplicatedChecksums) async throws -> [TableNameRange] {
         if let only {
-            guard let name = TableNameRange.Name(only) else { throw DataVerificationRunner.noTable(only) }
+            let name: TableNameRange.Name? = try await checks.runner.run { session throws(SQLError) in
+                try TableNameRange.Name.resolve(only, session)
+            }
+            guard let name else { throw DataVerificationRunner.noTable(only) }
             return [TableNameRange(only: name)]
         }
         // Replicate unlogged account changes first, so that they are not reported as differences.
@@ -72,7 +75,7 @@ extension ReplicaVerification {
         guard !batch.ranges.isEmpty else { return }
         for (node, items) in try await checks.answers(batch.run).differing {
             let found = items.compactMap { Int($0) }.map { batch.ranges[$0] }
-            for ranges in Dictionary(grouping: found, by: \.table.description).values {
+            for ranges in Dictionary(grouping: found, by: \.table.tableName).values {
                 let table = ranges[0].table
                 let comparison = FollowerRowComparison(table: table, follower: node, checks: checks)
                 do {

@@ -23,7 +23,7 @@ final class ReplicaVerification: DataVerificationBackend, UsesMariaDBSupervisor 
     /// The fraction of time for which the current verification may work.
     private var share = 1.0
     /// Tables that a non-deterministic ALTER TABLE may have filled differently per member, and when to compare them.
-    private var suspects: [String: ClusterCore.Instant] = [:]
+    private var suspects: [ExactText: ClusterCore.Instant] = [:]
     /// The words in the DDL statements that were captured during the current comparison of definitions.
     var recentDDLWords: Set<String> = []
 
@@ -52,7 +52,7 @@ final class ReplicaVerification: DataVerificationBackend, UsesMariaDBSupervisor 
         if !verifier.isRunning, !cluster.isPaused, let table = suspects.first(where: { $0.value <= clock.now })?.key,
             permits.databases.allSatisfy(\.isGood)
         {
-            return begin(table: table, share: 1, repairs: .fromLeader)
+            return begin(table: table.description, share: 1, repairs: .fromLeader)
         }
         guard driver.isPrimary, !cluster.isPaused, verifier.isDue(everyHours: configuration.database.verifyHours)
         else { return }
@@ -67,7 +67,7 @@ final class ReplicaVerification: DataVerificationBackend, UsesMariaDBSupervisor 
         let dialect = SQLDialect(sqlMode: definition.sqlMode)
         guard let found = NondeterministicDDL(definition.text, dialect: dialect) else { return }
         let table = "\(found.schema ?? definition.schema).\(found.table)"
-        suspects[table] = clock.now
+        suspects[table.exact] = clock.now
         logger.notice(
             "comparing \(table) on all members: its ALTER TABLE may have filled the rows differently on each")
     }
@@ -115,7 +115,7 @@ final class ReplicaVerification: DataVerificationBackend, UsesMariaDBSupervisor 
 
     private func rescheduleSuspects(after repairs: RepairPolicy, of table: String?, isDone: Bool) {
         if repairs == .fromLeader, let table {
-            suspects[table] = isDone ? nil : clock.now + Self.suspectRetryDelay
+            suspects[table.exact] = isDone ? nil : clock.now + Self.suspectRetryDelay
         } else {
             // Let the client read this verification's result before the next one replaces it.
             suspects = suspects.mapValues { max($0, clock.now + Self.resultReadDelay) }

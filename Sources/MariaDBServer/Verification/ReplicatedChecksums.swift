@@ -20,7 +20,7 @@ final class ReplicatedChecksums: UsesMariaDBSupervisor {
     var onAbsent: (String) -> Void = { _ in }
 
     /// Checksum sessions use UTC, so that times are equal on all hosts, and wait only briefly for locks.
-    private static let initStatements =
+    private static let initStatements: [SQL] =
         MySQLSchemaTable.initStatements + [
             "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ",
             "SET SESSION innodb_lock_wait_timeout = 2, lock_wait_timeout = 2",
@@ -37,7 +37,7 @@ final class ReplicatedChecksums: UsesMariaDBSupervisor {
 
         /// The names of the checksums that differ from the leader's, by member.
         var differing: [String: [String]] {
-            members.mapValues { Set(own.symmetricDifference($0).map(\.item)).sorted() }
+            members.mapValues { Set(own.symmetricDifference($0).map(\.item.exact)).sorted().map(\.description) }
         }
     }
 
@@ -108,10 +108,12 @@ final class ReplicatedChecksums: UsesMariaDBSupervisor {
     }
 
     /// Runs checksum statements under a new run ID, and collects every member's results.
-    func answers(_ statements: (_ run: String) -> [String]) async throws -> MemberResults {
+    func answers(_ statements: (_ run: String) -> [SQL]) async throws -> MemberResults {
         let run = UUID().uuidString
         // A placeholder row distinguishes a run without checksums from one whose rows were deleted.
-        for statement in ["INSERT INTO \(TableChecksumQueries.results) VALUES ('\(run)', '', 0, 0)"] + statements(run) {
+        for statement in ["INSERT INTO \(TableChecksumQueries.results) VALUES (\(value: run), '', 0, 0)"]
+            + statements(run)
+        {
             try await write { session throws(SQLError) in _ = try session.query(statement) }
         }
         return try await answers(run)

@@ -74,7 +74,7 @@ final class UnloggedGrantMonitor: UsesMariaDBSupervisor {
         runner = session
         let (scope, before) = (scope, known)
         let found = try await session.run { session throws(SQLError) in
-            try session.query("SET SESSION lock_wait_timeout = 1, sql_mode = '', time_zone = '+00:00'")
+            try session.query("SET SESSION lock_wait_timeout = 1, sql_mode = 0, time_zone = '+00:00'")
             let checksums = try MySQLSchemaTable.accountChecksums(session)
             if let before, before.checksums == checksums { return before }
             return (checksums, try SchemaAndGrantDefinitions.read(session, [scope]))

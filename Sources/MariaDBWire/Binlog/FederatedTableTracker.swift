@@ -16,7 +16,7 @@ public struct FederatedTableTracker: Sendable {
         guard let event = BinlogDDLStatement.event(in: events), let query = QueryEvent(event.bytes), query.error == 0,
             let change = CrashUnsafeChange(events)
         else { return false }
-        if case .schemaDropped(let schema) = change { names = names.filter { $0.schema != schema } }
+        if case .schemaDropped(let schema) = change { names = names.filter { $0.schema.exact != schema.exact } }
         guard case .tablesDefined(let tables) = change, let table = tables.first else { return false }
 
         var words = query.words

@@ -1,4 +1,5 @@
 import ClusterCore
+import MariaDBClient
 import NIOCore
 
 /// Removes from a transaction the events that a follower must not apply:
@@ -18,7 +19,7 @@ public enum FollowerBinlogFilter {
         "slow_log", "table_stats",
     ]
     /// A no-op statement that a follower still writes to its binary log, so that the log has every GTID.
-    public static let placeholder = "CREATE DATABASE IF NOT EXISTS `mysql`"
+    public static let placeholder: SQL = "CREATE DATABASE IF NOT EXISTS `mysql`"
 
     /// Returns the filtered transaction, or a no-op with its GTID if nothing remains. Nil if a follower needs all of
     /// it, as is usual, or if it cannot be parsed.
@@ -109,7 +110,7 @@ public enum FollowerBinlogFilter {
         // length, and the NUL after the schema.
         var query = ByteBuffer()
         query.writeMultipleIntegers(UInt32(0), UInt32(0), UInt8(0), UInt16(0), UInt16(0), UInt8(0), endianness: .little)
-        query.writeString(placeholder)
+        query.writeString(placeholder.text)
         output.writeEvent(last, body: query)
         return output
     }

@@ -1,3 +1,4 @@
+import MariaDBClient
 import NIOCore
 
 /// The MySQL packet layer: a 3-byte little-endian length, a sequence number, and the payload. A payload of
@@ -30,7 +31,9 @@ extension ByteBuffer {
     }
 
     /// The payload of a COM_QUERY.
-    package static func query(_ sql: String) -> ByteBuffer { command(MySQLCommandCode.query, ByteBuffer(string: sql)) }
+    package static func query(_ sql: SQL) -> ByteBuffer {
+        command(MySQLCommandCode.query, ByteBuffer(string: sql.text))
+    }
 
     /// The first byte of a payload, which identifies the command or the kind of response.
     package var firstByte: UInt8? { getInteger(at: readerIndex) }

@@ -1,3 +1,5 @@
+import ClusterCore
+import MariaDBClient
 import NIOCore
 
 /// The client's side of the login, without I/O: packets in, the packet to send out.
@@ -122,11 +124,11 @@ struct BinlogDumpHandshake {
     }
 
     /// The SET that configures the dump. net_write_timeout is a day, so that a paused reader keeps its stream.
-    private var variables: String {
+    private var variables: SQL {
         let heartbeat = max(0, TimeAmount(configuration.heartbeat).nanoseconds)
         return """
             SET @mariadb_slave_capability=4, @master_binlog_checksum=@@global.binlog_checksum, \
-            @slave_connect_state='\(configuration.start)', \
+            @slave_connect_state=\(literal: configuration.start.description), \
             @slave_gtid_strict_mode=\(configuration.gtidStrictMode ? 1 : 0), \
             @slave_gtid_ignore_duplicates=0, @master_heartbeat_period=\(heartbeat), \
             @rpl_semi_sync_slave=\(configuration.semiSync ? 1 : 0), SESSION net_write_timeout=86400

@@ -112,5 +112,5 @@ public struct ReplicaStatusRow: Sendable, Hashable {
 
 extension ReplicaStatusRow {
     /// The `CHANGE MASTER` options that disable TLS, which replicas require by default from 11.4 on (MDEV-31857).
-    public static let withoutTLS = "MASTER_SSL=0, MASTER_SSL_VERIFY_SERVER_CERT=0"
+    public static let withoutTLS: SQL = "MASTER_SSL=0, MASTER_SSL_VERIFY_SERVER_CERT=0"
 }

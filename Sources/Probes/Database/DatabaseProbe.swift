@@ -102,8 +102,7 @@ public enum DatabaseProbe {
     public static func variables(
         _ session: SQLSession, _ names: some Sequence<String>
     ) throws(SQLError) -> [String: String] {
-        var quoted: [String] = []
-        for name in names { quoted.append("'\(try session.escape(name))'") }
+        let quoted: [SQL] = names.map(SQL.init(value:))
         let rows = try session.query(
             "SHOW GLOBAL VARIABLES WHERE Variable_name IN (\(quoted.joined(separator: ", ")))"
         ).rows
@@ -113,9 +112,9 @@ public enum DatabaseProbe {
     /// Reads global variables without blocking behind waiting commits. Removes unknown ones from `names`.
     public static func values(_ session: SQLSession, _ names: inout [String]) throws(SQLError) -> [String: String] {
         while !names.isEmpty {
-            let list = names.map { "@@global.\($0) AS \($0)" }.joined(separator: ", ")
+            let list: SQL = names.map { "@@global.\(word: $0) AS \(word: $0)" }.joined(separator: ", ")
             do throws(SQLError) {
-                return try session.query("SELECT " + list).dictionaries.first ?? [:]
+                return try session.query("SELECT \(list)").dictionaries.first ?? [:]
             } catch {
                 guard error.errno == 1193, let unknown = names.first(where: { error.message.contains("'\($0)'") })
                 else {
@@ -134,7 +133,7 @@ public enum DatabaseProbe {
 
     /// Runs INSTALL SONAME, which persists on this server but is not replicated.
     public static func install(_ library: String, _ session: SQLSession) throws(SQLError) {
-        try session.query("INSTALL SONAME '\(try session.escape(library))'")
+        try session.query("INSTALL SONAME \(literal: library)")
     }
 
     /// Reads status variables with LIKE. With WHERE, the server would also count the accounts, which blocks while a
@@ -142,7 +141,7 @@ public enum DatabaseProbe {
     public static func status(_ session: SQLSession, like patterns: String...) throws(SQLError) -> [String: String] {
         var values: [String: String] = [:]
         for pattern in patterns {
-            let found = pairs(try session.query("SHOW GLOBAL STATUS LIKE '\(pattern)'").rows)
+            let found = pairs(try session.query("SHOW GLOBAL STATUS LIKE \(literal: pattern)").rows)
             values.merge(found) { $1 }
         }
         return values

@@ -13,7 +13,7 @@ private enum ReplicaChannelLock {
 extension SQLSession {
     /// Runs `SHOW ALL SLAVES STATUS`, `CHANGE MASTER` or `RESET SLAVE`, while no other session of this process does.
     @discardableResult
-    public func queryChannels(_ statement: String) throws(SQLError) -> SQLResult {
+    public func queryChannels(_ statement: SQL) throws(SQLError) -> SQLResult {
         let server = "\(configuration.address)"
         let lock = ReplicaChannelLock.byServer.withLock { locks in
             let lock = locks[server] ?? NSLock()
@@ -29,7 +29,7 @@ extension SQLSession {
 extension SQLRunner {
     /// See ``SQLSession/queryChannels(_:)``.
     @discardableResult
-    public func queryChannels(_ statement: String) async throws(SQLError) -> SQLResult {
+    public func queryChannels(_ statement: SQL) async throws(SQLError) -> SQLResult {
         try await run { session throws(SQLError) in try session.queryChannels(statement) }
     }
 }

@@ -18,12 +18,17 @@ public struct ResultAffectingVariables: Sendable, Hashable {
     /// Time zones are compared by their offsets at these times, because `SYSTEM` means another zone on each host.
     private static let times = ["2005-03-30", "2025-01-15", "2025-03-20", "2025-07-15"]
 
-    private static let query: String = {
-        let offsets = times.map { "TIMESTAMPDIFF(MINUTE, '\($0)', CONVERT_TZ('\($0)', '+00:00', @@global.time_zone))" }
-        return "SELECT " + variables.map { "@@global.\($0) AS \($0), " }.joined()
-            + "/*M!110201 @@global.character_set_collations AS character_set_collations, */ "
-            + "/*M!110201 @@global.block_encryption_mode AS block_encryption_mode, */ "
-            + "CONCAT_WS(',', \(offsets.joined(separator: ", "))) AS time_zone"
+    private static let query: SQL = {
+        let offsets: [SQL] = times.map {
+            "TIMESTAMPDIFF(MINUTE, \(value: $0), CONVERT_TZ(\(value: $0), '+00:00', @@global.time_zone))"
+        }
+        let values: [SQL] = variables.map { "@@global.\(word: $0) AS \(word: $0)" }
+        return """
+            SELECT \(values.joined(separator: ", ")), \
+            /*M!110201 @@global.character_set_collations AS character_set_collations, */ \
+            /*M!110201 @@global.block_encryption_mode AS block_encryption_mode, */ \
+            CONCAT_WS(',', \(offsets.joined(separator: ", "))) AS time_zone
+            """
     }()
 
     /// Reads the variables, or returns nil if the server's release lacks one. Blocks, but never behind a commit.

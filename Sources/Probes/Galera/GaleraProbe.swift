@@ -5,9 +5,11 @@ import MariaDBClient
 /// Reads a Galera node's state, with SQL that also works outside the primary component.
 public enum GaleraProbe {
     /// The settings of a probe session: a node that is not ready still answers, and no read waits for the cluster.
-    public static let initStatements = ["SET SESSION wsrep_dirty_reads=ON, wsrep_sync_wait=0, lock_wait_timeout=2"]
+    public static let initStatements: [SQL] = [
+        "SET SESSION wsrep_dirty_reads=ON, wsrep_sync_wait=0, lock_wait_timeout=2"
+    ]
 
-    private static let variables = """
+    private static let variables: SQL = """
         SELECT @@GLOBAL.server_id AS server_id, \(SQLSession.isReadOnly) AS read_only, \
         @@gtid_slave_pos AS gtid_slave_pos, @@gtid_binlog_pos AS gtid_binlog_pos, \
         @@gtid_binlog_state AS gtid_binlog_state, @@wsrep_on AS wsrep_on, @@wsrep_desync AS wsrep_desync, \
@@ -126,7 +128,7 @@ private struct ServerVariableValues {
 
 extension SQLSession {
     /// Returns nil if the server rejects the query. Connection errors are still thrown.
-    func queryIfAllowed(_ sql: String) throws(SQLError) -> SQLResult? {
+    func queryIfAllowed(_ sql: SQL) throws(SQLError) -> SQLResult? {
         do throws(SQLError) { return try query(sql) } catch {
             if error.kind == .server { return nil }
             throw error

@@ -42,10 +42,7 @@ public struct NativeChannel: Sendable, Hashable, Codable, CustomStringConvertibl
     }
 
     /// The channel's name as an SQL string.
-    public var quotedName: String {
-        let escaped = name.unicodeScalars.map { $0 == "'" || $0 == "\\" ? "\($0)\($0)" : "\($0)" }
-        return "'\(escaped.joined())'"
-    }
+    public var quotedName: SQL { SQL(literal: name) }
 
     /// Whether the channel's filters drop every transaction that `site` writes.
     public func ignores(_ site: SiteTopology) -> Bool {

@@ -73,7 +73,7 @@ public struct SiteContents: Sendable, Hashable, Codable {
 
     private static let databasesMax: Int = 20
     /// An SQL list of the schemas that every server has.
-    public static let systemSchemas: String = "('mysql', 'sys', 'information_schema', 'performance_schema')"
+    public static let systemSchemas: SQL = "(BINARY 'mysql', 'sys', 'information_schema', 'performance_schema')"
 
     /// - Parameter withSizes: Also reads the sizes, for which the server opens every table.
     public static func read(_ session: SQLSession, withSizes: Bool) throws(SQLError) -> SiteContents {

@@ -1,3 +1,4 @@
+import ClusterCore
 import NIOConcurrencyHelpers
 import NIOCore
 
@@ -61,7 +62,7 @@ package final class ProxyAccountCache: Sendable {
     }
 
     private let source: any ProxyAccountSource
-    private let entries = NIOLockedValueBox<[String: Entry]>([:])
+    private let entries = NIOLockedValueBox<[ExactText: Entry]>([:])
     private static let keep = TimeAmount.seconds(5)
     /// The minimum interval at which refused logins reload a user's accounts.
     private static let refresh = TimeAmount.milliseconds(250)
@@ -71,7 +72,7 @@ package final class ProxyAccountCache: Sendable {
 
     /// The user's cached accounts; nil if they are missing or expired. Never queries a database.
     func recent(named user: String, fresh: Bool, at now: NIODeadline) -> [ProxyAccount]? {
-        guard let entry = entries.withLockedValue({ $0[user] }), entry.isFresh || !fresh else { return nil }
+        guard let entry = entries.withLockedValue({ $0[user.exact] }), entry.isFresh || !fresh else { return nil }
         return now - entry.read < (fresh ? Self.refresh : Self.keep) ? entry.accounts : nil
     }
 
@@ -84,12 +85,12 @@ package final class ProxyAccountCache: Sendable {
         do { accounts = try await source.accounts(named: user) } catch {
             // While the local database is rebuilt, use the expired accounts. Clients continue on the leader's database,
             // which verifies their logins too.
-            guard !fresh, let known = entries.withLockedValue({ $0[user] }) else { throw error }
+            guard !fresh, let known = entries.withLockedValue({ $0[user.exact] }) else { throw error }
             return known.accounts
         }
         entries.withLockedValue { entries in
             if entries.count >= Self.entriesMax { entries.removeAll() }
-            entries[user] = Entry(accounts: accounts, read: now, isFresh: fresh)
+            entries[user.exact] = Entry(accounts: accounts, read: now, isFresh: fresh)
         }
         return accounts
     }

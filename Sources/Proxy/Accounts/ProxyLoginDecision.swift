@@ -1,3 +1,4 @@
+import ClusterCore
 import MariaDBWire
 
 /// The credential with which the proxy logs in to databases on a client's behalf.
@@ -32,7 +33,7 @@ enum ProxyLoginDecision: Equatable {
         of accounts: [ProxyAccount], user: String, address: String, resolvesLoopback: Bool
     ) -> ProxyAccount? {
         accounts.filter {
-            ($0.user == user || $0.user.isEmpty)
+            ($0.user.exact == user.exact || $0.user.isEmpty)
                 && AccountHostPattern(text: $0.host).matches(address, resolvesLoopback: resolvesLoopback)
         }.max { one, other in
             let (first, second) = (

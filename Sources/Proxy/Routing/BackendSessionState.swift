@@ -1,4 +1,5 @@
 import ClusterCore
+import MariaDBClient
 import MariaDBWire
 import NIOCore
 import Statements
@@ -67,19 +68,24 @@ struct BackendSessionState {
             // Fail if the server is read-only, as after a switchover, even for accounts that may bypass read_only. The
             // variable is a number or a word, depending on the release; a mixed comparison would leave the client a
             // warning.
-            let isOn =
+            let isOn: SQL =
                 role == .replica || settings.isAtLeader ? "1" : "IF(CONCAT(@@global.read_only) IN ('0','OFF'),1,2)"
-            let mode =
+            let mode: SQL =
                 wanted.ignoresSpace && !settings.ignoresSpace ? ",sql_mode=CONCAT(@@sql_mode,',IGNORE_SPACE')" : ""
+            let modes: SQL = role == .replica ? "\(mode),\(ProxySessionSettings.replicaModes)" : mode
             return BackendSetupStatement(
-                "SET SESSION session_track_schema=\(isOn),session_track_state_change=1,session_track_system_variables='*'"
-                    + mode + (role == .replica ? "," + ProxySessionSettings.replicaModes : ""),
+                """
+                SET SESSION session_track_schema=\(isOn),session_track_state_change=1,\
+                session_track_system_variables='*'\(modes)
+                """,
                 then { ($0.tracking, $0.isAtLeader, $0.ignoresSpace) = (.proxy, role == .leader, wanted.ignoresSpace) }
             )
         case .client:
             return BackendSetupStatement(
-                "SELECT CONCAT(@@session_track_schema,@@session_track_state_change,"
-                    + "@@session_track_transaction_info<>'OFF',@@session_track_system_variables)", .readTracking)
+                """
+                SELECT CONCAT(@@session_track_schema,@@session_track_state_change,\
+                @@session_track_transaction_info<>'OFF',@@session_track_system_variables)
+                """, .readTracking)
         case .proxy: return nil
         }
     }
@@ -118,7 +124,7 @@ struct BackendSessionState {
         if let names = wanted.names, settings.namesVersion < names.version {
             // SET NAMES can assign other variables too, so all variables and a replica's modes are replayed after it.
             return BackendSetupStatement(
-                names.value,
+                SQL(unchecked: names.value),
                 then {
                     ($0.namesVersion, $0.version) = (names.version, 0)
                     if role == .replica, names.value.contains(",") { $0.tracking = .nobody }
@@ -130,7 +136,7 @@ struct BackendSessionState {
             }
             settings.version = wanted.version
         }
-        if let schema = wanted.schema, schema != settings.schema {
+        if let schema = wanted.schema, schema.exact != settings.schema?.exact {
             return BackendSetupStatement(
                 MySQLCommandCode.initDatabase, ByteBuffer(string: schema), then { $0.schema = schema })
         }
@@ -223,5 +229,5 @@ struct BackendSetupStatement: Equatable {
         (self.payload, self.purpose, self.shape) = (.command(command, body), purpose, shape)
     }
 
-    init(_ text: String, _ purpose: Purpose) { self.init(MySQLCommandCode.query, ByteBuffer(string: text), purpose) }
+    init(_ sql: SQL, _ purpose: Purpose) { self.init(MySQLCommandCode.query, ByteBuffer(string: sql.text), purpose) }
 }

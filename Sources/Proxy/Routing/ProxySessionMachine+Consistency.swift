@@ -1,4 +1,5 @@
 import ClusterCore
+import MariaDBClient
 import NIOCore
 import Statements
 import Synchronization
@@ -119,7 +120,7 @@ extension ProxySessionMachine {
             }
             guard leader?.step == nil else { return .wait }
             // A session without a GTID of its own at this leader must see everything in the binlog.
-            let question = "SELECT COALESCE(NULLIF(@@last_gtid,''),@@gtid_binlog_pos)"
+            let question: SQL = "SELECT COALESCE(NULLIF(@@last_gtid,''),@@gtid_binlog_pos)"
             return run(BackendSetupStatement(question, .readPosition), at: .leader)
         }
         guard replica?.applied.covers(reads.position) == false else { return nil }
@@ -141,7 +142,7 @@ extension BackendSetupStatement {
     static func awaiting(_ position: GTIDPosition, isOwn: Bool, timeout: TimeAmount) -> BackendSetupStatement {
         let seconds = Double(timeout.nanoseconds) / 1e9
         return BackendSetupStatement(
-            "SELECT MASTER_GTID_WAIT('\(position)',\(seconds))", .awaitPosition(position, isOwn: isOwn))
+            "SELECT MASTER_GTID_WAIT(\(value: position),\(seconds))", .awaitPosition(position, isOwn: isOwn))
     }
 }
 

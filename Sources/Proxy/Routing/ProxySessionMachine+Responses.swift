@@ -1,4 +1,5 @@
 import ClusterCore
+import MariaDBClient
 import MariaDBWire
 import NIOCore
 import Statements
@@ -310,13 +311,13 @@ extension ProxySessionMachine {
     }
 
     /// The statement that must succeed before the client gets the last packet of an answer; nil if none must.
-    mutating func binlogCheck(after status: OKOrEOFPacket) -> String? {
+    mutating func binlogCheck(after status: OKOrEOFPacket) -> SQL? {
         guard leader?.hasUnloggedWrite == true, !status.flags.contains(.inTransaction), let request = current else {
             return nil
         }
         leader?.hasUnloggedWrite = false
         // BINLOG_GTID_POS() fails if the binary log is off. The check leaves ROW_COUNT() at 0 or 1, as the write did.
-        let call = "BINLOG_GTID_POS('wolfscale',0)"
+        let call: SQL = "BINLOG_GTID_POS('wolfscale',0)"
         if status.affectedRows == 0 { return "DO \(call)" }
         let isUnloggedOnPurpose =
             leader?.heldState.contains(.temporaryTable) == true || leader?.untracked.mayHaveTables == true

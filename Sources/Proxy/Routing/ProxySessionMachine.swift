@@ -1,4 +1,5 @@
 import ClusterCore
+import MariaDBClient
 import MariaDBWire
 import NIOCore
 import Statements

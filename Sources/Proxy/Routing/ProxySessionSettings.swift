@@ -1,4 +1,5 @@
 import ClusterCore
+import MariaDBClient
 import Statements
 
 /// The settings of a client's session, which the proxy can replay on any database connection.
@@ -105,26 +106,19 @@ struct ProxySessionSettings {
     }
 
     /// The settings of every replica connection: it never writes, and opens no implicit transactions.
-    static let replicaModes = "autocommit=1,tx_read_only=1"
+    static let replicaModes: SQL = "autocommit=1,tx_read_only=1"
     /// The variables in ``replicaModes``.
     static let replicaVariables: Set<String> = ["tx_read_only", "transaction_read_only", "autocommit"]
 
     /// The SET for the variables changed after `version`; nil if there are none. Replicas keep ``replicaModes``.
-    func statement(since version: UInt64, at role: BackendRole) -> String? {
+    func statement(since version: UInt64, at role: BackendRole) -> SQL? {
         let own = role == .replica ? Self.replicaVariables : []
         let changed = variables.filter { $0.value.version > version && !own.contains($0.key) }
-        let assignments = changed.sorted { $0.value.version < $1.value.version }
-            .map { "\($0.key)=\(Self.literal($0.key, $0.value.value))" }
-        return assignments.isEmpty ? nil : "SET SESSION " + assignments.joined(separator: ",")
-    }
-
-    /// A variable's value as an SQL literal: a number, a quoted string, or hexadecimal if it would need escaping.
-    static func literal(_ name: String, _ value: String) -> String {
-        if value.isEmpty { return name == "character_set_results" ? "NULL" : "''" }
-        if value.utf8.allSatisfy({ "-.0123456789".utf8.contains($0) }), Double(value) != nil { return value }
-        if value.utf8.allSatisfy({ $0 != UInt8(ascii: "'") && $0 != UInt8(ascii: "\\") && $0 >= 0x20 }) {
-            return "'\(value)'"
+        let assignments: [SQL] = changed.sorted { $0.value.version < $1.value.version }.map { name, variable in
+            // The server reports NULL as an empty string.
+            let isNull: Bool = variable.value.isEmpty && name == "character_set_results"
+            return "\(word: name)=\(isNull ? "NULL" : SQL(setting: variable.value))"
         }
-        return "0x" + value.utf8.map { String(Int($0) + 0x100, radix: 16).dropFirst() }.joined()
+        return assignments.isEmpty ? nil : "SET SESSION \(assignments.joined(separator: ","))"
     }
 }

@@ -1,3 +1,4 @@
+import MariaDBClient
 import MariaDBWire
 import NIOCore
 import Statements
@@ -151,8 +152,8 @@ extension ProxySessionMachine {
             String(buffer: text).uppercased().split(whereSeparator: { $0.isWhitespace || $0 == ";" })
                 == ["SHOW", "WOLFSCALE", "ROUTE"]
         else { return nil }
-        let role = lastRoute == .nothing ? "NULL" : lastRoute == .reads ? "'follower'" : "'leader'"
-        let query = "SELECT \(role) AS went_to, '\(lastRoute.rawValue)' AS because"
+        let role: SQL = lastRoute == .nothing ? "NULL" : lastRoute == .reads ? "'follower'" : "'leader'"
+        let query: SQL = "SELECT \(role) AS went_to, \(value: lastRoute.rawValue) AS because"
         return .query(query).framed()
     }
 }

@@ -1,3 +1,4 @@
+import MariaDBClient
 import NIOCore
 import Statements
 
@@ -31,13 +32,13 @@ struct UntrackedSessionState: Equatable {
     /// The next SET that assigns unknown variables to themselves, which makes the server report their values.
     var variablesQuery: BackendSetupStatement {
         var names = variables.subtracting(CollidingVariables.fetchable)
-        var tracking = "session_track_schema=1"
+        var tracking: SQL = "session_track_schema=1"
         // Colliding variables go one by one, and last, because resetting the tracker discards pending reports.
         if names.isEmpty, !mayHaveMore, let name = variables.min() {
             (names, tracking) = ([name], "session_track_system_variables='*'")
         }
-        let assignments = names.sorted().map { ",`\($0)`=@@session.`\($0)`" }
-        return BackendSetupStatement("SET SESSION " + tracking + assignments.joined(), .readVariables(names))
+        let assignments: [SQL] = [tracking] + names.sorted().map { "\(identifier: $0)=@@session.\(identifier: $0)" }
+        return BackendSetupStatement("SET SESSION \(assignments.joined(separator: ","))", .readVariables(names))
     }
 
     mutating func markFetched(_ names: Set<String>) {
@@ -46,7 +47,7 @@ struct UntrackedSessionState: Equatable {
         if variables.isEmpty { isDue = false }
     }
 
-    static let temporaryTablesQuery =
+    static let temporaryTablesQuery: SQL =
         "SELECT VARIABLE_VALUE FROM information_schema.SESSION_STATUS WHERE VARIABLE_NAME='COM_CREATE_TEMPORARY_TABLE'"
 }
 

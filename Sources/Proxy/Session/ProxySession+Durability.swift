@@ -1,4 +1,5 @@
 import ClusterCore
+import MariaDBClient
 import MariaDBWire
 import NIOCore
 
@@ -7,7 +8,7 @@ extension ProxySession {
     /// The proxy's own error number. MariaDB's numbers for a failed commit would make clients repeat the transaction.
     private static let committedLocally: UInt16 = 8007
     /// BINLOG_GTID_POS() fails if the binary log is off, in which case the position lacks the write.
-    private static let positionQuery: String =
+    private static let positionQuery: SQL =
         "SELECT CAST(@@gtid_binlog_pos AS BINARY), BINLOG_GTID_POS('wolfscale',0) LIMIT 1"
 
     /// Ends the response with `packet` once `target` is confirmed, and otherwise with an error in its place.

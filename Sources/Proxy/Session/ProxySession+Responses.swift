@@ -1,4 +1,5 @@
 import Logging
+import MariaDBClient
 import MariaDBWire
 import NIOCore
 
@@ -140,7 +141,7 @@ extension ProxySession: BackendConnectionDelegate {
 
     /// Forwards a response's last packet once the leader has proved that its binary log is on. Otherwise the client
     /// loses its connection, as with any write whose outcome is unknown.
-    private func confirm(_ packet: ByteBuffer, after check: String, at backend: BackendConnection) {
+    private func confirm(_ packet: ByteBuffer, after check: SQL, at backend: BackendConnection) {
         activeBackend = nil
         backend.run(.query(check), shape: .results) { [self] answer in
             guard machine.phase == .ready, machine.binlogChecked(answer) else {

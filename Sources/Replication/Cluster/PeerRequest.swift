@@ -243,7 +243,7 @@ package struct GlobalPrivRow: Codable, Sendable {
         let name = user.unicodeScalars.allSatisfy { $0.value <= 0xFFFF } ? user : ""
         let rows = try await runner.run { session throws(SQLError) in
             try session.execute(
-                "SELECT Host, User, Priv FROM mysql.global_priv WHERE User = ? OR User = ''", [.string(name)]
+                "SELECT Host, User, Priv FROM mysql.global_priv WHERE User = ? OR LENGTH(User) = 0", [.string(name)]
             ).rows
         }
         return rows.compactMap { row in

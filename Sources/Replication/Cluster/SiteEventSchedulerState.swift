@@ -1,3 +1,5 @@
+import ClusterCore
+
 /// The state of the primary site's event scheduler, which the next primary site restores.
 package struct SiteEventSchedulerState: Codable, Sendable, Equatable {
     /// Whether `event_scheduler` is on.
@@ -10,9 +12,9 @@ package struct SiteEventSchedulerState: Codable, Sendable, Equatable {
     package struct Node: Sendable, Equatable {
         package var runs: Bool
         /// `schema.name` → `status` in `mysql.event`.
-        package var statuses: [String: String]
+        package var statuses: [ExactText: String]
 
-        package init(runs: Bool, statuses: [String: String]) {
+        package init(runs: Bool, statuses: [ExactText: String]) {
             self.runs = runs
             self.statuses = statuses
         }
@@ -22,7 +24,7 @@ package struct SiteEventSchedulerState: Codable, Sendable, Equatable {
         package var events: SiteEventSchedulerState
         /// The events that should run, and run on no node or on several, as after a switchover or a node's return.
         /// Enabling an event on one node makes it `SLAVESIDE_DISABLED` on all others.
-        package var toEnable: Set<String>
+        package var toEnable: Set<ExactText>
     }
 
     /// Decides which scheduled events to enable; nil while no node is reachable.
@@ -32,10 +34,10 @@ package struct SiteEventSchedulerState: Codable, Sendable, Equatable {
     /// - Parameter known: The previous state, if there is one.
     package static func plan(_ nodes: [Node], isComplete: Bool, known: SiteEventSchedulerState?) -> Plan? {
         guard !nodes.isEmpty else { return nil }
-        var enabled: Set<String> = []
-        var running: [String: Int] = [:]
-        var switchedOff: Set<String> = []
-        var all: Set<String> = []
+        var enabled: Set<ExactText> = []
+        var running: [ExactText: Int] = [:]
+        var switchedOff: Set<ExactText> = []
+        var all: Set<ExactText> = []
         for node in nodes {
             for (event, status) in node.statuses {
                 all.insert(event)
@@ -51,10 +53,10 @@ package struct SiteEventSchedulerState: Codable, Sendable, Equatable {
         }
         let disabled = all.filter { event in
             if enabled.contains(event) { return false }
-            return switchedOff.contains(event) || known?.disabled?.contains(event) ?? true
+            return switchedOff.contains(event) || known?.disabled?.contains { $0.exact == event } ?? true
         }
         return Plan(
-            events: SiteEventSchedulerState(run: run, disabled: disabled.sorted()),
+            events: SiteEventSchedulerState(run: run, disabled: disabled.sorted().map(\.description)),
             toEnable: run ? all.subtracting(disabled).filter { running[$0] != 1 } : [])
     }
 }

@@ -89,7 +89,7 @@ import Testing
     @Test("Names: 64 characters, letters of the first plane")
     func names() throws {
         let long = String(repeating: "ü", count: 64)
-        #expect(try SQLIdentifier(long, field: "f").quoted == "`\(long)`")
+        #expect(try SQLIdentifier(long, field: "f").quoted.text == "`\(long)`")
         for name in [long + "x", "😀", " a", "a ", "a\u{0}", "a/b", "a\\b", "a'b", "a(b)", "a\nb"] {
             #expect(throws: HTTPProblem.self) { try SQLIdentifier(name, field: "f") }
         }
@@ -112,7 +112,7 @@ import Testing
             ("DROP TABLE 'unterminated;", nil), ("DROP TABLE IF EXISTS t; ;;", "DROP TABLE IF EXISTS t"),
         ])
     func ddl(_ text: String, _ expected: String?) throws {
-        #expect(try DDLStatement(text).sql == expected ?? text)
+        #expect(try DDLStatement(text).sql.text == expected ?? text)
     }
 
     @Test(

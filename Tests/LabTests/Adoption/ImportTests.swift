@@ -61,7 +61,7 @@ extension LabTests {
                         let moved = try cluster.checksums(cluster.nodes[0], schema: schema)
                         // The cluster's event has written there since.
                         for (table, checksum) in moved where table != "ticks" {
-                            let original = try session.query("CHECKSUM TABLE `\(schema)`.\(SQLSession.quoted(table))")
+                            let original = try session.query("CHECKSUM TABLE `\(schema)`.\(SQL(identifier: table))")
                                 .rows[0][1]
                             #expect(original == checksum, "\(schema).\(table)")
                         }

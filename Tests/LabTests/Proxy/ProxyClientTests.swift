@@ -68,7 +68,7 @@ extension LabTests.SharedClusterTests {
         for statement in ["SET NAMES utf8mb4", "SET character_set_client = gbk"] {
             try session.query(statement)
         }
-        try session.query(bytes: Array("SELECT '".utf8) + [0xBF, 0x5C] + Array("', @x := 7 -- '".utf8))
+        try session.query(unchecked: Array("SELECT '".utf8) + [0xBF, 0x5C] + Array("', @x := 7 -- '".utf8))
         #expect(try session.query("SELECT @x").scalar == "7")
         #expect(try session.query("SELECT COLLATION('a')").scalar?.hasPrefix("utf8mb4") == true)
         try cluster.requireEqual()

@@ -98,7 +98,7 @@ extension BridgeLab {
     private static func eachRow(of table: String, _ session: SQLSession, _ body: (String) -> Void) throws {
         // The sites may have different time zones.
         try session.query("SET SESSION time_zone = '+00:00'")
-        try session.stream("SELECT * FROM \(LabNode.schema).`\(table)`") { row in
+        try session.stream("SELECT * FROM \(identifier: LabNode.schema).\(identifier: table)") { row in
             body((0..<row.count).map { row.bytes($0).map(text) ?? "NULL" }.joined(separator: "|"))
         }
     }

@@ -167,7 +167,7 @@ public final class BridgeWorkload: @unchecked Sendable {
         defer { session.close() }
         var present: Set<UInt64> = []
         let confirmed = Set(commits.map(\.id))
-        try session.stream("SELECT id FROM \(LabNode.schema).appends") { row in
+        try session.stream("SELECT id FROM \(identifier: LabNode.schema).appends") { row in
             if let text = row[0], let id = UInt64(text) { present.insert(id) }
         }
         return confirmed.subtracting(present).sorted()

@@ -1,4 +1,5 @@
 import ClusterCore
+import MariaDBClient
 import NIOCore
 
 /// Builds the events of a BINLOG statement from query results. The server applies them without running triggers,
@@ -24,7 +25,7 @@ public struct RowEventEncoder: Sendable {
     }
 
     /// The select list whose results ``events(_:rows:)`` takes.
-    public func selection(for operation: Operation) -> String {
+    public func selection(for operation: Operation) -> SQL {
         positions(operation).map { columns[$0].selection }.joined(separator: ", ")
     }
 

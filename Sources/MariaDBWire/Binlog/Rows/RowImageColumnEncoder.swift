@@ -1,3 +1,5 @@
+import MariaDBClient
+
 /// Converts the values of one column from a query result to their form in a row image: the inverse of
 /// ``TableMapColumn``.
 public struct RowImageColumnEncoder: Sendable {
@@ -12,7 +14,7 @@ public struct RowImageColumnEncoder: Sendable {
     }
 
     /// The SQL expression that selects the column's value for encoding.
-    public private(set) var selection: String
+    public private(set) var selection: SQL
     /// The column's type code and metadata in a TABLE_MAP event.
     let type: UInt8
     private(set) var metadata: [Int] = []
@@ -31,7 +33,7 @@ public struct RowImageColumnEncoder: Sendable {
     /// - Parameters:
     ///   - columnType: `COLUMN_TYPE` in `information_schema.COLUMNS`, such as `decimal(10,2) unsigned`.
     ///   - octets: `CHARACTER_OCTET_LENGTH` there.
-    public init?(quotedName name: String, columnType: String, octets: Int) {
+    public init?(quotedName name: SQL, columnType: String, octets: Int) {
         // The server reports compression and old formats in a trailing comment.
         if columnType.hasSuffix("*/") { return nil }
         let base = String(columnType.prefix { $0 != "(" && $0 != " " })
