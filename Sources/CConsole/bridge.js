@@ -10,7 +10,7 @@ const nodeName = node => node.name || node.endpoint;
 const needsPerson = node => ['unreachable', 'non-primary', 'rejecting', 'mismatched'].includes(node.verdict);
 // A short sentence that does not change every second, so that a screen reader does not repeat it.
 const behindForLong = site => site.channel?.seconds_behind >= 60;
-export const hasWitness = cluster => cluster.members.some(member => member.role === 'witness');
+const hasWitness = cluster => cluster.members.some(member => member.role === 'witness');
 
 // The first two lines of the page. "Healthy" is for the agent to say; here it is said in more detail.
 export function bridgeSummary({summary, cluster, status}) {

@@ -1,7 +1,7 @@
 // Draws what the node says of the cluster.
 
 import {
-  bridgeSummary, galera, hasWitness, lostNodes, siteLag, siteOf, siteState, siteTrouble, withNodeNames,
+  bridgeSummary, galera, lostNodes, siteLag, siteOf, siteState, siteTrouble, withNodeNames,
 } from './bridge.js';
 import {element, show} from './dom.js';
 import {byteRate, bytes, capitalized, clock, count, duration, moment, number, precise} from './format.js';
@@ -64,8 +64,8 @@ function showProblems({status, cluster}) {
   const others = status.problems.map((found, index) => ({...found, text: status.warnings[index]}))
     .filter(found => !isShown(found));
   const items = [
-    cluster.leader_id == null && leaderless(status.problems.find(({code}) => code === 'no_leader')?.reason, status),
-    silent.length > 0 && (status.bridge ? silentSites(silent, cluster) : silent.map(offline)),
+    cluster.leader_id == null && leaderless(status.problems.find(({code}) => code === 'no_leader'), status),
+    silent.map(offline),
     ill.map(member => problem(member, siteOf(member, status))),
     (status.bridge?.sites ?? []).filter(site => !site.trouble).map(lostNodes),
     others.map(({text, code}) => element('li', {},
@@ -79,36 +79,23 @@ const asSentence = (text, {members}) => (members.some(({id}) => text.startsWith(
 
 const problemCode = code => code && element('p', {class: 'hint'}, 'Code: ', element('code', {}, code));
 
-function leaderless(warning, status) {
-  const reason = warning?.split(': ')[1];
+function leaderless(found, status) {
   return element('li', {class: 'bad'},
-    element('p', {}, 'The members elect a leader as soon as more than half of the voters are connected',
-      reason && `; ${reason}`, '.'),
+    element('p', {}, 'The members elect a leader as soon as more than half of the voters are connected.'),
+    found && element('p', {class: 'hint'}, capitalized(found.reason), '.'),
     !status.bridge && element('p', {class: 'hint'}, 'Are most hosts lost for good? Begin with ',
-      element('code', {}, 'sudo wolfscale recover'), ' on each that is left.'));
+      element('code', {}, 'sudo wolfscale recover'), ' on each that is left.'),
+    problemCode(found?.code));
 }
 
-function offline({id, last_contact_ms: contact, condition}) {
+function offline({id, site, last_contact_ms: contact, condition}) {
   const silence = contact == null ? 'does not answer'
     : `has not answered since ${moment(new Date(Date.now() - contact)).replace('today ', '')}`;
-  const cause = condition?.reason.match(/ \(.*\)$/)?.[0] ?? '';
   return element('li', {class: 'bad'},
-    element('p', {}, element('strong', {}, id), ` ${silence}${cause}.`),
+    element('p', {}, element('strong', {}, id), site && ` at site ${site}`, ` ${silence}.`),
+    condition && element('p', {class: 'hint'}, withCode(capitalized(condition.reason)), '.'),
     condition?.advice && element('p', {class: 'hint'}, 'You can ', withCode(condition.advice), '.'),
     problemCode(condition?.code));
-}
-
-// The agent of a site has no database of its own. Without it, the Galera cluster goes on, but the bridge does not.
-function silentSites(members, cluster) {
-  const next = cluster.members.find(isWell);
-  const mayLead = ({id, role}) => (cluster.leader_id == null ? role === 'voter' : id === cluster.leader_id);
-  return members.map(({id, site, role}) => element('li', {class: 'bad'},
-    element('p', {}, element('strong', {}, id), site && ` at site ${site}`, ' does not answer.'),
-    element('p', {class: 'hint'}, 'If its host is up, run ', element('code', {}, 'sudo systemctl start wolfscale'),
-      ` on ${id}.`),
-    mayLead({id, role}) && !hasWitness(cluster) && next && element('p', {class: 'hint'},
-      'If the whole site is lost, run ', element('code', {}, 'sudo wolfscale switchover --force'), ` on ${next.id}. `,
-      'The command says what may be missing, and asks. Then that site takes the writes.')));
 }
 
 function problem({id, state, condition, rebuild}, site) {

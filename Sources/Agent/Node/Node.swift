@@ -152,6 +152,7 @@ final class Node: NodeComponent {
         flow.update()
         leadership.refresh()
         backend.reconcile()
+        if configuration.node.role.hasDatabase { timeline.checkMembers() }
         importer?.run()
         orphanService.runPeriodicTasks()
         backupCoordinator.runPeriodicTasks()

@@ -79,7 +79,6 @@ package final class MariaDBBackend: DatabaseBackend, UsesLocalDatabase {
         driver.health.assessDamage()
         driver.reconcileDurability()
         checkLeadership()
-        timeline.checkMembers()
         if let lsn = cluster.divergedAt {
             handle(.logDiverged(reason: "the cluster continued without this node, from entry \(lsn) on"))
         }

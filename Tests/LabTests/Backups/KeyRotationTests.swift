@@ -143,6 +143,10 @@ extension LabTests {
                     try lab.a.nodes[0].client().query("CREATE TABLE t\(id) (id INT PRIMARY KEY)")
                     try Lab.eventually("the write is in the log") { try lab.agentA.status().log.durableLsn > before }
                 }
+                try Lab.eventually("the outage is in the event history") {
+                    String(decoding: try lab.agentA.http("GET", "/events").body, as: UTF8.self).contains(
+                        "stopped answering")
+                }
                 lab.agentA.endAgent()
                 for agent in lab.agents { try agent.start(.again) }
                 try lab.waitUntilEqualPositions(from: lab.a)

@@ -116,6 +116,7 @@ def test(page, url, token, old, processes):
     wait("the page shows it", lambda: shows(new))
     wait("the page names the lost host", lambda: old in page.text("#problems"))
     wait("and says what to do", lambda: "systemctl status wolfscale" in page.text("#problems"))
+    wait("and shows the code", lambda: "agent_offline" in page.text("#problems"))
 
     button = '[data-action="switchover"]'
     wait("a member that can lead", lambda: page.text(button))
