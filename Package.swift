@@ -62,7 +62,7 @@ let package = Package(
 
         .target(name: "Channels", dependencies: [nioCore, nioPosix, logging], swiftSettings: strict),
 
-        // The log, the wire protocols and the links. They do not import each other; Agent connects them.
+        // The log, the wire protocols and the links. The modules above connect them.
         .target(
             name: "ReplicatedLog",
             dependencies: ["CChecksum", "CLZ4", "ClusterCore", "Cryptography", nioCore, logging],
