@@ -120,7 +120,7 @@ extension ProxySessionMachine {
             }
             guard leader?.step == nil else { return .wait }
             // A session without a GTID of its own at this leader must see everything in the binlog.
-            let question: SQL = "SELECT COALESCE(NULLIF(@@last_gtid,''),@@gtid_binlog_pos)"
+            let question: SQL = "SELECT IF(LENGTH(@@last_gtid),@@last_gtid,@@gtid_binlog_pos)"
             return run(BackendSetupStatement(question, .readPosition), at: .leader)
         }
         guard replica?.applied.covers(reads.position) == false else { return nil }

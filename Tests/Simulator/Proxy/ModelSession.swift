@@ -172,7 +172,7 @@ struct ModelSession {
     private mutating func select(_ sql: String) -> Answer {
         let what = sql.dropFirst("SELECT ".count)
         if what.hasPrefix("MASTER_GTID_WAIT") { return .rows(["0"]) }
-        if what.hasPrefix("COALESCE") { return .rows([lastGTID.isEmpty ? "0-1-\(server.applied)" : lastGTID]) }
+        if what.hasPrefix("IF(LENGTH(") { return .rows([lastGTID.isEmpty ? "0-1-\(server.applied)" : lastGTID]) }
         if what.hasPrefix("CAST(@@gtid_binlog_pos") {
             return .rows([server.applied > 0 ? "0-1-\(server.applied)" : ""])
         }
