@@ -82,7 +82,9 @@ final class ImportSubprocesses: Sendable {
     func startClient() throws -> (pid_t, input: BlockingFileDescriptor) {
         let (reader, input) = try BlockingFileDescriptor.pipe()
         defer { reader.close() }
-        do { return (try start(["mariadb", "--defaults-file=" + clusterOptions], input: reader), input) } catch {
+        // Without `--binary-mode`, the client drops the carriage return before a line feed, even inside a name.
+        let command: [String] = ["mariadb", "--defaults-file=" + clusterOptions, "--binary-mode"]
+        do { return (try start(command, input: reader), input) } catch {
             input.close()
             throw error
         }

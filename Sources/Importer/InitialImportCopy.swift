@@ -36,9 +36,28 @@ struct InitialImportCopy {
             throw DataTransferError(
                 "tables were created, altered or dropped at the source during the copy; it begins again")
         }
+        try correctDefaults(from: session, at: leader)
         progress.update { $0.step = "copying triggers, routines, views and accounts" }
         try SchemaObjectImporter(source: session, settings.administration, scope, progress).copyAll()
         state.copyEnd = try ImportSourceServer.position(session)
+    }
+
+    /// `mariadb-dump` writes each four-byte character in a column's default as `?`.
+    private func correctDefaults(from source: SQLSession, at leader: SQLSession) throws(SQLError) {
+        let copied: Set<TableName> = Set(try tables(source).filter(\.hasRows).map(\.tableName))
+        let suspects: SQL = """
+            SELECT TABLE_SCHEMA, TABLE_NAME, COLUMN_NAME FROM information_schema.COLUMNS \
+            WHERE DATA_TYPE IN ('char', 'varchar') AND COLUMN_DEFAULT LIKE \(value: "'%?%'")
+            """
+        for row in try source.query(suspects).rows {
+            let (table, column) = (TableName(schema: row[0] ?? "", name: row[1] ?? ""), SQL(identifier: row[2] ?? ""))
+            guard copied.contains(table),
+                let exact = try ShowCreateTableReader.value(
+                    of: .defaultValue(column: column), in: table.quoted, source),
+                exact.unicodeScalars.contains(where: { $0.value > 0xFFFF })
+            else { continue }
+            try leader.query("ALTER TABLE \(table.quoted) ALTER \(column) SET DEFAULT \(value: exact)")
+        }
     }
 
     // MARK: Tables

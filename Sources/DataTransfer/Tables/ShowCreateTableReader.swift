@@ -4,7 +4,7 @@ import MariaDBClient
 /// Reads the `CREATE` statement of a table or sequence, and repairs the literals that `SHOW CREATE` prints inexactly.
 package enum ShowCreateTableReader {
     /// A literal in the definition of a `CHAR`, `VARCHAR`, `ENUM` or `SET` column. Names are between backquotes.
-    enum Literal: Equatable {
+    package enum Literal: Equatable {
         case defaultValue(column: SQL)
         /// A member of an ENUM or SET. Assigning `number` to the column selects it.
         case member(column: SQL, number: UInt64)
@@ -81,7 +81,8 @@ package enum ShowCreateTableReader {
         }
     }
 
-    private static func value(of literal: Literal, in table: SQL, _ session: SQLSession) throws(SQLError) -> String? {
+    /// Reads a literal's exact value from the table.
+    package static func value(of literal: Literal, in table: SQL, _ session: SQLSession) throws(SQLError) -> String? {
         switch literal {
         case .defaultValue(let column):
             // The join yields a row even if the table is empty.
