@@ -302,7 +302,7 @@ let package = Package(
             name: "ConfigTests", dependencies: ["ClusterCore", "Config", "Cryptography", "LabSupport"],
             swiftSettings: strict),
         .testTarget(
-            name: "DataTransferTests", dependencies: ["ClusterCore", "DataTransfer", "MariaDBClient"],
+            name: "DataTransferTests", dependencies: ["ClusterCore", "DataTransfer", "LabSupport", "MariaDBClient"],
             swiftSettings: strict),
         .testTarget(
             name: "ReplicationTests",

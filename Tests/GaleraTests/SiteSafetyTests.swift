@@ -99,7 +99,8 @@ private func site(
     }
 
     @Test func aChannelsNameCannotBecomeSQL() {
-        #expect(nativeChannel(from: "a", id: 1, ["Connection_name": "x'\u{301}\\"]).quotedName == "'x''\u{301}\\\\'")
+        #expect(
+            nativeChannel(from: "a", id: 1, ["Connection_name": "x'\u{301}\\"]).quotedName.text == "'x''\u{301}\\\\'")
     }
 }
 

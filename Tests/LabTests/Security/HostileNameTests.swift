@@ -5,7 +5,9 @@ import MariaDBClient
 import Testing
 
 /// Names and values stay data in every statement that the agent composes. (I25)
-@Suite struct HostileNameTests {
+@Suite(.serialized) struct HostileNameTests {
+    private static let hostileMode: SQL = "SET GLOBAL sql_mode = 'ORACLE,NO_BACKSLASH_ESCAPES,EMPTY_STRING_IS_NULL'"
+
     @Test func hostileNamesSurviveEveryPathOfABridge() throws {
         let store: String = try Lab.makeFolder("backups")
         defer { try? FileManager.default.removeItem(atPath: store) }
@@ -21,7 +23,7 @@ import Testing
             let (primary, standby) = (try lab.a.nodes[0].administrator(), try lab.b.nodes[0].administrator())
             try schema.create(primary)
             for site in [primary, standby] {
-                try site.query("SET GLOBAL sql_mode = 'NO_BACKSLASH_ESCAPES,ANSI_QUOTES,EMPTY_STRING_IS_NULL'")
+                try site.query(Self.hostileMode)
             }
 
             // The standby site starts with a copy.
@@ -116,6 +118,7 @@ import Testing
             let (leader, follower) = (try cluster.leader(), try cluster.followers()[0].administrator())
             try schema.create(leader.administrator())
             try cluster.waitUntilApplied()
+            for server in [try leader.administrator(), follower] { try server.query(Self.hostileMode) }
             let drift: [SQL] = [
                 "SET SESSION sql_log_bin = 0", "DROP VIEW \(schema.view.quoted)",
                 "DROP TRIGGER \(schema.trigger.quoted)",
