@@ -232,8 +232,9 @@ let package = Package(
         .executableTarget(
             name: "Simulator",
             dependencies: [
-                "ClusterCore", "DiskSimulation", "MariaDBWire", "Platform", "Proxy", "Reconciler", "ReplicatedLog",
-                "Statements", nioCore, nioEmbedded, logging, argumentParser,
+                "APIModel", "ClusterCore", "Config", "ControlPlaneSupport", "DiskSimulation", "Galera", "GaleraModel",
+                "Jobs", "MariaDBClient", "MariaDBWire", "Orphans", "Platform", "Proxy", "Reconciler", "ReplicatedLog",
+                "Replication", "Statements", nioCore, nioEmbedded, logging, argumentParser,
             ], path: "Tests/Simulator", swiftSettings: strict),
         .testTarget(name: "SimulationTests", dependencies: ["Simulator"], swiftSettings: strict),
         .testTarget(
@@ -279,10 +280,19 @@ let package = Package(
         .testTarget(
             name: "ProbesTests", dependencies: ["ClusterCore", "LabSupport", "MariaDBClient", "Probes"],
             swiftSettings: strict),
+        .target(name: "CGlobalExecutorHook", path: "Tests/CGlobalExecutorHook"),
+        .target(
+            name: "GaleraModel",
+            dependencies: [
+                "APIModel", "CZlib", "ClusterCore", "Config", "ControlPlaneSupport", "DiskSimulation", "Galera",
+                "MariaDBClient", "MariaDBWire", "Orphans", "Platform", "Probes", "Reconciler", "ReplicatedLog",
+                "Replication", "WANLink",
+            ], path: "Tests/GaleraModel", swiftSettings: strict),
         .target(
             name: "ControlPlaneSupport",
             dependencies: [
-                "APIModel", "ClusterCore", "Config", "DiskSimulation", "Jobs", "Platform", "Reconciler",
+                "APIModel", "CGlobalExecutorHook", "ClusterCore", "Config", "DiskSimulation", "Jobs", "Platform",
+                "Reconciler",
                 "ReplicatedLog", "Replication", "WANLink",
             ], path: "Tests/ControlPlaneSupport",
             swiftSettings: strict),

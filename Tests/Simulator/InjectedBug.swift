@@ -25,22 +25,12 @@ struct InjectedBug: Sendable {
                 _ = try await SimulatedSystem.runProxy(seed: $0, sabotage: bug)
             }
         }
-        let bridges = BridgeSabotage.allCases.map { bug in
-            InjectedBug(name: "bridges: \(bug)", seeds: Array(1...40)) {
-                _ = try await SimulatedSystem.runBridges(seed: $0, sabotage: bug)
-            }
-        }
-        let leases = LeaseSabotage.allCases.map { bug in
-            InjectedBug(name: "leases: \(bug)", seeds: Array(1...100)) {
-                _ = try SimulatedSystem.runLeases(seed: $0, sabotage: bug)
-            }
-        }
         let formation = FormationSabotage.allCases.map { bug in
             InjectedBug(name: "formation: \(bug)", seeds: Array(1...200)) {
                 _ = try SimulatedSystem.runFormation(seed: $0, sabotage: bug)
             }
         }
-        return logs + databases + proxy + bridges + leases + formation
+        return logs + databases + proxy + formation
     }
 
     /// - Parameter system: Nil for the bugs of all systems.

@@ -14,9 +14,9 @@ enum SimulatedSystem: String, CaseIterable, Sendable {
     case power
     /// Client sessions at the proxy.
     case proxy
-    /// Bridges between two Galera sites.
+    /// The production backend of a bridge, on two model Galera clusters.
     case bridges
-    /// The lease of a bridge with a witness.
+    /// The same with a witness, and so with leases and automatic failover.
     case leases
     /// Hosts that form a cluster without a manual bootstrap, and lose their disks.
     case formation
@@ -33,8 +33,8 @@ enum SimulatedSystem: String, CaseIterable, Sendable {
         case .restarts: "\(try await Self.runDatabases(seed: seed, restarts: true, tracing: tracing))"
         case .power: "\(try await Self.runDatabases(seed: seed, skipsSyncs: true, tracing: tracing))"
         case .proxy: "\(try await Self.runProxy(seed: seed, tracing: tracing))"
-        case .bridges: "\(try await Self.runBridges(seed: seed))"
-        case .leases: "\(try Self.runLeases(seed: seed))"
+        case .bridges: "\(try await BridgeSimulation.run(seed: seed, hasWitness: false, isTracing: tracing))"
+        case .leases: "\(try await BridgeSimulation.run(seed: seed, hasWitness: true, isTracing: tracing))"
         case .formation: "\(try Self.runFormation(seed: seed))"
         }
     }
@@ -78,19 +78,6 @@ enum SimulatedSystem: String, CaseIterable, Sendable {
         do { try world.run(statements: 4_000) } catch {
             throw Violation("statement \(world.counts.statements): \(error)")
         }
-        return world.counts
-    }
-
-    @NodeLoop
-    static func runBridges(seed: UInt64, sabotage: BridgeSabotage? = nil) async throws -> BridgeWorld.Counts {
-        let world = BridgeWorld(seed: seed, sabotage: sabotage)
-        try await world.run(steps: 40_000)
-        return world.counts
-    }
-
-    static func runLeases(seed: UInt64, sabotage: LeaseSabotage? = nil) throws -> LeaseWorld.Counts {
-        let world = LeaseWorld(seed: seed, sabotage: sabotage)
-        try world.run(seconds: 600)
         return world.counts
     }
 

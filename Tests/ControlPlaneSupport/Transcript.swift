@@ -1,0 +1,44 @@
+import ClusterCore
+import Foundation
+import Logging
+import Synchronization
+
+/// The log lines of all hosts of a test, in order and with their virtual time.
+package final class Transcript: Sendable {
+    private let clock: VirtualClock
+    private let isPrinting: Bool
+    private let recorded: Mutex<[String]> = Mutex([])
+
+    /// - Parameter isPrinting: Prints each line at once. Setting `WOLFSCALE_TEST_LOG` has the same effect.
+    package init(_ clock: VirtualClock, isPrinting: Bool = false) {
+        self.clock = clock
+        self.isPrinting = isPrinting || getenv("WOLFSCALE_TEST_LOG") != nil
+    }
+
+    package var lines: [String] { recorded.withLock { $0 } }
+
+    package func record(_ host: String, _ text: String) {
+        let line = "\(clock.now.nanoseconds / 1_000_000) ms  \(host)  \(text)"
+        if isPrinting { print(line) }
+        recorded.withLock { $0.append(line) }
+    }
+
+    func logger(for host: String) -> Logger { Logger(label: host) { Handler(transcript: self, host: $0) } }
+
+    private struct Handler: LogHandler {
+        let transcript: Transcript
+        let host: String
+        var logLevel: Logger.Level = .info
+        var metadata: Logger.Metadata = [:]
+
+        subscript(metadataKey key: String) -> Logger.Metadata.Value? {
+            get { metadata[key] }
+            set { metadata[key] = newValue }
+        }
+
+        func log(event: LogEvent) {
+            let details = (event.metadata ?? [:]).map { " \($0.key)=\($0.value)" }.sorted().joined()
+            transcript.record(host, "\(event.level): \(event.message)\(details)")
+        }
+    }
+}

@@ -1,0 +1,149 @@
+import APIModel
+import ClusterCore
+import Config
+import ControlPlaneSupport
+import DiskSimulation
+import Galera
+import Orphans
+import Platform
+import Reconciler
+import ReplicatedLog
+import Replication
+import WANLink
+
+/// A host of a ``ModelBridge`` that runs an agent. By itself, it is a witness.
+@NodeLoop
+package class ModelAgent {
+    package let host: TestHost
+    unowned let bridge: ModelBridge
+    /// The agent's latest process.
+    package private(set) var node: TestNode
+    private var orphanService: OrphanTransactionService?
+
+    init(on host: TestHost, in bridge: ModelBridge) throws {
+        (self.host, self.bridge) = (host, bridge)
+        node = try bridge.network.launch(on: host)
+    }
+
+    package var id: String { host.identity.nodeID }
+    package var number: NodeNumber { host.identity.number }
+    package var cluster: ClusterView { node.cluster }
+    package var isRunning: Bool { orphanService != nil }
+    package var isResponsive: Bool { isRunning && !node.process.isFrozen }
+
+    func makeBackend() throws -> any DatabaseBackend { WitnessBackend(node.consensus) }
+
+    package func start() throws {
+        guard !isRunning else { return }
+        if node.process.isKilled {
+            node.history.flush()
+            node = try bridge.network.launch(on: host)
+        }
+        let backend = try makeBackend()
+        let orphans = OrphanTransactionService(node.environment, backend: backend)
+        let (purger, notices) = (LogPurger(node.consensus), RaftNoticeLogger(node.environment))
+        orphanService = orphans
+        node.onAbandonedLog = { orphans.exportAbandonedLog(from: $0) }
+        node.onReconcile = {
+            orphans.runPeriodicTasks()
+            purger.checkpoint(applied: backend.storedLSN, mayLeaveBehind: false)
+        }
+        cluster.subscribe { [weak node] event in
+            guard case .raft(let notice) = event else { return }
+            if case .roleChanged = notice { node?.peers.sendReport() }
+            notices.record(notice)
+        }
+        node.start(backend)
+    }
+
+    /// Ends the agent as SIGKILL does.
+    package func kill() {
+        node.crash()
+        orphanService = nil
+    }
+
+    /// Ends the agent as SIGTERM does.
+    package func shutDown() async {
+        let stopping = node
+        if isResponsive { await stopping.backend?.prepareToStop() }
+        if node === stopping { kill() }
+    }
+
+    /// Ends the agent, and loses what it has not synced of its log.
+    package func cutPower() {
+        kill()
+        host.disk = host.disk.powerLost(seed: bridge.world.chance.next())
+    }
+
+    /// Runs `wolfscale orphans discard` on the newest export of a diverged site.
+    @discardableResult
+    package func discardOrphans() async throws -> OrphanResolutionReport {
+        guard let orphanService, let export = try await orphanService.list().last(where: { !$0.name.hasPrefix("log-") })
+        else { throw AgentError("\(id) has no export") }
+        return try await orphanService.discard(export.name, isDryRun: false)
+    }
+
+    /// The ids of the application's rows that any export on this host inserts.
+    package func exportedRows() throws -> Set<Int> {
+        var ids: Set<Int> = []
+        for folder in try OrphanExportFolder.all(in: node.orphanDirectory) {
+            let reader = try folder.reader()
+            while let events = try reader.next() {
+                ids.formUnion(
+                    ModelTransaction(events).changes.filter { $0.table == .application && $0.before == nil }.map(\.id))
+            }
+        }
+        return ids
+    }
+}
+
+/// A model cluster, and the agent that runs the production `GaleraBackend` on it.
+@NodeLoop
+package final class ModelSite: ModelAgent {
+    package let galera: ModelGaleraCluster
+    private var latest: (backend: GaleraBackend, relay: ModelRelayListener)?
+
+    init(_ galera: ModelGaleraCluster, on host: TestHost, in bridge: ModelBridge) throws {
+        self.galera = galera
+        host.configuration.replication.mode = .async
+        host.configuration.relay.advertiseAddress = "\(Self.relayAddress(of: galera))"
+        host.configuration.galera.endpoints = galera.nodes.map { .init(host: $0.address.host) }
+        // A verification reads tables by SQL.
+        host.configuration.database.verifyHours = 0
+        try super.init(on: host, in: bridge)
+    }
+
+    private static func relayAddress(of galera: ModelGaleraCluster) -> PeerAddress {
+        PeerAddress(host: "relay-\(galera.name).invalid", port: 7_656)
+    }
+
+    /// The backend of the agent's latest process.
+    package var backend: GaleraBackend {
+        guard let latest else { preconditionFailure("\(id) was never started") }
+        return latest.backend
+    }
+
+    package var state: DatabaseServingState { isRunning ? backend.state : .down }
+    package var nodes: [ModelGaleraNode] { galera.nodes }
+    /// Whether some node would confirm an application's write now.
+    package var isWritable: Bool { nodes.contains(where: \.takesClientWrites) }
+    /// The node that the agent captures from or applies to.
+    package var nodeInUse: ModelGaleraNode? { nodes.first { "\($0.address)" == backend.status.endpoint } }
+
+    override func makeBackend() throws -> any DatabaseBackend {
+        let relay = ModelRelayListener(node)
+        bridge.world.binlogSources[Self.relayAddress(of: galera)] = relay
+        let backend = try GaleraBackend(
+            node.leadership, connector: ModelSiteConnector(site: galera, agent: node.process), relayServer: relay,
+            copies: ModelCopyReceiver(into: galera, of: bridge, in: node.process))
+        latest = (backend, relay)
+        return backend
+    }
+
+    package override func kill() {
+        super.kill()
+        // The process is cut off by now, so this only ends its tasks.
+        latest?.backend.stop()
+        latest?.relay.disconnectAll()
+    }
+}

@@ -1,0 +1,277 @@
+import ClusterCore
+import ControlPlaneSupport
+import Galera
+import MariaDBClient
+import MariaDBWire
+import NIOCore
+import Orphans
+import Platform
+import Probes
+import Replication
+import WANLink
+
+/// The ``SiteNode`` of a ``ModelGaleraNode``. The model has no accounts and no scheduled events.
+@NodeLoop
+package final class ModelSiteNode: SiteNode {
+    private let node: ModelGaleraNode
+    private let agent: ProcessClock
+    private let probes: ModelSQLSession
+    private let control: ModelSQLSession
+    private let timers: ModelSQLSession
+    private let dumps: ModelSQLSession
+
+    private static let probeDeadline: Duration = .milliseconds(750)
+    private static let timerDeadline: Duration = .seconds(2)
+    private static let deadline: Duration = .seconds(8)
+    private static let writeDeadline: Duration = .seconds(60)
+
+    package init(_ node: ModelGaleraNode, from agent: ProcessClock) {
+        (self.node, self.agent) = (node, agent)
+        probes = ModelSQLSession(to: node, from: agent)
+        control = ModelSQLSession(to: node, from: agent)
+        timers = ModelSQLSession(to: node, from: agent)
+        dumps = ModelSQLSession(to: node, from: agent)
+    }
+
+    package var runner: SQLRunner? { nil }
+    package func reconnect() { control.reconnect() }
+    package func close() { for session in [probes, control, timers, dumps] { session.close() } }
+
+    /// Runs `body` in a session that is replaced after each failure.
+    private func run<Value: Sendable>(
+        in session: ModelSQLSession, deadline: Duration,
+        _ body: @escaping @NodeLoop (ModelServer) throws(SQLError) -> Value
+    ) async throws(SQLError) -> Value {
+        do { return try await session.run(deadline: deadline, body) } catch {
+            session.reconnect()
+            throw error
+        }
+    }
+
+    private func run<Value: Sendable>(
+        deadline: Duration = deadline, _ body: @escaping @NodeLoop (ModelServer) throws(SQLError) -> Value
+    ) async throws(SQLError) -> Value {
+        try await control.run(deadline: deadline, body)
+    }
+
+    /// Runs `body` once the node has applied everything certified. Fails outside the primary component.
+    private func runInSync<Value: Sendable>(
+        deadline: Duration = writeDeadline, _ body: @escaping @NodeLoop (ModelServer) throws(SQLError) -> Value
+    ) async throws(SQLError) -> Value {
+        try await control.run(deadline: deadline, when: { !self.node.isBlocked }) { [node] server throws(SQLError) in
+            guard node.isMember else { throw .notReady }
+            node.catchUp()
+            return try body(server)
+        }
+    }
+
+    // MARK: Observing
+
+    package func probe() async throws(SQLError) -> GaleraObservation {
+        try await run(in: probes, deadline: Self.probeDeadline) { self.observation(of: $0) }
+    }
+
+    package func startedReadOnly() async throws(SQLError) -> Bool? {
+        try await run(in: probes, deadline: Self.probeDeadline) { $0.startedReadOnly }
+    }
+
+    package func observe(inSync: Bool, deadline: Duration) async throws(SQLError) -> GaleraObservation {
+        if inSync { return try await runInSync(deadline: deadline) { self.observation(of: $0) } }
+        return try await run(deadline: deadline) { self.observation(of: $0) }
+    }
+
+    private func observation(of server: ModelServer) -> GaleraObservation {
+        let (cluster, engine, binlog) = (node.cluster, node.disk.engine, node.disk.binlog)
+        var seen = GaleraObservation(syncedIn: engine.stateID, domain: cluster.domain)
+        (seen.nodeID, seen.nodeName, seen.clusterName) = (node.groupID, node.name, cluster.name)
+        if node.isMember {
+            seen.members = cluster.members.map { GaleraMember(id: $0.groupID, name: $0.name, address: "\($0.address)") }
+            (seen.confID, seen.clusterSize) = (cluster.confID, cluster.members.count)
+        } else {
+            (seen.isPrimaryComponent, seen.clusterStatus, seen.confID) = (false, "non-Primary", .max)
+            (seen.isReady, seen.localState, seen.localStateComment) = (false, 0, "Initialized")
+        }
+        (seen.lastCommitted, seen.receiveQueue) = (engine.seqno, node.receiveQueue.count)
+        (seen.slavePosition, seen.binlogPosition) = (engine.replicaPosition, binlog.position)
+        (seen.binlog, seen.binlogState, seen.binlogStart) = (server.binlog, binlog.state, binlog.start.position)
+        (seen.isReadOnly, seen.runsEvents, seen.serverID) = (server.isReadOnly, server.runsEvents, server.serverID)
+        seen.writeSetBytesMax = UInt64(Int32.max)
+        seen.channel = channel(ChannelSource.bridgeChannel).map { ReplicaStatusRow($0.status) }
+        seen.native.channels = node.channels.filter { $0.name != ChannelSource.bridgeChannel }.map {
+            NativeChannel($0.status)
+        }
+        (seen.native.serverID, seen.native.loggedServerID) = (server.serverID, engine.lastGTID.server)
+        return seen
+    }
+
+    package func contents(withSizes: Bool) async throws(SQLError) -> SiteContents {
+        try await run { [node] _ in
+            var contents = SiteContents.empty
+            if node.disk.engine.tables[.application] != nil { (contents.databases, contents.tables) = (["shop"], 1) }
+            return contents
+        }
+    }
+
+    package func hasReloadMarker() async throws(SQLError) -> Bool { try await run { _ in self.reloadMarker != nil } }
+    private var reloadMarker: Int? { node.disk.engine.tables[.reloadMarker]?[1] }
+
+    package func scheduledEvents() async throws(SQLError) -> SiteEventSchedulerState.Node? {
+        try await run { $0.isReadOnly ? nil : SiteEventSchedulerState.Node(runs: $0.runsEvents, statuses: [:]) }
+    }
+
+    package func clientCount() async throws(SQLError) -> Int { try await run { _ in 0 } }
+    package func privilegeObstacle(to feature: BridgeFeature) async throws(SQLError) -> String? {
+        try await run { _ in nil }
+    }
+
+    // MARK: Fencing
+
+    package func fence() async throws(SQLError) { try await run { $0.fence() } }
+
+    package func makeWritable(runsEvents: Bool, requiresLease: Bool) async throws(SQLError) {
+        try await run { server throws(SQLError) in
+            if requiresLease, server.runningTimers.isEmpty {
+                server.fence()
+                throw .server(1644, "the lease has expired")
+            }
+            server.isReadOnly = false
+            if runsEvents { server.runsEvents = true }
+        }
+    }
+
+    package func readClock() async throws(SQLError) -> Duration {
+        try await run(in: timers, deadline: Self.timerDeadline) { $0.time }
+    }
+
+    package func start(_ timer: LeaseTimer) async throws(SQLError) {
+        try await run(in: timers, deadline: Self.timerDeadline) { server throws(SQLError) in
+            server.start(timer)
+            if server.runningTimers.contains(timer) { return }
+            throw SQLError(kind: .timeout, message: "the lease statement did not start")
+        }
+    }
+
+    // MARK: Replica channels
+
+    private func channel(_ name: String) -> ModelChannel? { node.channels.first { $0.name == name } }
+    private static let channelRuns: SQLError = .server(
+        1198, "This operation cannot be performed as you have a running slave")
+
+    package func setReplicaPosition(_ position: GTIDPosition) async throws(SQLError) {
+        try await run { [node] _ throws(SQLError) in
+            guard !node.channels.contains(where: \.isRunning) else { throw Self.channelRuns }
+            node.disk.engine.replicaPosition = position
+        }
+    }
+
+    package func setServerID(_ id: UInt32) async throws(SQLError) { try await run { $0.serverID = id } }
+
+    package func createChannel(_ name: String, from source: ChannelSource) async throws(SQLError) {
+        try await run { [self] _ throws(SQLError) in
+            try removeStoppedChannel(name)
+            node.channels.append(ModelChannel(name, from: source, on: node))
+        }
+    }
+
+    package func startChannel(_ name: String) async throws(SQLError) {
+        try await run { [self] _ throws(SQLError) in
+            guard let channel = channel(name) else { throw .server(1617, "There is no master connection '\(name)'") }
+            channel.start()
+        }
+    }
+
+    package func stopChannel(_ name: String, deadline: Duration) async throws(SQLError) {
+        try await run(deadline: deadline) { _ in if let channel = self.channel(name) { channel.stop() } }
+    }
+
+    package func deleteChannel(_ name: String, deadline: Duration) async throws(SQLError) {
+        try await run(deadline: deadline) { _ throws(SQLError) in try self.removeStoppedChannel(name) }
+    }
+
+    private func removeStoppedChannel(_ name: String) throws(SQLError) {
+        guard channel(name)?.isRunning != true else { throw Self.channelRuns }
+        node.channels.removeAll { $0.name == name }
+    }
+
+    package func channelStatus(_ name: String, deadline: Duration) async throws(SQLError) -> ReplicaStatusRow? {
+        try await run(deadline: deadline) { _ in self.channel(name).map { ReplicaStatusRow($0.status) } }
+    }
+
+    // MARK: The binary log
+
+    package func binlogPosition() async throws(SQLError) -> GTIDPosition {
+        try await run { _ in self.node.disk.binlog.position }
+    }
+
+    package func streamBinlog(after start: GTIDPosition, to receiver: BinlogDumpReceiver) async throws
+        -> any BinlogStream
+    {
+        let server = try await run(in: dumps, deadline: Self.deadline) { $0 }
+        guard server === node.server else { throw BinlogClientError(.disconnected, "the server ended the stream") }
+        let stream = ModelBinlogStream(from: node, to: receiver, in: agent)
+        server.attach(stream, backlog: try node.disk.binlog.transactions(after: start, isStrict: true))
+        return stream
+    }
+
+    package func exportBinlog(after start: GTIDPosition, skipping skipped: GTIDPosition, to directory: String)
+        async throws
+    {
+        let binlog = try await run(in: dumps, deadline: Self.deadline) { _ in self.node.disk.binlog }
+        let events = try binlog.transactions(after: start, isStrict: false).filter { !skipped.covers($0.gtid) }.map(
+            \.events)
+        if events.isEmpty { return }
+        try DurableFile.write(Array(buffer: BinlogFileBuilder.bytes(of: events)), to: directory + "/binlog.000001")
+    }
+
+    // MARK: Writing
+
+    package func commit(_ write: BookkeepingWrite) async throws(SQLError) {
+        try await runInSync { [self] _ throws(SQLError) in try node.commit(writeSet(for: write)) }
+    }
+
+    package func commit(_ write: BookkeepingWrite, as sequence: UInt64) async throws(SQLError) -> UInt64 {
+        try await runInSync { [self] _ throws(SQLError) in
+            var writeSet = writeSet(for: write)
+            writeSet.sequence = max(sequence, node.disk.engine.lastGTID.sequence + 1)
+            try node.commit(writeSet)
+            return node.disk.engine.lastGTID.sequence
+        }
+    }
+
+    private func writeSet(for write: BookkeepingWrite) -> ModelWriteSet {
+        let mark = ModelChange(.marks, id: 127, after: 1)
+        return switch write {
+        case .flush: ModelWriteSet(statement: "FLUSH TABLES mysql.gtid_slave_pos")
+        case .createMarkerTable: ModelWriteSet(statement: "CREATE OR REPLACE TABLE \(ModelTable.marks.rawValue)")
+        case .marker: ModelWriteSet([mark, mark.inverse])
+        case .createReloadTable:
+            ModelWriteSet(statement: "CREATE TABLE IF NOT EXISTS \(ModelTable.reloadMarker.rawValue)")
+        case .setReloadMarker: ModelWriteSet([ModelChange(.reloadMarker, id: 1, before: reloadMarker, after: 1)])
+        case .clearReloadMarker:
+            ModelWriteSet(reloadMarker.map { [ModelChange(.reloadMarker, id: 1, before: $0, after: nil)] } ?? [])
+        }
+    }
+
+    package func lastSequence() async throws(SQLError) -> UInt64 {
+        try await runInSync { _ in self.node.disk.engine.lastGTID.sequence }
+    }
+
+    package func enableEvents(_ names: Set<String>) async throws(SQLError) -> [String] { try await run { _ in [] } }
+
+    package func undo(_ transactions: [ByteBuffer], isDryRun: Bool) async throws(SQLError) -> String? {
+        try await runInSync { [node] _ throws(SQLError) in
+            var changes: [ModelChange] = []
+            for events in transactions.reversed() {
+                let decoded = DecodedBinlogTransaction(events)
+                if decoded.isBookkeeping { continue }
+                if let obstacle = decoded.obstacle { return obstacle }
+                let record = ModelChange(.undoneOrphans, id: Int(decoded.digest.prefix(15), radix: 16) ?? 0, after: 1)
+                guard !decoded.changes.isEmpty, node.disk.engine.firstConflict(in: [record]) == nil else { continue }
+                changes += [record] + ModelTransaction(events).changes.reversed().map(\.inverse)
+            }
+            if let conflict = node.disk.engine.firstConflict(in: changes) { return "row \(conflict.id) has changed" }
+            if !isDryRun, !changes.isEmpty { try node.commit(ModelWriteSet(changes)) }
+            return nil
+        }
+    }
+}

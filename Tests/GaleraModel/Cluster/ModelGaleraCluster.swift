@@ -1,0 +1,156 @@
+import ClusterCore
+import ControlPlaneSupport
+import MariaDBClient
+import Platform
+
+/// What Galera delivers to every member of a cluster, in the same order.
+package struct ModelWriteSet: Sendable {
+    package var changes: [ModelChange] = []
+    package var statement: String?
+    /// The GTID of a transaction that came through a replica channel.
+    package var sourceGTID: GTID?
+    /// The value of `wsrep_gtid_seq_no`.
+    var sequence: UInt64?
+    /// The names of the nodes on which the statement fails.
+    var failsAt: Set<String> = []
+    var origin: String = ""
+    var seqno: UInt64 = 0
+
+    package init(_ changes: [ModelChange]) { self.changes = changes }
+    package init(statement: String, failsAt: Set<String> = []) { (self.statement, self.failsAt) = (statement, failsAt) }
+
+    var isMembershipChange: Bool { changes.isEmpty && statement == nil }
+}
+
+/// A Galera cluster in memory: its primary component, and the order of its write sets.
+@NodeLoop
+package final class ModelGaleraCluster {
+    package let name: String
+    /// `wsrep_gtid_domain_id`
+    package let domain: UInt32
+    package unowned let world: ModelWorld
+    package private(set) var nodes: [ModelGaleraNode] = []
+    /// Called before a write set commits, with the node that it comes from.
+    package var willCommit: @NodeLoop (ModelWriteSet, ModelGaleraNode) -> Void = { _, _ in }
+
+    /// The members of the last primary component.
+    private(set) var members: [ModelGaleraNode] = []
+    package private(set) var hasQuorum: Bool = false
+    private(set) var stateID: String
+    private(set) var confID: UInt64 = 0
+    private(set) var seqno: UInt64 = 0
+    /// The write sets since the last bootstrap, from which a returning node catches up.
+    private var cache: [ModelWriteSet] = []
+
+    /// `evs.suspect_timeout`: all commits wait this long for a member that has fallen silent.
+    package static let suspectTimeout: Duration = .seconds(5)
+    /// A longer receive queue on any member stops all commits by flow control.
+    private static let receiveQueueMax: Int = 24
+
+    /// A running cluster without data.
+    package init(_ name: String, domain: UInt32, size: Int, in world: ModelWorld) {
+        (self.name, self.domain, self.world) = (name, domain, world)
+        stateID = "uuid-\(name)"
+        for _ in 0..<size { addNode() }
+        bootstrap()
+    }
+
+    /// Adds a node that is not started.
+    @discardableResult
+    package func addNode() -> ModelGaleraNode {
+        nodes.append(ModelGaleraNode(number: nodes.count + 1, of: self))
+        return nodes[nodes.count - 1]
+    }
+
+    /// The application's rows, on the node that has applied the most.
+    package var rows: [Int: Int] { furthest.rows }
+    package var furthest: ModelGaleraNode { nodes.max { $0.disk.engine.seqno < $1.disk.engine.seqno } ?? nodes[0] }
+
+    // MARK: Commits
+
+    /// Whether commits and causal reads wait for a member.
+    package var isStalled: Bool {
+        hasQuorum && members.contains { !$0.isInGroup || $0.receiveQueue.count >= Self.receiveQueueMax }
+    }
+
+    func replicate(_ writeSet: ModelWriteSet) {
+        var writeSet = writeSet
+        seqno += 1
+        writeSet.seqno = seqno
+        cache.append(writeSet)
+        for member in members where member.isInGroup { member.receive([writeSet]) }
+    }
+
+    // MARK: Membership
+
+    /// Does what the runbook says when all nodes have stopped: starts the furthest as a new primary component, and
+    /// then the others.
+    ///
+    /// - Parameter withNewUUID: Bootstraps without `grastate.dat`.
+    package func bootstrap(withNewUUID: Bool = false) {
+        for node in nodes { node.kill() }
+        let first = furthest
+        if withNewUUID { (first.disk.engine.stateID, first.disk.engine.seqno) = (stateID + "'", 0) }
+        (stateID, seqno) = (first.disk.engine.stateID, first.disk.engine.seqno)
+        (members, cache, confID, hasQuorum) = ([], [], 0, true)
+        for node in [first] + nodes.filter({ $0 !== first }) {
+            node.start()
+            admit(node)
+        }
+    }
+
+    /// Stops all nodes, and brings the cluster back as it was on a copy of one node's disk.
+    package func restore(_ backup: ModelDisk) {
+        for node in nodes {
+            node.kill()
+            node.replaceDisk(by: backup)
+        }
+        bootstrap()
+    }
+
+    /// Lets a running node join the primary component, by an incremental or a full state transfer.
+    func admit(_ node: ModelGaleraNode) {
+        guard hasQuorum, !isStalled, node.isResponsive, !node.isPartitioned, !node.isMember else { return }
+        let engine = node.disk.engine
+        if engine.stateID == stateID, (seqno - UInt64(cache.count)...seqno).contains(engine.seqno) {
+            node.receive(cache.filter { $0.seqno > engine.seqno })
+        } else if let donor = members.first, donor.catchUp() {
+            node.replaceDisk(
+                by: ModelDisk(engine: donor.disk.engine, binlog: ModelBinlog(after: donor.disk.binlog.state)))
+        } else {
+            return
+        }
+        node.didJoin()
+        install(members + [node])
+        node.catchUp()
+    }
+
+    /// Removes a member that has announced its shutdown. That never costs the quorum.
+    func release(_ node: ModelGaleraNode) {
+        guard node.isMember, !isStalled else { return }
+        install(members.filter { $0 !== node })
+        hasQuorum = !members.isEmpty
+    }
+
+    /// Evicts the members that are still silent after the timeout, or loses the quorum over them.
+    func suspect(_ node: ModelGaleraNode) {
+        world.clock.schedule(after: Self.suspectTimeout) { [self, confID] in
+            guard self.confID == confID, hasQuorum, !node.isInGroup, members.contains(where: { $0 === node }) else {
+                return
+            }
+            let rest = members.filter(\.isInGroup)
+            // A member without peers has nobody to evict it.
+            if members.count == 1, node.hasJoined { return }
+            hasQuorum = rest.count * 2 > members.count
+            for member in members where !hasQuorum || !member.isInGroup { member.didLeave() }
+            if hasQuorum { install(rest) }
+            world.transcript.record(name, hasQuorum ? "the members are \(rest.map(\.name))" : "the quorum is lost")
+        }
+    }
+
+    private func install(_ members: [ModelGaleraNode]) {
+        self.members = members
+        confID += 1
+        replicate(ModelWriteSet([]))
+    }
+}

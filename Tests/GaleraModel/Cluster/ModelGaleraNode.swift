@@ -1,0 +1,230 @@
+import ClusterCore
+import ControlPlaneSupport
+import MariaDBClient
+import MariaDBWire
+import Platform
+import Probes
+import WANLink
+
+/// One host of a ``ModelGaleraCluster``: its disk, its place in the cluster, and the faults that it can have.
+@NodeLoop
+package final class ModelGaleraNode {
+    /// The option file, which takes effect at the next start.
+    package struct Options: Sendable {
+        package var serverID: UInt32
+        package var isReadOnly: Bool = true
+        /// `sync_binlog = 1`
+        package var syncsBinlog: Bool = false
+        /// `innodb_flush_log_at_trx_commit = 1`
+        package var syncsEngine: Bool = true
+    }
+
+    package let name: String
+    package unowned let cluster: ModelGaleraCluster
+    package var options: Options
+    /// What the server has written. A power cut takes back what is not synced.
+    package var disk: ModelDisk
+    private var syncedDisk: ModelDisk
+    /// The running `mariadbd`; nil while there is none.
+    package private(set) var server: ModelServer?
+    package internal(set) var channels: [ModelChannel] = []
+
+    /// Whether the running server has joined the primary component, and has not been evicted since.
+    private(set) var hasJoined: Bool = false
+    /// The write sets that are certified, but not applied here yet.
+    private(set) var receiveQueue: [ModelWriteSet] = []
+    private var startCount: Int = 0
+
+    /// How long a write set from another node waits in the receive queue.
+    package var applyDelay: Duration = .milliseconds(2)
+    /// How long a replica channel takes for a transaction.
+    package var channelDelay: Duration = .milliseconds(2)
+    /// While this is set, all packets between the node and the agent wait.
+    package var isCutOffFromAgent: Bool = false
+    /// Whether the node is cut off from the other nodes.
+    package var isPartitioned: Bool = false { didSet { if isPartitioned { cluster.suspect(self) } } }
+    package var isDiskHung: Bool = false { didSet { if isResponsive { catchUp() } } }
+
+    init(number: Int, of cluster: ModelGaleraCluster) {
+        name = "\(cluster.name)\(number)"
+        self.cluster = cluster
+        options = Options(serverID: 100 + cluster.domain)
+        let counter = GTID(domain: cluster.domain, server: options.serverID, sequence: 0)
+        disk = ModelDisk(engine: ModelEngine(stateID: cluster.stateID, lastGTID: counter))
+        syncedDisk = disk
+        cluster.world.binlogSources[address] = self
+    }
+
+    package var address: PeerAddress { PeerAddress(host: "\(name).invalid", port: 3306) }
+    package var rows: [Int: Int] { disk.engine.tables[.application] ?? [:] }
+    /// `wsrep_gcomm_uuid`, which changes with each start.
+    var groupID: String { "\(name)-\(startCount)" }
+    var isResponsive: Bool { server?.process.isFrozen == false }
+    var isInGroup: Bool { hasJoined && isResponsive && (!isPartitioned || cluster.members.count == 1) }
+    package var isMember: Bool { hasJoined && cluster.hasQuorum }
+    /// Whether a commit would wait. It may still fail if the node is no member.
+    var isBlocked: Bool { !isResponsive || isDiskHung || isMember && cluster.isStalled }
+    package var canCommit: Bool { isMember && !isBlocked }
+    package var takesClientWrites: Bool { canCommit && server?.isReadOnly == false }
+
+    // MARK: Starting and stopping
+
+    /// Starts the server, which then tries to join its cluster. It refuses to start with an empty `master-NAME.info`.
+    package func start() {
+        guard server == nil, !channels.contains(where: { $0.infoFile == .empty }) else { return }
+        startCount += 1
+        server = ModelServer(options, in: cluster.world)
+        syncedDisk = disk
+        keepJoining()
+    }
+
+    package func shutDown() {
+        guard isResponsive else { return kill() }
+        catchUp()
+        cluster.release(self)
+        kill()
+        sync()
+    }
+
+    package func kill() {
+        guard let server = server.take() else { return }
+        server.exit()
+        for channel in channels { channel.reset() }
+        (hasJoined, receiveQueue) = (false, [])
+        cluster.suspect(self)
+    }
+
+    package func freeze() {
+        server?.process.isFrozen = true
+        cluster.suspect(self)
+    }
+
+    package func thaw() { server?.process.isFrozen = false }
+
+    func didJoin() {
+        hasJoined = true
+        server?.acceptsConnections = true
+    }
+
+    func didLeave() {
+        guard hasJoined else { return }
+        catchUp()
+        (hasJoined, receiveQueue) = (false, [])
+        for channel in channels { channel.abortTransaction() }
+        keepJoining()
+    }
+
+    private func keepJoining() {
+        server?.process.schedule(after: .seconds(1)) { [self] in
+            cluster.admit(self)
+            if !hasJoined { keepJoining() }
+        }
+    }
+
+    // MARK: The disk
+
+    /// Makes everything durable, as the kernel does about twice a minute.
+    package func sync() {
+        syncedDisk = disk
+        for channel in channels where channel.infoFile == .unsynced { channel.infoFile = .synced }
+    }
+
+    package func cutPower() {
+        kill()
+        if !options.syncsEngine { disk.engine = syncedDisk.engine }
+        if !options.syncsBinlog { disk.binlog = syncedDisk.binlog }
+        for channel in channels where channel.infoFile == .unsynced { channel.infoFile = .empty }
+    }
+
+    /// Has the effect of a crash recovery that commits a prepared transaction. That keeps the seqno but loses the GTID
+    /// counter, so the server continues after the last GTID that its binlog has under the configured `server_id`.
+    package func loseGTIDCounter() {
+        let own = disk.binlog.state.gtids.last { $0.domain == cluster.domain && $0.server == options.serverID }
+        disk.engine.lastGTID = own ?? GTID(domain: cluster.domain, server: options.serverID, sequence: 0)
+    }
+
+    /// Deletes `grastate.dat` of a stopped node, so that it joins by a full state transfer.
+    package func forgetState() { (disk.engine.stateID, disk.engine.seqno) = ("", 0) }
+
+    /// Starts a new binlog file, and purges all others.
+    package func purgeBinlogs() {
+        disk.binlog = ModelBinlog(after: disk.binlog.state)
+        syncedDisk.binlog = disk.binlog
+    }
+
+    func replaceDisk(by copy: ModelDisk) {
+        for channel in exchange(&channels, with: []) { channel.reset() }
+        (disk, syncedDisk) = (copy, copy)
+    }
+
+    // MARK: Transactions
+
+    /// Commits as an application, which `read_only` stops.
+    package func write(_ changes: [ModelChange]) throws(SQLError) {
+        guard server?.isReadOnly == false else { throw .server(1290, "The server is running with --read-only") }
+        try commit(ModelWriteSet(changes))
+    }
+
+    /// Commits as an administrator. A commit that would wait is given up before it has any effect.
+    package func commit(_ writeSet: ModelWriteSet) throws(SQLError) {
+        guard !isBlocked else { throw SQLError(kind: .timeout, message: "the commit waits") }
+        guard isMember else { throw .notReady }
+        catchUp()
+        try disk.engine.check(writeSet.changes)
+        // Galera takes a transaction's rows from its binlog cache.
+        guard server?.binlog == .open else { return disk.engine.apply(writeSet.changes) }
+        var writeSet = writeSet
+        writeSet.origin = name
+        cluster.willCommit(writeSet, self)
+        cluster.replicate(writeSet)
+        catchUp()
+    }
+
+    func receive(_ writeSets: [ModelWriteSet]) {
+        if receiveQueue.isEmpty { server?.process.schedule(after: applyDelay) { self.catchUp() } }
+        receiveQueue += writeSets
+    }
+
+    /// Applies the receive queue. Returns false if that is impossible now.
+    @discardableResult
+    package func catchUp() -> Bool {
+        guard !isDiskHung else { return receiveQueue.isEmpty }
+        for writeSet in exchange(&receiveQueue, with: []) { apply(writeSet) }
+        return true
+    }
+
+    private func apply(_ writeSet: ModelWriteSet) {
+        precondition(writeSet.seqno == disk.engine.seqno + 1, "\(name) gets seqno \(writeSet.seqno) out of order")
+        disk.engine.seqno = writeSet.seqno
+        if writeSet.isMembershipChange { return }
+        if let gtid = writeSet.sourceGTID {
+            disk.engine.replicaPosition = disk.engine.replicaPosition.setting(gtid)
+        } else {
+            let chosen = writeSet.statement == nil || writeSet.origin == name ? writeSet.sequence : nil
+            disk.engine.lastGTID.sequence = chosen ?? disk.engine.lastGTID.sequence + 1
+        }
+        if writeSet.failsAt.contains(name) { return }
+        disk.engine.apply(writeSet.changes)
+        guard let server, server.binlog == .open else { return }
+        let transaction = ModelTransaction(
+            gtid: writeSet.sourceGTID ?? disk.engine.lastGTID, changes: writeSet.changes, statement: writeSet.statement,
+            seqno: writeSet.statement == nil ? writeSet.seqno : nil)
+        disk.binlog.append(transaction)
+        for reader in server.binlogReaders { reader.send([transaction]) }
+    }
+}
+
+extension ModelGaleraNode: ModelBinlogSource {
+    func accept(_ replica: ModelReplicaSession, as login: MariaDBCredentials, at position: GTIDPosition) -> Bool {
+        guard let server, server.acceptsConnections, isResponsive else { return false }
+        do {
+            server.attach(replica, backlog: try disk.binlog.transactions(after: position, isStrict: false))
+        } catch { replica.close(error: 1236, sqlState: "HY000", message: error.message) }
+        return true
+    }
+}
+
+extension GTIDPosition {
+    /// The position with `gtid` in its domain, even if that moves it back.
+    func setting(_ gtid: GTID) -> GTIDPosition { GTIDPosition(gtids.filter { $0.domain != gtid.domain } + [gtid]) }
+}

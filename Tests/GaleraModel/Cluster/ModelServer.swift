@@ -1,0 +1,66 @@
+import ClusterCore
+import ControlPlaneSupport
+import Galera
+import Platform
+import Probes
+
+/// A dump connection, as the server that it reads sees it.
+@NodeLoop
+protocol ModelBinlogReader: AnyObject {
+    var isClosed: Bool { get }
+    func send(_ transactions: [ModelTransaction])
+    func disconnect()
+}
+
+/// One run of `mariadbd` on a ``ModelGaleraNode``: the global variables and the statements that end with it.
+@NodeLoop
+package final class ModelServer {
+    let process: ProcessClock
+    package var isReadOnly: Bool { didSet { startedReadOnly = nil } }
+    package var runsEvents: Bool = false
+    package var serverID: UInt32
+    package var binlog: GaleraObservation.BinlogStatus = .open
+    /// How long running writes hold up the fence of an expired lease timer.
+    package var fenceDelay: Duration = .zero
+    /// The value of `read_only` at the start; nil once a statement has set it.
+    private(set) var startedReadOnly: Bool?
+    /// A server opens its port only after it has first joined its cluster.
+    var acceptsConnections: Bool = false
+    private(set) var binlogReaders: [any ModelBinlogReader] = []
+    private var timers: [LeaseTimer] = []
+
+    init(_ options: ModelGaleraNode.Options, in world: ModelWorld) {
+        process = ProcessClock(world.clock, ratePerMille: world.clockRatePerMille())
+        isReadOnly = options.isReadOnly
+        startedReadOnly = options.isReadOnly
+        serverID = options.serverID
+    }
+
+    func exit() {
+        process.kill()
+        killBinlogReaders()
+    }
+
+    func attach(_ reader: any ModelBinlogReader, backlog: [ModelTransaction]) {
+        binlogReaders = binlogReaders.filter { !$0.isClosed } + [reader]
+        reader.send(backlog)
+    }
+
+    package func killBinlogReaders() { for reader in exchange(&binlogReaders, with: []) { reader.disconnect() } }
+
+    func fence() { (isReadOnly, runsEvents) = (true, false) }
+
+    // MARK: Lease timers
+
+    var time: Duration { process.now - .zero }
+    package var runningTimers: [LeaseTimer] { timers.filter { time < $0.issuedAt + $0.duration } }
+
+    func start(_ timer: LeaseTimer) {
+        timers = runningTimers + [timer]
+        let expiry = ClusterCore.Instant.zero + timer.issuedAt + timer.duration
+        process.schedule(at: expiry) { [self] in
+            guard timer.fences, !runningTimers.contains(where: { $0.issuedAt > timer.issuedAt }) else { return }
+            process.schedule(at: expiry + fenceDelay) { self.fence() }
+        }
+    }
+}

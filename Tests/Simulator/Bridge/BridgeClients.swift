@@ -1,0 +1,132 @@
+import ClusterCore
+import ControlPlaneSupport
+import Galera
+import GaleraModel
+import Jobs
+import Platform
+import Reconciler
+import Replication
+
+/// The applications of a simulated bridge. They write wherever a node lets them, and check the rows that result.
+///
+/// Each transaction inserts a row with a new id, and stores that id in row 0. So a transaction that is skipped, repeated
+/// or applied at a site with another history finds the wrong value there.
+@NodeLoop
+final class BridgeClients {
+    private let bridge: ModelBridge
+    private var lastID: Int = 0
+    /// The confirmed rows that no check has found at every site or in an export yet.
+    private var unsettled: Set<Int> = []
+    /// The rows that no fault may take from the primary site.
+    private var durable: Set<Int> = []
+    /// The rows that may end in an export, and those that may not even be there.
+    private var mayBeOrphans: Set<Int> = []
+    private var mayBeLost: Set<Int> = []
+    private(set) var violation: Violation?
+    private(set) var exportedCount: Int = 0
+
+    var isPaused: Bool = false
+    /// Whether a site may have taken over without draining the old one, since the last check.
+    var expectsFailover: Bool = false
+    /// Whether an administrator has forced a takeover since the last check, so that two sites may be writable.
+    var expectsTwoWriters: Bool = false
+
+    var writeCount: Int { lastID }
+    private var world: ModelWorld { bridge.world }
+
+    init(_ bridge: ModelBridge) {
+        self.bridge = bridge
+        for site in bridge.sites { site.galera.willCommit = { [weak self] in self?.check($0, at: $1) } }
+    }
+
+    /// Writes until the task is cancelled. Changes of role are short, so the clients write faster during them.
+    func run() async throws {
+        while true {
+            let isMoving = bridge.sites.contains { $0.state == .draining || $0.state == .promoting }
+            try await bridge.clock.sleep(for: world.duration(upTo: .milliseconds(isMoving ? 20 : 400)))
+            if !isPaused { write() }
+        }
+    }
+
+    func write() {
+        let writable = bridge.sites.filter(\.isWritable)
+        if writable.count > 1, !expectsTwoWriters { report("B7: \(writable.map(\.id)) take writes at the same time") }
+        for site in writable {
+            let node = world.pick(site.nodes.filter(\.takesClientWrites))
+            node.catchUp()
+            if site.nodes.contains(where: { $0.isMember && $0.channels.contains(where: \.canApply) }) {
+                report("B2: \(node.name) takes writes while a channel feeds its site")
+            }
+            if !expectsTwoWriters, let id = durable.max(), node.rows[id] == nil {
+                report("B3, B6: \(node.name) takes writes without row \(id), which two sites had")
+            }
+            insert(at: node) {
+                try node.write([ModelChange(id: 0, before: node.rows[0], after: $0), ModelChange(id: $0, after: 1)])
+            }
+            if site.isResponsive, world.happens(percent: 10) {
+                awaitRemoteSite(lastID, node.disk.binlog.position, at: site)
+            }
+        }
+    }
+
+    /// Inserts a row as an administrator, whom `read_only` does not stop.
+    func writeIgnoringFence(at node: ModelGaleraNode) {
+        insert(at: node) { try node.commit(ModelWriteSet([ModelChange(id: $0, after: 1)])) }
+        mayBeOrphans.insert(lastID)
+    }
+
+    /// Excuses the rows that an administrator's restore of a site destroys, unless they are durable.
+    func willRestore(_ site: ModelSite) { mayBeLost.formUnion(unsettled.filter { site.galera.rows[$0] != nil }) }
+
+    private func insert(at node: ModelGaleraNode, _ commit: (Int) throws -> Void) {
+        lastID += 1
+        do { try commit(lastID) } catch { report("\(node.name) refuses row \(lastID): \(error)") }
+        unsettled.insert(lastID)
+    }
+
+    /// Waits as the proxy does for a write with `remote` durability.
+    private func awaitRemoteSite(_ id: Int, _ position: GTIDPosition, at site: ModelSite) {
+        let own = GTIDPosition([position[site.galera.domain]].compactMap { $0 })
+        site.node.jobs.makeJob("a client's wait").start { [self, tracker = RemoteDurabilityTracker(site.backend)] in
+            if await tracker.waitForRemoteSite(toStore: own, timeout: .seconds(1)) == .confirmed { durable.insert(id) }
+        }
+    }
+
+    // MARK: Checks
+
+    private func report(_ text: String) {
+        guard violation == nil else { return }
+        world.transcript.record("clients", "VIOLATION \(text)")
+        violation = Violation(text)
+    }
+
+    private func check(_ writeSet: ModelWriteSet, at node: ModelGaleraNode) {
+        guard let gtid = writeSet.sourceGTID else { return }
+        if let conflict = node.disk.engine.firstConflict(in: writeSet.changes) {
+            report(
+                "B4, I10: \(node.name) applies \(gtid), which follows row \(conflict.before ?? 0), after row \(node.rows[0] ?? 0)"
+            )
+        }
+        let fed = node.cluster.nodes.filter { $0.isMember && $0.channels.contains(where: \.canApply) }
+        if let other = fed.first(where: { $0 !== node }) { report("B1: \(node.name) and \(other.name) both apply") }
+    }
+
+    /// Accounts for every confirmed row. Call this when all nodes have the same rows.
+    func checkRows() throws {
+        let rows = bridge.sites[0].galera.rows
+        if let id = durable.filter({ rows[$0] == nil }).min() {
+            throw Violation("B8: row \(id) was at two sites, and is gone")
+        }
+        let missing = unsettled.filter { rows[$0] == nil }.subtracting(mayBeLost)
+        if !expectsFailover, let id = missing.subtracting(mayBeOrphans).min() {
+            throw Violation("B5: row \(id) is missing, although no site has failed over")
+        }
+        let exported = missing.isEmpty ? [] : try bridge.agents.flatMap { try $0.exportedRows() }
+        if let id = missing.subtracting(exported).min() {
+            throw Violation("I19: row \(id) was neither shipped nor exported")
+        }
+        exportedCount += missing.count
+        durable.formUnion(unsettled.filter { rows[$0] != nil })
+        (unsettled, expectsFailover, expectsTwoWriters) = ([], false, false)
+    }
+}

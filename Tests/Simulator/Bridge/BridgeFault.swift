@@ -1,0 +1,148 @@
+import APIModel
+import ClusterCore
+import ControlPlaneSupport
+import Galera
+import GaleraModel
+import Platform
+import Replication
+
+/// What goes wrong in a simulated bridge, and what its administrators do to it.
+enum BridgeFault: CaseIterable {
+    case nodeKilled, nodeRestarted, nodeFrozen, nodePartitioned, nodeCutOffFromAgent, nodeRebuilt
+    case nodeLags, diskHangs, applierSlow, channelStopped, captureKilled, binlogsPurged, siteKilled
+    case agentKilled, agentRestarted, agentFrozen, agentLosesPower, agentIsolated, linkCutOneWay
+    case switchover, forcedFailover, strayWrite, maintenance, failedDDL, reload
+
+    /// Switchovers are frequent, because most invariants are at stake during one.
+    static let weighted: [BridgeFault] =
+        allCases + [.switchover, .switchover, .switchover, .nodeCutOffFromAgent, .applierSlow]
+}
+
+/// Causes one ``BridgeFault`` at a place that the seed picks, and ends it after a while.
+@NodeLoop
+struct BridgeFaultInjector {
+    private let bridge: ModelBridge
+    private let clients: BridgeClients
+    private let site: ModelSite
+    private let node: ModelGaleraNode
+    private let agent: ModelAgent
+    private let duration: Duration
+
+    init(_ bridge: ModelBridge, _ clients: BridgeClients) {
+        (self.bridge, self.clients) = (bridge, clients)
+        let world = bridge.world
+        site = world.pick(bridge.sites)
+        node = (world.happens(percent: 50) ? site.nodeInUse : nil) ?? world.pick(site.nodes)
+        agent = world.pick(bridge.agents)
+        duration = world.duration(upTo: world.pick([.seconds(1), .seconds(6), .seconds(18)]))
+    }
+
+    /// Returns when the fault has ended; false if it cannot happen at the moment.
+    func inject(_ fault: BridgeFault) async throws -> Bool {
+        guard isPossible(fault) else { return false }
+        switch fault {
+        case .nodeKilled: try await hold(fault, at: node.name, node.kill, until: node.start)
+        case .nodeRestarted: try await hold(fault, at: node.name, node.shutDown, until: node.start)
+        case .nodeFrozen: try await hold(fault, at: node.name, node.freeze, until: node.thaw)
+        case .nodePartitioned: try await hold(fault, \.isPartitioned, at: true)
+        case .nodeCutOffFromAgent: try await hold(fault, \.isCutOffFromAgent, at: true)
+        case .diskHangs: try await hold(fault, \.isDiskHung, at: true)
+        case .nodeLags: try await hold(fault, \.applyDelay, at: .seconds(2))
+        case .applierSlow: try await hold(fault, \.channelDelay, at: .milliseconds(900))
+        case .nodeRebuilt:
+            node.shutDown()
+            try await hold(fault, at: node.name, node.forgetState, until: node.start)
+        case .siteKilled:
+            try await hold(
+                fault, at: site.id, { for node in site.nodes { node.kill() } }, until: { site.galera.bootstrap() })
+        case .agentKilled: try await hold(fault, at: agent.id, agent.kill, until: agent.start)
+        case .agentLosesPower: try await hold(fault, at: agent.id, agent.cutPower, until: agent.start)
+        case .agentRestarted: try await hold(fault, at: agent.id, agent.shutDown, until: agent.start)
+        case .agentFrozen:
+            let process = agent.node.process
+            try await hold(fault, at: agent.id, { process.isFrozen = true }, until: { process.isFrozen = false })
+        case .agentIsolated: try await hold(fault, at: agent.id, until: bridge.isolate(agent))
+        case .linkCutOneWay:
+            let peer = bridge.world.pick(bridge.agents.filter { $0 !== agent })
+            let repair = bridge.network.cutLink(from: agent.number, to: peer.number)
+            try await hold(fault, at: "\(agent.id) → \(peer.id)", until: repair)
+        case .channelStopped: await command(fault, at: node.name) { for channel in node.channels { channel.stop() } }
+        case .captureKilled: await command(fault, at: node.name) { node.server?.killBinlogReaders() }
+        case .binlogsPurged: await command(fault, at: node.name, node.purgeBinlogs)
+        case .strayWrite: await command(fault, at: node.name) { clients.writeIgnoringFence(at: node) }
+        case .maintenance:
+            await command(fault, at: node.name) { try node.commit(ModelWriteSet(statement: "ANALYZE TABLE shop.t")) }
+        case .failedDDL:
+            let statement = ModelWriteSet(statement: "CREATE TABLE shop.t", failsAt: Set(site.nodes.map(\.name)))
+            await command(fault, at: node.name) { try node.commit(statement) }
+        case .reload: await command(fault, at: site.id) { _ = try await site.backend.reloadSite(SiteReloadRequest()) }
+        case .switchover:
+            await command(fault, at: site.id) { try await bridge.switchOver(SwitchoverRequest(), at: site) }
+        case .forcedFailover: try await forceFailover()
+        }
+        return true
+    }
+
+    private func isPossible(_ fault: BridgeFault) -> Bool {
+        switch fault {
+        case .nodeKilled, .nodeRestarted, .nodeFrozen, .captureKilled, .siteKilled: node.server != nil
+        case .nodePartitioned: !node.isPartitioned && site.nodes.count > 1
+        case .nodeCutOffFromAgent: !node.isCutOffFromAgent
+        case .diskHangs: !node.isDiskHung
+        case .nodeLags: node.applyDelay < .milliseconds(100)
+        case .applierSlow: node.channelDelay < .milliseconds(100)
+        case .channelStopped: node.canCommit && !node.channels.isEmpty
+        // One node always keeps its data and its binlogs. Without that, nobody could ship or export the rows.
+        case .nodeRebuilt, .binlogsPurged:
+            node !== site.nodes[0] && site.nodes.allSatisfy { $0.canCommit && $0.catchUp() }
+        case .agentKilled, .agentRestarted, .agentFrozen, .agentLosesPower: agent.isResponsive
+        case .agentIsolated, .linkCutOneWay: true
+        case .maintenance, .failedDDL: node.canCommit
+        case .strayWrite: node.canCommit && site.state == .replica
+        case .switchover: site.isResponsive
+        case .reload: site.isResponsive && site.state == .replica
+        case .forcedFailover: site.isResponsive && site.state == .replica && !clients.expectsTwoWriters
+        }
+    }
+
+    /// Cuts the primary site off, and lets the standby site take over.
+    private func forceFailover() async throws {
+        (clients.expectsFailover, clients.expectsTwoWriters) = (true, true)
+        let repair = bridge.isolate(bridge.primary ?? site)
+        try await bridge.clock.sleep(for: .seconds(4))
+        if site.isResponsive {
+            await command(.forcedFailover, at: site.id) {
+                try await bridge.switchOver(SwitchoverRequest(force: true), at: site)
+            }
+        }
+        try await hold(.agentIsolated, at: "the old primary site", until: repair)
+    }
+
+    private func hold(
+        _ fault: BridgeFault, at place: String, _ begin: @NodeLoop () async -> Void = {},
+        until end: @NodeLoop () throws -> Void
+    ) async throws {
+        // With a witness, any outage may let the other site take over.
+        if bridge.witness != nil { clients.expectsFailover = true }
+        bridge.world.transcript.record("FAULT", "\(fault) at \(place)")
+        await begin()
+        try await bridge.clock.sleep(for: duration)
+        bridge.world.transcript.record("FAULT", "\(fault) at \(place) ends")
+        try end()
+    }
+
+    private func hold<Value: Sendable>(
+        _ fault: BridgeFault, _ property: ReferenceWritableKeyPath<ModelGaleraNode, Value>, at value: Value
+    ) async throws {
+        let normal = exchange(&node[keyPath: property], with: value)
+        try await hold(fault, at: node.name, until: { node[keyPath: property] = normal })
+    }
+
+    /// Runs an administrator's command, which may be refused.
+    private func command(_ fault: BridgeFault, at place: String, _ body: @NodeLoop () async throws -> Void) async {
+        bridge.world.transcript.record("FAULT", "\(fault) at \(place)")
+        do { try await body() } catch {
+            bridge.world.transcript.record("FAULT", "\(fault) at \(place) fails: \(error)")
+        }
+    }
+}

@@ -1,0 +1,162 @@
+import APIModel
+import ClusterCore
+import Config
+import ControlPlaneSupport
+import Galera
+import GaleraModel
+import Platform
+import Reconciler
+import Replication
+
+/// Runs a ``ModelBridge`` through rounds of overlapping faults. After each round, an administrator does what the status
+/// advises. Then the bridge must be healthy, with the same rows on all nodes and every confirmed row accounted for.
+@NodeLoop
+final class BridgeSimulation {
+    struct Counts: Equatable {
+        var faults: Int = 0
+        var writes: Int = 0
+        /// The rounds after which another site was the primary.
+        var moves: Int = 0
+        var exportedRows: Int = 0
+        var virtualMilliseconds: UInt64 = 0
+    }
+
+    private let bridge: ModelBridge
+    private let clients: BridgeClients
+    private var counts: Counts = Counts()
+
+    private static let faultsPerRoundMax: UInt64 = 12
+    private static let recoveryTimeMax: Duration = .seconds(180)
+
+    static func run(seed: UInt64, hasWitness: Bool, rounds: Int = 6, isTracing: Bool = false) async throws -> Counts {
+        var chance = SplitMix64(seed: seed)
+        let layout = ModelBridge.Layout(
+            sizes: (0..<2).map { _ in chance.below(4) == 0 ? 1 : 3 }, hasWitness: hasWitness)
+        let batches = chance.below(4) > 0
+        return try await ModelBridge.simulate(layout, seed: chance.next(), isTracing: isTracing) { configuration in
+            configuration.galera.batchApply = batches
+        } _: { bridge in
+            try await BridgeSimulation(bridge).run(rounds: rounds)
+        }
+    }
+
+    private init(_ bridge: ModelBridge) {
+        self.bridge = bridge
+        clients = BridgeClients(bridge)
+    }
+
+    private var world: ModelWorld { bridge.world }
+
+    private func run(rounds: Int) async throws -> Counts {
+        bridge.network.latency = world.duration(upTo: .milliseconds(100))
+        try await bridge.start()
+        let writing = Task { try await clients.run() }
+        defer { writing.cancel() }
+        for round in 1...rounds {
+            world.transcript.record("ROUND", "\(round)")
+            let before = bridge.primary
+            for node in bridge.sites.flatMap(\.nodes) {
+                node.server?.fenceDelay = world.duration(upTo: .milliseconds(1_800))
+            }
+            if world.happens(percent: 8) { try await restoreSite() } else { try await injectFaults() }
+            try await recover()
+            try clients.checkRows()
+            if bridge.primary !== before { counts.moves += 1 }
+        }
+        (counts.writes, counts.exportedRows) = (clients.writeCount, clients.exportedCount)
+        counts.virtualMilliseconds = bridge.clock.now.nanoseconds / millisecond
+        return counts
+    }
+
+    /// Sleeps, and throws if the clients have seen a violation.
+    private func advance(by duration: Duration) async throws {
+        try await bridge.clock.sleep(for: duration)
+        if let violation = clients.violation { throw violation }
+    }
+
+    // MARK: Faults
+
+    private func injectFaults() async throws {
+        var faults: [Task<Void, any Error>] = []
+        var inProgress = 0
+        defer { for fault in faults { fault.cancel() } }
+        for _ in 0...world.chance.below(Self.faultsPerRoundMax) {
+            try await advance(by: world.duration(upTo: world.pick([.milliseconds(100), .seconds(1), .seconds(5)])))
+            inProgress += 1
+            faults.append(
+                Task {
+                    defer { inProgress -= 1 }
+                    while try await !BridgeFaultInjector(bridge, clients).inject(world.pick(BridgeFault.weighted)) {}
+                })
+        }
+        let limit = bridge.clock.now + Self.recoveryTimeMax
+        while inProgress > 0, bridge.clock.now < limit { try await advance(by: .milliseconds(250)) }
+        guard inProgress == 0 else { throw Violation("a command has not returned: \(bridge.summary)") }
+        for fault in faults { try await fault.value }
+        counts.faults += faults.count
+    }
+
+    /// Sets a site back to a backup that is a few seconds old.
+    private func restoreSite() async throws {
+        let site = world.pick(bridge.sites)
+        let backup = site.nodes[0].disk
+        try await advance(by: world.duration(upTo: .seconds(3)))
+        world.transcript.record("FAULT", "the site of \(site.id) is restored from a backup")
+        clients.willRestore(site)
+        for node in site.nodes { node.kill() }
+        try await advance(by: .seconds(2) + world.duration(upTo: .seconds(5)))
+        site.galera.restore(backup)
+        counts.faults += 1
+    }
+
+    // MARK: Recovery
+
+    private func recover() async throws {
+        defer { clients.isPaused = false }
+        let limit = bridge.clock.now + Self.recoveryTimeMax
+        // The bridge counts as recovered only when a write that it took while healthy has reached every node.
+        while !(clients.isPaused && bridge.isHealthy && bridge.hasEqualRows) {
+            guard bridge.clock.now < limit else {
+                throw Violation(
+                    (bridge.isHealthy
+                        ? "I18: the rows differ in a healthy bridge: " : "I21: the bridge does not recover: ")
+                        + bridge.summary)
+            }
+            if bridge.isHealthy, !clients.isPaused { clients.write() }
+            clients.isPaused = bridge.isHealthy
+            for site in bridge.sites {
+                do { try await followAdvice(at: site) } catch let violation as Violation { throw violation } catch {
+                    world.transcript.record("ADMIN", "the command at \(site.id) fails: \(error)")
+                }
+            }
+            try await advance(by: .seconds(1))
+        }
+    }
+
+    private func followAdvice(at site: ModelSite) async throws {
+        func note(_ command: String) { world.transcript.record("ADMIN", "\(command) at \(site.id)") }
+        guard site.galera.hasQuorum else {
+            note("galera_new_cluster")
+            return site.galera.bootstrap()
+        }
+        guard let problem = site.backend.problem, site.backend.reloadStatus.state != .running else { return }
+        switch site.state {
+        case .diverged:
+            note("orphans discard")
+            guard try await site.discardOrphans().reloadReason != nil else { return }
+            fallthrough
+        case .provisioning:
+            note(site.cluster.isLeader ? "switchover" : "bridge reload")
+            if site.cluster.isLeader {
+                try await bridge.switchOver(SwitchoverRequest(), at: site)
+            } else {
+                _ = try await site.backend.reloadSite(SiteReloadRequest())
+            }
+        case .faulted: throw Violation("I10: the applier of \(site.id) has stopped: \(problem.reason)")
+        case .replica where problem.advice?.contains("bridge retry") == true:
+            note("bridge retry")
+            _ = try await site.backend.retryBridge(acceptingOrphans: false)
+        default: break
+        }
+    }
+}
