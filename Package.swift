@@ -335,9 +335,9 @@ let package = Package(
         .testTarget(
             name: "GaleraTests",
             dependencies: [
-                "APIModel", "ClusterCore", "Config", "ControlPlaneSupport", "DataTransfer", "Galera", "Jobs",
-                "LabSupport", "MariaDBClient", "Platform", "Probes", "Reconciler", "ReplicatedLog", "Replication",
-                "Verification", "WANLink",
+                "APIModel", "ClusterCore", "Config", "ControlPlaneSupport", "DataTransfer", "Galera", "GaleraModel",
+                "Jobs", "LabSupport", "MariaDBClient", "Platform", "Probes", "Reconciler", "ReplicatedLog",
+                "Replication", "Verification", "WANLink",
             ], swiftSettings: strict),
         .testTarget(
             name: "BackupsTests",
@@ -387,7 +387,11 @@ let package = Package(
                 "MariaDBServer", "Platform", "Probes", "ReplicatedLog", "Replication", "Verification", "WANLink",
             ], swiftSettings: strict),
         .testTarget(
-            name: "LabTests", dependencies: ["ClusterCore", "LabSupport", "MariaDBClient", "Probes"],
+            name: "LabTests",
+            dependencies: [
+                "ClusterCore", "Config", "ControlPlaneSupport", "Galera", "GaleraModel", "LabSupport", "MariaDBClient",
+                "MariaDBWire", "Platform", "Probes", "Replication", "WANLink",
+            ],
             exclude: ["Clients", "Corpus/statements.sql"], swiftSettings: strict),
         .target(
             name: "LabSupport", dependencies: ["CCurl", "CLinux", "ClusterCore", "MariaDBClient", nioCore, nioPosix],

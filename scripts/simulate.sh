@@ -4,7 +4,7 @@
 #   scripts/simulate.sh --minutes N [--seed S]     seed after seed for N minutes, from S or from a random one
 #   scripts/simulate.sh --seeds N [--seed S]       N seeds
 #   scripts/simulate.sh --seed S [--only SYSTEM]   one seed, with its trace
-#   scripts/simulate.sh --sabotage                 checks that the simulator detects injected bugs
+#   scripts/simulate.sh --sabotage                 checks that the simulator detects injected bugs; for bridges, see inject-bridge-bugs.sh
 #   scripts/simulate.sh --regressions              the seeds that once found a bug
 #   --no-build                                     runs what was built last
 set -euo pipefail
@@ -19,6 +19,7 @@ for argument in "$@"; do
 done
 if [ $wants_build = yes ]; then
     need_build_packages
+    need_packages mariadb-client
     build --product Simulator || die "the build failed"
 fi
 exec "$root/.build/release/Simulator" "${arguments[@]}"

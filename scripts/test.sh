@@ -39,11 +39,11 @@ seed=${WOLFSCALE_CHAOS_SEED:-20261123}
 drivers=/DriverMatrixTests/
 exclusive="$drivers|/(PacketWANTests/|TCPRelayTests/|theLogCrossesOnce)"
 # These test commands, messages and pages, or mostly wait for Galera. They use the quick build, while the release build runs.
-beside_build='/(BadInputTests/|ConsolePageTests/|ServiceTests/|StoryTests/|UpgradeTests/|aSiteThatWasSetBack|whatStopsTheApplier'
-beside_build+='|theNewPrimarySiteStaysOpen|withAWitnessTheOtherSite)'
+beside_build='/(BadInputTests/|ConsolePageTests/|ServiceTests/|StoryTests/|UpgradeTests/|aSiteThatWasSetBack'
+beside_build+='|withAWitnessTheOtherSite)'
 # These take half a minute or more, so they start before the others.
 longest='/(AdoptionEquivalence|Copy|Import|KeyRotation|LongLog|PartialTransaction|PrivilegedClient|ProductionAdvice|Recovery'
-longest+='|SelfHealing|ServerOptions|Step|Throttle|Trap|Verification)Tests/|Bridge|OrphanTests'
+longest+='|SelfHealing|ServerOptions|Step|Throttle|Trap|Verification)Tests/|Bridge|OrphanTests|SiteNodeContract'
 # The latest commit in Tests/Fixtures. The rolling upgrades start from it.
 previous_release=152e3e66
 upgrades=agentsOfAnEarlierRelease
@@ -271,6 +271,7 @@ extended_tier() {
     stage "client drivers, emulated links; long simulations" side_by_side extended_exclusive_tests simulations
     stage "containers: Compose, Helm, Ansible" deployments
     stage "real servers: faults and the longest tests" extended_server_tests
+    stage "bugs in the bridge" job "the simulator finds bugs in Sources/Galera" scripts/inject-bridge-bugs.sh
     tests_of extended | require_results
 }
 

@@ -8,21 +8,24 @@ package final class RecordedLog: Sendable {
     package init() {}
 
     package var lines: [String] { recorded.withLock { $0 } }
-    package var logger: Logger { Logger(label: "test") { _ in Handler(destination: self) } }
+    package var logger: Logger {
+        Logger(label: "test") { _ in LineLogHandler { line in self.recorded.withLock { $0.append(line) } } }
+    }
+}
 
-    private struct Handler: LogHandler {
-        let destination: RecordedLog
-        var metadata: Logger.Metadata = [:]
-        var logLevel: Logger.Level = .info
+/// Passes each entry on as one line.
+struct LineLogHandler: LogHandler {
+    let record: @Sendable (String) -> Void
+    var metadata: Logger.Metadata = [:]
+    var logLevel: Logger.Level = .info
 
-        subscript(metadataKey key: String) -> Logger.Metadata.Value? {
-            get { metadata[key] }
-            set { metadata[key] = newValue }
-        }
+    subscript(metadataKey key: String) -> Logger.Metadata.Value? {
+        get { metadata[key] }
+        set { metadata[key] = newValue }
+    }
 
-        func log(event: LogEvent) {
-            let details: [String] = (event.metadata ?? [:]).map { " \($0.key)=\($0.value)" }.sorted()
-            destination.recorded.withLock { $0.append("\(event.level): \(event.message)\(details.joined())") }
-        }
+    func log(event: LogEvent) {
+        let details: [String] = (event.metadata ?? [:]).map { " \($0.key)=\($0.value)" }.sorted()
+        record("\(event.level): \(event.message)\(details.joined())")
     }
 }

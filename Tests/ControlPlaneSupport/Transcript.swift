@@ -23,22 +23,5 @@ package final class Transcript: Sendable {
         recorded.withLock { $0.append(line) }
     }
 
-    func logger(for host: String) -> Logger { Logger(label: host) { Handler(transcript: self, host: $0) } }
-
-    private struct Handler: LogHandler {
-        let transcript: Transcript
-        let host: String
-        var logLevel: Logger.Level = .info
-        var metadata: Logger.Metadata = [:]
-
-        subscript(metadataKey key: String) -> Logger.Metadata.Value? {
-            get { metadata[key] }
-            set { metadata[key] = newValue }
-        }
-
-        func log(event: LogEvent) {
-            let details = (event.metadata ?? [:]).map { " \($0.key)=\($0.value)" }.sorted().joined()
-            transcript.record(host, "\(event.level): \(event.message)\(details)")
-        }
-    }
+    func logger(for host: String) -> Logger { Logger(label: host) { _ in LineLogHandler { self.record(host, $0) } } }
 }

@@ -1,5 +1,6 @@
 import ClusterCore
 import ControlPlaneSupport
+import GaleraModel
 import Platform
 import Reconciler
 import ReplicatedLog
@@ -12,7 +13,8 @@ import Testing
 @NodeLoop @Suite struct BridgeVoteTests {
     private func site(_ number: UInt16, _ role: Role = .voter) -> Member {
         TestCluster.member(
-            number, role, galera: .init(stateID: "\(number)", domain: UInt32(number), baseline: "\(number)-1-7"))
+            number, role,
+            galera: .init(stateID: "\(number)", domain: UInt32(number), baseline: "", accepted: "\(number)-1-7"))
     }
 
     private func applicant(_ id: String, _ role: Role = .voter, domain: UInt32? = nil) -> PeerRequest {
@@ -24,23 +26,27 @@ import Testing
 
     /// Calls `test` with the first member, which is the primary. The others only store the log and vote.
     private func with(
-        _ members: [Member], offline: Int? = nil, _ test: @NodeLoop (TestCluster, FakeSite) async throws -> Void
+        _ members: [Member], offline: Int? = nil,
+        _ test: @escaping @NodeLoop (TestCluster, ModelSite) async throws -> Void
     ) async throws {
-        try await TestCluster.with(Membership(members)) { bridge in
-            let primary: FakeSite = FakeSite(bridge.nodes[0])
-            for node in bridge.nodes.dropFirst() { node.start(WitnessBackend(node.consensus)) }
-            if let offline { bridge.nodes[offline].isIsolated = true }
-            try await bridge.settle()
+        var layout = ModelBridge.Layout(sizes: [1])
+        layout.otherMembers = Array(members.dropFirst())
+        try await ModelBridge.simulate(layout) { bridge in
+            for agent in bridge.agents { try agent.start() }
+            if let offline { bridge.network.nodes[offline].isIsolated = true }
+            try await bridge.network.settle()
             await bridge.clock.run(for: .seconds(5))
-            try await test(bridge, primary)
+            try await test(bridge.network, bridge.sites[0])
         }
     }
 
-    private func expectIndependence(of primary: FakeSite, in bridge: TestCluster) async throws {
+    private func expectIndependence(of primary: ModelSite, in bridge: TestCluster) async throws {
+        await bridge.clock.run(for: .seconds(1))
         primary.node.isIsolated = true
-        let written: LSN = try primary.write()
+        let last: LSN = primary.cluster.last
+        try primary.insert(Int(last.rawValue))
         await bridge.clock.run(for: .seconds(15))
-        #expect(primary.isWritable && primary.cluster.committed >= written)
+        #expect(primary.isWritable && primary.cluster.committed > last)
         primary.node.isIsolated = false
     }
 
@@ -108,11 +114,15 @@ import Testing
     }
 
     @Test func anOrdinaryClusterRefusesAGaleraSiteAndDemotesAnEarlierOne() async throws {
-        try await with([TestCluster.member(1), site(2)]) { cluster, primary in
+        try await TestCluster.with(Membership([TestCluster.member(1), site(2)])) { cluster in
+            let primary = cluster.nodes[0]
+            primary.start(FakeServer(primary))
+            cluster.nodes[1].start(WitnessBackend(cluster.nodes[1].consensus))
+            try await cluster.settle()
             let request: PeerRequest = applicant("db3", domain: 3)
-            let answer: PeerAnswer = try await cluster.complete { await primary.node.answer(request) }
+            let answer: PeerAnswer = try await cluster.complete { await primary.answer(request) }
             #expect("\(answer)".contains("a cluster of ordinary servers"))
-            try await expectIndependence(of: primary, in: cluster)
+            try await cluster.wait("the site has no vote") { primary.cluster.membership.voters.map(\.id) == ["db1"] }
         }
     }
 }

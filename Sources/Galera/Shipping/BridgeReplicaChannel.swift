@@ -119,6 +119,9 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
             site.memory.isApplierStopped = true
             return .applierStopped(reason: partial)
         }
+        try Task.checkCancellation()
+        precondition(site.policy == .closed, "a channel must not feed a writable site (B2): \(site.state)")
+        precondition(holder == nil, "a site must not have two channels (B1): \(site.state)")
         (holder, startedAt) = (endpoint.id, nil)
         consensus.relay.batcher = makeBatcher(for: seen)
         try await changeMaster(at: endpoint, from: start, slavePosition: seen.slavePosition)

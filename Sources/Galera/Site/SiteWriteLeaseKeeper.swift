@@ -106,6 +106,7 @@ final class SiteWriteLeaseKeeper: GaleraSiteComponent {
     /// The membership without this site's record, for a site that is fenced. Nil if there is no record, or if a node that
     /// does not answer may still be writable: then the next site waits.
     func released() -> Membership? {
+        precondition(site.policy == .closed, "only a fenced site may release its lease (B7): \(site.state)")
         let now = clock.now
         let isFenced = site.endpoints.allSatisfy {
             $0.isReachable || $0.watchdog.expiry == .zero || $0.watchdog.expiry + SiteWriteLease.fencingTime <= now

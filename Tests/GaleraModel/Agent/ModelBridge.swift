@@ -17,6 +17,8 @@ package final class ModelBridge {
         /// The number of Galera nodes at each site.
         package var sizes: [Int]
         package var hasWitness: Bool
+        /// More members, which only store the log and vote.
+        package var otherMembers: [Member] = []
 
         package init(sizes: [Int] = [3, 3], hasWitness: Bool = false) {
             (self.sizes, self.hasWitness) = (sizes, hasWitness)
@@ -26,7 +28,7 @@ package final class ModelBridge {
     package let world: ModelWorld
     package let network: TestCluster
     package private(set) var sites: [ModelSite] = []
-    package private(set) var witness: ModelAgent?
+    package private(set) var agents: [ModelAgent] = []
     /// Holds the agents' orphan exports, which are real files.
     private let directory: String
 
@@ -66,6 +68,7 @@ package final class ModelBridge {
                 galera: GaleraClusterIdentity(stateID: cluster.stateID, domain: cluster.domain, baseline: baseline))
         }
         if layout.hasWitness { members.append(TestCluster.member(UInt16(members.count + 1), .witness).withoutVote) }
+        members += layout.otherMembers
         for (index, member) in members.enumerated() {
             let host = try TestHost(member, of: Membership(members), clock: world.clock, transcript: world.transcript)
             (host.seed, host.clockRatePerMille) = (world.chance.next(), world.clockRatePerMille())
@@ -73,10 +76,11 @@ package final class ModelBridge {
             try FileManager.default.createDirectory(
                 atPath: host.configuration.node.dataDirectory, withIntermediateDirectories: true)
             configure(&host.configuration)
-            if member.isWitness {
-                witness = try ModelAgent(on: host, in: self)
-            } else {
+            if index < clusters.count {
                 sites.append(try ModelSite(clusters[index], on: host, in: self))
+                agents.append(sites[index])
+            } else {
+                agents.append(try ModelAgent(on: host, in: self))
             }
         }
     }
@@ -94,7 +98,7 @@ package final class ModelBridge {
     }
 
     package var clock: VirtualClock { world.clock }
-    package var agents: [ModelAgent] { sites + [witness].compactMap { $0 } }
+    package var witness: ModelAgent? { agents.first { $0.host.configuration.node.role == .witness } }
     package var primary: ModelSite? { sites.first { $0.state == .primary && $0.cluster.isLeader } }
 
     /// Starts all agents, and waits until the bridge is healthy.

@@ -256,7 +256,7 @@ package final class ModelSiteNode: SiteNode {
         try await runInSync { _ in self.node.disk.engine.lastGTID.sequence }
     }
 
-    package func enableEvents(_ names: Set<String>) async throws(SQLError) -> [String] { try await run { _ in [] } }
+    package func enableEvents(_ names: Set<ExactText>) async throws(SQLError) -> [String] { try await run { _ in [] } }
 
     package func undo(_ transactions: [ByteBuffer], isDryRun: Bool) async throws(SQLError) -> String? {
         try await runInSync { [node] _ throws(SQLError) in

@@ -56,53 +56,6 @@ struct BridgeDivergenceTests {
         }
     }
 
-    @Test func whatStopsTheApplierIsExplainedAndNothingIsSkipped() throws {
-        try BridgeTests.withBridge("bridge-stopped") { lab in
-            try BridgeWorkload.prepare(lab.a)
-            try lab.waitUntilEqualPositions(from: lab.a)
-            let writer = try lab.a.nodes[0].client()
-            let schema = LabNode.schema
-            // A schema change made outside the cluster, node by node, is no transaction of it.
-            for node in lab.b.nodes {
-                let session = try node.administrator()
-                try session.query("SET SESSION wsrep_on = OFF, sql_log_bin = 0")
-                try session.query("RENAME TABLE \(schema).appends TO \(schema).elsewhere")
-            }
-            try writer.query("INSERT INTO appends VALUES (1, 'a1', 'waits')")
-            try lab.waitUntil(lab.agentB, is: "faulted")
-            let trouble = try lab.site(lab.agentB)["trouble"] as? String ?? ""
-            #expect(trouble.contains("1146") && trouble.contains("appends"), "\(trouble)")
-            for node in lab.b.nodes {
-                let session = try node.administrator()
-                try session.query("SET SESSION wsrep_on = OFF, sql_log_bin = 0")
-                try session.query("RENAME TABLE \(schema).elsewhere TO \(schema).appends")
-            }
-            _ = try lab.agentB.http("POST", "/bridge/retry", body: "{}")
-            try lab.waitUntil(lab.agentB, is: "replica")
-            try lab.waitUntilEqualPositions(from: lab.a)
-            try lab.requireEqual()
-
-            // A stray write, as an administrator, whom read_only does not bind; then the same row comes from A.
-            let stray = try lab.b.nodes[0].administrator()
-            try stray.query("INSERT INTO \(schema).appends VALUES (4711, 'b1', 'stray')")
-            try Lab.eventually("the stray write is warned of") {
-                let warnings = try lab.status(lab.agentB)["warnings"] as? [String] ?? []
-                return warnings.contains { $0.contains("was written at this site") }
-            }
-            try writer.query("INSERT INTO appends VALUES (4711, 'a1', 'the real one')")
-            try lab.waitUntil(lab.agentB, is: "diverged")
-            try stray.query("DELETE FROM \(schema).appends WHERE id = 4711")
-            try Lab.eventually("they are exported, and accepted") {
-                let answer = try lab.agentB.http(
-                    "POST", "/bridge/retry", body: "{\"accept_orphans\":true}", timeout: 30)
-                return answer.status == 200
-            }
-            try lab.waitUntil(lab.agentB, is: "replica")
-            try lab.waitUntilEqualPositions(from: lab.a)
-            try lab.requireEqual()
-        }
-    }
-
     /// Restored from an older backup, or all hosts crashed and the last commits were not on their disks.
     @Test func aSiteThatWasSetBackIsFoundOutOnEitherSide() throws {
         try BridgeTests.withBridge("bridge-setback") { lab in

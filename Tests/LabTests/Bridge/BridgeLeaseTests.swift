@@ -89,7 +89,6 @@ struct BridgeLeaseTests {
             try lab.waitUntilEqualPositions(from: lab.a)
             try lab.requireEqual()
 
-            try aSiteThatNobodyCouldReplaceResumesWithItsWrites(lab)
             try removingTheWitnessEndsTheLease(lab)
         }
     }
@@ -101,21 +100,6 @@ struct BridgeLeaseTests {
         // The witness may lead instead, and changes no membership at all.
         let reasons = ["the site of agent-a may be writable", "leads only until one with a database can take over"]
         #expect(reasons.contains { refusal.contains($0) }, "\(refusal)")
-    }
-
-    private func aSiteThatNobodyCouldReplaceResumesWithItsWrites(_ lab: BridgeLab) throws {
-        try lab.b.nodes[0].stop()
-        lab.agentA.signalAgent(SIGSTOP)
-        try insert(1_500, try lab.a.nodes[0].client())
-        let others = [lab.agentB, try #require(lab.witness)]
-        try Lab.eventually("a caretaker leads") { try others.contains { try $0.status().raft.state == "leader" } }
-        lab.agentA.signalAgent(SIGCONT)
-        try Lab.eventually("site A is writable again", within: .seconds(40)) {
-            try lab.agentA.status().database.writable && !isReadOnly(lab.a.nodes[0])
-        }
-        try lab.b.start()
-        try lab.waitUntilEqualPositions(from: lab.a)
-        try lab.requireEqual()
     }
 
     private func removingTheWitnessEndsTheLease(_ lab: BridgeLab) throws {

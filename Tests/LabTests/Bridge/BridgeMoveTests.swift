@@ -75,37 +75,6 @@ struct BridgeMoveTests {
         }
     }
 
-    /// As after a state transfer while no agent was there: the node is in sync, and its binary logs begin now.
-    @Test func transactionsAreReadFromTheNodeThatHasThem() throws {
-        try BridgeTests.withBridge("bridge-binlogs", nodes: 2) { lab in
-            try BridgeWorkload.prepare(lab.a)
-            try lab.waitUntilEqualPositions(from: lab.a)
-            let used = try Lab.eventually("a source is in use") { try lab.nodeInUse(lab.agentA) }
-            let other = try #require(lab.a.nodes.first { $0 !== used })
-            lab.agentA.endAgent(SIGKILL)
-            let session = try other.client()
-            for id in 1...3 { try session.query("INSERT INTO appends VALUES (\(id), 'a', 'while the agent is away')") }
-            // The node that the agent would ask first has only what comes from now on.
-            let administrator = try used.administrator()
-            // Galera applies asynchronously, and a late row would land in the new binary log.
-            try Lab.eventually("it has applied the rows") {
-                try administrator.query("SELECT COUNT(*) FROM \(LabNode.schema).appends").scalar == "3"
-            }
-            try administrator.query("FLUSH BINARY LOGS")
-            let newest = try #require(try administrator.query("SHOW BINARY LOGS").rows.last?[0])
-            try Lab.eventually("its old binary logs are gone") {
-                try administrator.query("PURGE BINARY LOGS TO '\(newest)'")
-                return try administrator.query("SHOW BINARY LOGS").rows.count == 1
-            }
-            try lab.agentA.start(.again)
-            try lab.waitUntilEqualPositions(from: lab.a)
-            try lab.requireEqual()
-            let site = try lab.site(lab.agentA)
-            #expect(try lab.nodeInUse(lab.agentA) === other)
-            #expect(site["choice"] != nil)
-        }
-    }
-
     @Test func aClusterThatWasMadeAnewIsLoadedAfterItsWritesAreExported() throws {
         try BridgeTests.withBridge("bridge-anew", nodes: 1) { lab in
             try BridgeWorkload.prepare(lab.a)

@@ -101,7 +101,6 @@ struct BridgeSafetyTests {
             try BridgeWorkload.prepare(lab.a)
             try waitForStatus(lab.agentA, begins: "Healthy")
             try aWriteAtTheStandbySiteIsAnAlarmUntilItIsApplied(lab)
-            try aMoveToASiteThatDoesNotCatchUpIsRefused(lab)
             try theProductionAdviceWorks(lab)
             try theCaptureLagSurvivesARestart(lab)
             try filtersAreRefused(lab)
@@ -128,19 +127,6 @@ struct BridgeSafetyTests {
         _ = try command(lab.agentB, "orphans", "apply")
         try waitForStatus(lab.agentA, begins: "Healthy")
         #expect(try lab.a.nodes[0].client().query("SELECT note FROM appends WHERE id = 900").scalar == "stray")
-    }
-
-    private func aMoveToASiteThatDoesNotCatchUpIsRefused(_ lab: BridgeLab) throws {
-        try lab.waitUntilEqualPositions(from: lab.a)
-        let (writer, reader) = (try lab.a.nodes[0].client(), try lab.b.nodes[0].client())
-        try reader.query("LOCK TABLES appends READ")
-        try writer.query("INSERT INTO appends VALUES (901, 'a1', '')")
-        try waitForStatus(lab.agentA, begins: "Degraded", with: "has applied nothing")
-        let refusal = try command(lab.agentA, "switchover", "--to", "agent-b", expecting: 1)
-        #expect(refusal.contains("has not applied its backlog"), "\(refusal)")
-        try writer.query("INSERT INTO appends VALUES (902, 'a1', '')")
-        try reader.query("UNLOCK TABLES")
-        try waitForStatus(lab.agentA, begins: "Healthy")
     }
 
     private func theProductionAdviceWorks(_ lab: BridgeLab) throws {

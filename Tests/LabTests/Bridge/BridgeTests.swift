@@ -99,21 +99,6 @@ struct BridgeTests {
         }
     }
 
-    /// The log still ends with the old primary site's writes then.
-    @Test func theNewPrimarySiteStaysOpenWhenItsAgentEndsBeforeTheFirstWrite() throws {
-        try Self.withBridge("bridge-quiet") { lab in
-            try BridgeWorkload.prepare(lab.a)
-            try lab.waitUntilEqualPositions(from: lab.a)
-            try lab.switchOver(to: lab.agentB, at: lab.agentA)
-            try Self.restartNewPrimaryAgent(lab) {
-                let session = try lab.b.nodes[1].client()
-                for id in 1...7 { try session.query("INSERT INTO appends VALUES (\(id), 'b2', 'unshipped')") }
-            }
-            try lab.waitUntilEqualPositions(from: lab.b)
-            try lab.requireEqual()
-        }
-    }
-
     /// Kills the agent of site B when the switchover to it has finished, and expects it back as the primary.
     static func restartNewPrimaryAgent(_ lab: BridgeLab, whileItIsDown write: () throws -> Void) throws {
         try lab.waitUntil(lab.agentB, is: "primary")

@@ -153,7 +153,7 @@ final class BridgeSimulation {
                 _ = try await site.backend.reloadSite(SiteReloadRequest())
             }
         case .faulted: throw Violation("I10: the applier of \(site.id) has stopped: \(problem.reason)")
-        case .replica where problem.advice?.contains("bridge retry") == true:
+        case .replica where problem.code == .standbyWrite:
             note("bridge retry")
             _ = try await site.backend.retryBridge(acceptingOrphans: false)
         default: break

@@ -1,0 +1,58 @@
+import APIModel
+import ClusterCore
+import ControlPlaneSupport
+import Galera
+import GaleraModel
+import Platform
+import Reconciler
+import Replication
+import Testing
+
+/// Which node a model bridge reads, and what it does when rows cannot be applied.
+@NodeLoop @Suite struct SiteShippingTests {
+    @Test func transactionsAreReadFromTheNodeThatHasThem() async throws {
+        try await ModelBridge.with(.init(sizes: [2, 1])) { bridge, a, _ in
+            let used = try #require(a.nodeInUse)
+            a.kill()
+            try used.write([ModelChange(id: 1, after: 1)])
+            used.purgeBinlogs()
+            try a.start()
+            try await bridge.expectRows([1])
+            #expect(a.nodeInUse !== used)
+        }
+    }
+
+    /// The log still ends with the old primary site's writes then.
+    @Test func theNewPrimarySiteStaysOpenWhenItsAgentEndsBeforeTheFirstWrite() async throws {
+        try await ModelBridge.with { bridge, a, b in
+            try await bridge.commit(1, at: a)
+            try await bridge.switchOver(.init(), at: a)
+            try await bridge.settle()
+            b.kill()
+            try b.insert(2)
+            try b.start()
+            try await bridge.expectRows([1, 2])
+            #expect(bridge.primary === b)
+        }
+    }
+
+    @Test func whatStopsTheApplierIsExplainedAndNothingIsSkipped() async throws {
+        try await ModelBridge.with { bridge, a, b in
+            for node in b.nodes { node.disk.engine.tables[.application]?[1] = 0 }
+            for id in 1...2 { try a.insert(id) }
+            try await bridge.wait("the applier stops") { b.backend.problem?.code == .applierStopped }
+            #expect(b.backend.problem?.reason.contains("error 1062: Duplicate entry in shop.t") == true)
+            for node in b.nodes { node.disk.engine.tables[.application]?[1] = nil }
+            _ = try await b.backend.retryBridge(acceptingOrphans: false)
+            try await bridge.expectRows([1, 2])
+
+            try b.nodes[0].commit(ModelWriteSet([ModelChange(id: 3, after: 0)]))
+            try await bridge.wait("the stray write is reported") { b.backend.problem?.code == .standbyWrite }
+            try a.insert(3)
+            try await bridge.wait("it is exported") { b.backend.orphans != nil }
+            try b.nodes[0].commit(ModelWriteSet([ModelChange(id: 3, before: 0, after: nil)]))
+            _ = try await b.backend.retryBridge(acceptingOrphans: true)
+            try await bridge.expectRows([1, 2, 3])
+        }
+    }
+}
