@@ -152,6 +152,8 @@ slow_tests_beside_build() {
     tests_beside_build slow
     job "alert rules" promtool test rules dashboards/alerts*.test.yml
     job "the seeds that once found a bug" "$quick_build/Simulator" --regressions
+    job "simulated bridges" "$quick_build/Simulator" --only bridges --seed 2 --seeds 8
+    job "simulated bridges with a witness" "$quick_build/Simulator" --only leases --seed 2 --seeds 4
 }
 
 slow_server_tests() {

@@ -130,7 +130,7 @@ import Testing
             #expect(b.backend.problem?.reason.contains("has applied nothing") == true)
             for node in b.nodes { (node.channelDelay, node.disk.engine.tables[.application]) = (.zero, [1: 1]) }
             try await bridge.wait("the applier stops") { a.cluster.recentReport(of: b.number)?.database == .faulted }
-            await bridge.expectRefusal("is not ready", .init(), at: a)
+            await bridge.expectRefusal("`wolfscale status` says what to do", .init(), at: a)
         }
     }
 

@@ -159,7 +159,7 @@ package final class ModelSiteNode: SiteNode {
 
     package func setReplicaPosition(_ position: GTIDPosition) async throws(SQLError) {
         try await run { [node] _ throws(SQLError) in
-            guard !node.channels.contains(where: \.isRunning) else { throw Self.channelRuns }
+            guard !node.channels.contains(where: \.isApplying) else { throw Self.channelRuns }
             node.disk.engine.replicaPosition = position
         }
     }

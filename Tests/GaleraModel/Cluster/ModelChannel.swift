@@ -20,7 +20,7 @@ package final class ModelChannel {
     private let source: ChannelSource
     private var session: ModelReplicaSession?
     private var isFetching: Bool = false
-    private var isApplying: Bool = false
+    private(set) var isApplying: Bool = false
     private var received: GTIDPosition = GTIDPosition()
     private var relayLog: ArraySlice<ModelTransaction> = []
     private var ioError: SQLError?

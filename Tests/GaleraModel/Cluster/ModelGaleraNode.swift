@@ -25,6 +25,8 @@ package final class ModelGaleraNode {
     /// What the server has written. A power cut takes back what is not synced.
     package var disk: ModelDisk
     private var syncedDisk: ModelDisk
+    /// InnoDB before its last transaction. That is synced only as prepared, so recovery needs the binlog to commit it.
+    private var engineBeforeLastCommit: ModelEngine?
     /// The running `mariadbd`; nil while there is none.
     package private(set) var server: ModelServer?
     package internal(set) var channels: [ModelChannel] = []
@@ -74,7 +76,7 @@ package final class ModelGaleraNode {
         guard server == nil, !channels.contains(where: { $0.infoFile == .empty }) else { return }
         startCount += 1
         server = ModelServer(options, in: cluster.world)
-        syncedDisk = disk
+        (syncedDisk, engineBeforeLastCommit) = (disk, nil)
         keepJoining()
     }
 
@@ -125,14 +127,16 @@ package final class ModelGaleraNode {
 
     /// Makes everything durable, as the kernel does about twice a minute.
     package func sync() {
-        syncedDisk = disk
+        (syncedDisk, engineBeforeLastCommit) = (disk, nil)
         for channel in channels where channel.infoFile == .unsynced { channel.infoFile = .synced }
     }
 
     package func cutPower() {
         kill()
+        if !options.syncsBinlog {
+            (disk.binlog, disk.engine) = (syncedDisk.binlog, engineBeforeLastCommit ?? disk.engine)
+        }
         if !options.syncsEngine { disk.engine = syncedDisk.engine }
-        if !options.syncsBinlog { disk.binlog = syncedDisk.binlog }
         for channel in channels where channel.infoFile == .unsynced { channel.infoFile = .empty }
     }
 
@@ -154,7 +158,7 @@ package final class ModelGaleraNode {
 
     func replaceDisk(by copy: ModelDisk) {
         for channel in exchange(&channels, with: []) { channel.reset() }
-        (disk, syncedDisk) = (copy, copy)
+        (disk, syncedDisk, engineBeforeLastCommit) = (copy, copy, nil)
     }
 
     // MARK: Transactions
@@ -195,6 +199,7 @@ package final class ModelGaleraNode {
 
     private func apply(_ writeSet: ModelWriteSet) {
         precondition(writeSet.seqno == disk.engine.seqno + 1, "\(name) gets seqno \(writeSet.seqno) out of order")
+        engineBeforeLastCommit = writeSet.changes.isEmpty ? nil : disk.engine
         disk.engine.seqno = writeSet.seqno
         if writeSet.isMembershipChange { return }
         if let gtid = writeSet.sourceGTID {

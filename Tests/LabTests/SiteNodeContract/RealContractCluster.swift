@@ -92,7 +92,9 @@ nonisolated struct RealContractCluster: ContractCluster {
             }
         case .syncDisk: try disk.settle()
         case .hangDisk(let isHung): if isHung { try disk.freeze() } else { disk.thaw() }
-        case .syncOnlyBinlog: try node.execute("SET GLOBAL sync_binlog = 1, innodb_flush_log_at_trx_commit = 2")
+        case .syncOnlyBinlog:
+            try node.execute(
+                "SET GLOBAL sync_binlog = 1, innodb_flush_log_at_trx_commit = 2, innodb_log_file_buffering = ON")
         case .shutDown: try node.stop()
         case .cutPower:
             try PowerDisk.cut([disk], killing: [node.pid].compactMap { $0 })

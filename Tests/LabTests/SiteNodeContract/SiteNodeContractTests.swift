@@ -183,7 +183,9 @@ private struct SiteNodeContract {
             #expect(try await node.lastSequence() == counter)
         }
         #expect(try await pair.rowIDs(at: 1) == [1, 2, 12, 13])
-        #expect(await failure { try await a1.setReplicaPosition(GTIDPosition()) }?.errno == 1198)
+        // The IO thread still runs. That prevents the channel's removal, but not a change of the position.
+        #expect(await failure { try await a1.deleteChannel(channel, deadline: deadline) }?.errno == 1198)
+        try await a1.setReplicaPosition(state(a1).slavePosition)
         for _ in 1...2 { try await removeChannel(at: a1) }
     }
 
@@ -209,10 +211,11 @@ private struct SiteNodeContract {
     private func aPowerCutLeavesAHoleInAnUnsyncedBinlog() async throws {
         try await single.cause(.syncDisk, at: 0)
         let before = try await b1.binlogPosition()
-        try await single.cause(.insert(21), at: 0)
+        // The last transaction may be only prepared on disk. Without its binlog entry, recovery rolls it back.
+        for id in [20, 21] { try await single.cause(.insert(id), at: 0) }
         try await restartSingle(after: .cutPower)
         try await single.cause(.insert(22), at: 0)
-        #expect(try await single.rowIDs(at: 0).suffix(2) == [21, 22])
+        #expect(try await single.rowIDs(at: 0).contains(20))
         #expect(try await read(b1, after: before, through: 22).flatMap(\.changes).map(\.id) == [22])
     }
 
@@ -232,6 +235,7 @@ private struct SiteNodeContract {
         try await b1.createChannel(channel, from: pair.source)
         try await b1.startChannel(channel)
         try await single.cause(.syncOnlyBinlog, at: 0)
+        #expect(await failure { try await b1.setReplicaPosition(start) }?.errno == 1198)
         // InnoDB may sync at any time for reasons of its own, so only a cut that has lost the row counts.
         for id in 41...45 {
             try await single.cause(.syncDisk, at: 0)
