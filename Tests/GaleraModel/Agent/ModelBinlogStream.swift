@@ -19,7 +19,6 @@ final class ModelBinlogStream: BinlogStream, ModelBinlogReader {
     private var isDisconnected: Bool = false
     private var delivery: ScheduledTimer?
 
-    private static let latencyMax: Duration = .milliseconds(40)
     private static let transactionsPerRead: Int = 16
 
     init(from node: ModelGaleraNode, to receiver: BinlogDumpReceiver, in agent: ProcessClock) {
@@ -43,7 +42,7 @@ final class ModelBinlogStream: BinlogStream, ModelBinlogReader {
 
     private func deliverLater() {
         guard !isClosed, delivery == nil, isDisconnected || !inFlight.isEmpty else { return }
-        delivery = agent.schedule(after: node.cluster.world.duration(upTo: Self.latencyMax)) { [self] in
+        delivery = agent.schedule(after: node.cluster.world.duration(upTo: node.dumpDelayMax)) { [self] in
             delivery = nil
             if isReading, !isClosed, !node.isCutOffFromAgent { deliver() }
             deliverLater()

@@ -41,6 +41,8 @@ package final class ModelGaleraNode {
     package var applyDelay: Duration = .milliseconds(2)
     /// How long a replica channel takes for a transaction.
     package var channelDelay: Duration = .milliseconds(2)
+    /// How long a transaction may take from the binlog to the agent.
+    package var dumpDelayMax: Duration = .milliseconds(40)
     /// While this is set, all packets between the node and the agent wait.
     package var isCutOffFromAgent: Bool = false
     /// Whether the node is cut off from the other nodes.

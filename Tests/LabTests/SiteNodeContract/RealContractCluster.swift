@@ -26,8 +26,7 @@ nonisolated struct RealContractCluster: ContractCluster {
         let connector = try SQLSiteConnector(
             configuration, member: NodeNumber(1), clock: SystemClock(), threads: NIOThreadPool.singleton,
             logger: Logger(label: name))
-        let parent = ProcessInfo.processInfo.environment["WOLFSCALE_LAB_DIR"] ?? NSTemporaryDirectory()
-        let folder = "\(parent)/contract-\(name)-\(getpid())"
+        let folder = try Lab.makeFolder("contract")
         defer { try? FileManager.default.removeItem(atPath: folder) }
         let galera = try GaleraCluster(
             name: name, number: domain, folder: folder, nodes: size,
@@ -86,6 +85,8 @@ nonisolated struct RealContractCluster: ContractCluster {
                 "CREATE DEFINER=root@localhost TRIGGER shop.stamp BEFORE UPDATE ON shop.t FOR EACH ROW DO 1",
                 with: 1227, at: node)
         case .purgeBinlogs:
+            // On a Galera node, the rotation waits for InnoDB's next sync.
+            try node.execute("SET GLOBAL innodb_flush_log_at_timeout = 1")
             let newest = try node.execute("FLUSH LOCAL BINARY LOGS", "SHOW BINARY LOGS").rows.last?[0] ?? ""
             try Lab.eventually("the old binlogs are purged") {
                 try node.execute("PURGE BINARY LOGS TO '\(newest)'", "SHOW BINARY LOGS").rows.count == 1

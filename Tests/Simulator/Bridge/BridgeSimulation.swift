@@ -56,6 +56,7 @@ final class BridgeSimulation {
             world.transcript.record("ROUND", "\(round)")
             let before = bridge.primary
             for node in bridge.sites.flatMap(\.nodes) {
+                node.dumpDelayMax = world.pick([.milliseconds(40), .milliseconds(1_500)])
                 node.server?.fenceDelay = world.duration(upTo: .milliseconds(1_800))
             }
             if world.happens(percent: 8) { try await restoreSite() } else { try await injectFaults() }
