@@ -17,7 +17,9 @@ struct RegressionSeed: Sendable {
         let divergedLeader = RegressionSeed(name: "databases", seed: 384_017_940) {
             try await SimulatedSystem.databases.run(seed: $0)
         }
-        return logs + withoutRebuilds + [divergedLeader]
+        // The new primary site's agent is killed before the old site has lost its vote.
+        let freshPrimary = RegressionSeed(name: "bridges", seed: 18) { try await SimulatedSystem.bridges.run(seed: $0) }
+        return logs + withoutRebuilds + [divergedLeader, freshPrimary]
     }
 
     static func allPass() async -> Bool {
