@@ -14,7 +14,8 @@ package enum EventSchedulerControl {
     package static func enableEvents(
         _ session: SQLSession, where isWanted: (ExactText, String) -> Bool
     ) throws(SQLError) -> [String] {
-        let events = try session.query("SELECT db, name, definer, status FROM mysql.event").rows
+        // Under PAD_CHAR_TO_FULL_LENGTH, the names come with trailing spaces.
+        let events = try session.query("SELECT RTRIM(db), RTRIM(name), RTRIM(definer), status FROM mysql.event").rows
         var failures: [String] = []
         for event in events {
             guard let schema = event[0], let name = event[1], let definer = event[2], let status = event[3],

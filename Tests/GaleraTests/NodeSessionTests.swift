@@ -1,8 +1,12 @@
+import Config
 import LabSupport
 import MariaDBClient
+import Reconciler
 import Testing
+import WANLink
 
 @testable import DataTransfer
+@testable import Galera
 @testable import Platform
 
 /// The sessions that a bridge opens at a node, on a real server.
@@ -27,6 +31,26 @@ import Testing
         failing.initStatements = ["SET nonsense = 1"]
         #expect(throws: SQLError.self) { try MaxAllowedPacketConnector.open(failing) }
         #expect(try observer.query("SELECT @@global.max_allowed_packet").scalar == "1048576")
+    }
+
+    @Test func namesSurviveTheServersCharacterSetAndPadding() async throws {
+        let options = [
+            "--skip-character-set-client-handshake", "--character-set-server=latin1",
+            "--sql-mode=PAD_CHAR_TO_FULL_LENGTH",
+        ]
+        try await MariaDBServer.withServer(id: 1, options: options) { server in
+            var login = server.login()
+            login.initStatements = try SQLLogin(user: "", password: nil, encryptedAs: Configuration())
+                .configuration(at: PeerAddress(host: "127.0.0.1", port: server.port)).initStatements
+            let enabled = try await BlockingThread.run("test") { [login] in
+                let session = try SQLSession(login)
+                try session.query("CREATE DATABASE `日本`")
+                try session.query("CREATE EVENT `日本`.e ON SCHEDULE EVERY 1 DAY DISABLE DO DO 1")
+                _ = try EventSchedulerControl.enableEvents(session) { _, _ in true }
+                return try session.query("SELECT HEX(RTRIM(db)) FROM mysql.event WHERE status = 'ENABLED'").scalar
+            }
+            #expect(enabled == "E697A5E69CAC")
+        }
     }
 
     @Test func requiredTLSDoesNotFallBackToPlainText() async throws {

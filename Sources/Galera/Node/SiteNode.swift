@@ -9,7 +9,7 @@ import WANLink
 /// The agent's connection to one database server of its site. (Decision 54)
 ///
 /// An implementation executes requests and decides nothing. `SQLGaleraNode` talks to a real Galera node, and the
-/// simulator has a model of one. `SiteNodeContract` tests that they behave alike.
+/// simulator has a model of one. `SiteNodeContractTests` checks that they behave alike.
 ///
 /// A call that throws an error with an unknown outcome may still take effect later. So may one that is cancelled.
 @NodeLoop
@@ -71,7 +71,7 @@ package protocol NodeFencing: AnyObject, Sendable {
 /// Controls a node's replica channels by their `Connection_name`.
 @NodeLoop
 package protocol NodeChannelControl: AnyObject, Sendable {
-    /// Sets `gtid_slave_pos` on this node only. Fails while any of its channels runs.
+    /// Sets `gtid_slave_pos` on this node only. Fails while the applier of any of its channels runs.
     func setReplicaPosition(_ position: GTIDPosition) async throws(SQLError)
     /// Changes `server_id` until the node restarts. The site must be fenced.
     func setServerID(_ id: UInt32) async throws(SQLError)

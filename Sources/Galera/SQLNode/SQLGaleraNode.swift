@@ -29,6 +29,7 @@ package final class SQLGaleraNode: SiteNode {
     /// Reading the sizes of very many tables takes this long.
     private static let surveyDeadline: Duration = .seconds(120)
     private static let undoDeadline: Duration = .seconds(3_600)
+    private static let stringTooLong: UInt32 = 1470
     private static let noSuchChannel: UInt32 = 1617
 
     init(at address: PeerAddress, of site: SQLSiteConnector) {
@@ -99,7 +100,7 @@ package final class SQLGaleraNode: SiteNode {
     }
 
     package func scheduledEvents() async throws(SQLError) -> SiteEventSchedulerState.Node? {
-        let rows = try await control.query("SELECT CONCAT(db, '.', name), status FROM mysql.event").rows
+        let rows = try await control.query("SELECT CONCAT(RTRIM(db), '.', RTRIM(name)), status FROM mysql.event").rows
         let state = try await control.query("SELECT @@GLOBAL.event_scheduler, \(SQLSession.isReadOnly)").rows.first
         guard let state, state[1] == "0" else { return nil }
         let pairs = rows.compactMap { row in row[0].flatMap { name in row[1].map { (name.exact, $0) } } }
@@ -177,6 +178,15 @@ package final class SQLGaleraNode: SiteNode {
     }
 
     package func createChannel(_ name: String, from source: ChannelSource) async throws(SQLError) {
+        do throws(SQLError) { try await changeMaster(name, to: source) } catch {
+            // The server's message quotes the value, which may be the password.
+            guard error.errno == Self.stringTooLong else { throw error }
+            let message = "the host, user or password is too long for a replica channel; use a shorter one"
+            throw SQLError(kind: .server, errno: error.errno, message: message)
+        }
+    }
+
+    private func changeMaster(_ name: String, to source: ChannelSource) async throws(SQLError) {
         try await control.run(deadline: Self.channelDeadline) { session throws(SQLError) in
             // All TLS options are explicit, because their defaults changed in MariaDB 11.4.
             var options = ReplicaStatusRow.withoutTLS

@@ -55,7 +55,9 @@ struct GaleraSurvey {
     }
 
     private static func enabledEvents(_ session: SQLSession) throws(SQLError) -> [String] {
-        try session.query("SELECT CONCAT(db, '.', name) FROM mysql.event WHERE status = 'ENABLED' LIMIT 20").rows
+        try session.query(
+            "SELECT CONCAT(RTRIM(db), '.', RTRIM(name)) FROM mysql.event WHERE status = 'ENABLED' LIMIT 20"
+        ).rows
             .compactMap { $0[0] }
     }
 

@@ -124,7 +124,9 @@ package struct MariaDBAdminSession: Sendable {
     /// The primary's scheduled events that must stay disabled after a failover. This includes those that its own
     /// promotion left as `SLAVESIDE_DISABLED`.
     static func disabledEvents(_ session: SQLSession) throws(SQLError) -> [String] {
-        try session.query("SELECT CONCAT(db, '.', name) FROM mysql.event WHERE status <> 'ENABLED' ORDER BY 1").rows
+        try session.query(
+            "SELECT CONCAT(RTRIM(db), '.', RTRIM(name)) FROM mysql.event WHERE status <> 'ENABLED' ORDER BY 1"
+        ).rows
             .compactMap { $0[0] }
     }
 

@@ -86,6 +86,7 @@ package final class ModelBridge {
     }
 
     private func remove() async throws {
+        world.transcript.record("END", "all hosts are shut down")
         for agent in agents { agent.kill() }
         for node in sites.flatMap(\.nodes) {
             node.isCutOffFromAgent = false

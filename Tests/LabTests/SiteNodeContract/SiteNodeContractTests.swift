@@ -27,6 +27,12 @@ import Testing
         try await RealContractCluster.with("a", domain: 1, size: 2) { pair in
             try await RealContractCluster.with("b", domain: 2, size: 1) { single in
                 try await SiteNodeContract(pair: pair, single: single, clock: SystemClock()).run()
+                var source = single.source
+                source.login.password = String(repeating: "secret", count: 50)
+                let refusal = await #expect(throws: SQLError.self) { [source] in
+                    try await pair.connect(to: 0).createChannel("long", from: source)
+                }
+                #expect(refusal?.errno == 1470 && refusal?.message.contains("secret") == false)
             }
         }
     }
