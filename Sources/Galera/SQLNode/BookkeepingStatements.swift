@@ -22,7 +22,7 @@ extension SQLSession {
         case .createReloadTable:
             try query("CREATE TABLE IF NOT EXISTS \(reloadTable) (id TINYINT PRIMARY KEY, mark CHAR(36)) ENGINE=InnoDB")
         case .setReloadMarker: try query("REPLACE INTO \(reloadTable) VALUES (1, UUID())")
-        case .clearReloadMarker: try query("DELETE FROM \(reloadTable)")
+        case .clearReloadMarker: try query("DELETE FROM \(reloadTable) WHERE id = 1")
         }
     }
 

@@ -30,7 +30,10 @@ nonisolated struct RealContractCluster: ContractCluster {
         defer { try? FileManager.default.removeItem(atPath: folder) }
         let galera = try GaleraCluster(
             name: name, number: domain, folder: folder, nodes: size,
-            options: ["read_only=ON", "innodb_flush_log_at_trx_commit=1", "innodb_flush_log_at_timeout=2700"],
+            options: [
+                "read_only=ON", "sql_safe_updates=ON", "innodb_flush_log_at_trx_commit=1",
+                "innodb_flush_log_at_timeout=2700",
+            ],
             // With the cache on a hung disk, a node would leave the cluster instead of stalling it.
             timeouts: GaleraCluster.patient + ";gcache.name=../galera.cache")
         let data = galera.nodes[size - 1].data

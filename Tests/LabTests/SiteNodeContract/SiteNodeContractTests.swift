@@ -29,10 +29,10 @@ import Testing
                 try await SiteNodeContract(pair: pair, single: single, clock: SystemClock()).run()
                 var source = single.source
                 source.login.password = String(repeating: "secret", count: 50)
-                let refusal = await #expect(throws: SQLError.self) { [source] in
+                do {
                     try await pair.connect(to: 0).createChannel("long", from: source)
-                }
-                #expect(refusal?.errno == 1470 && refusal?.message.contains("secret") == false)
+                    Issue.record("a password of 300 characters was accepted")
+                } catch { #expect("\(error)".contains("too long") && !"\(error)".contains("secret")) }
             }
         }
     }
