@@ -11,8 +11,8 @@ import Testing
 
 /// Serving a large transaction that comes in fragments.
 @Suite struct RelayFeedTests {
-    /// Takes everything.
-    private nonisolated final class Session: RelayReplicaConnection, @unchecked Sendable {  // used on the node's loop only
+    /// Takes everything. It is used on the node's loop only.
+    private nonisolated final class Session: RelayReplicaConnection, @unchecked Sendable {
         var received: [String] = []
         var isWritable: Bool { true }
         func send(events: ByteBuffer) { received.append(String(buffer: events)) }
