@@ -19,7 +19,11 @@ struct RegressionSeed: Sendable {
         }
         // The new primary site's agent is killed before the old site has lost its vote.
         let freshPrimary = RegressionSeed(name: "bridges", seed: 18) { try await SimulatedSystem.bridges.run(seed: $0) }
-        return logs + withoutRebuilds + [divergedLeader, freshPrimary]
+        // Orphans are exported while the only node with their binlogs is unreachable.
+        let incompleteExport = RegressionSeed(name: "leases", seed: 59) {
+            try await SimulatedSystem.leases.run(seed: $0)
+        }
+        return logs + withoutRebuilds + [divergedLeader, freshPrimary, incompleteExport]
     }
 
     static func allPass() async -> Bool {

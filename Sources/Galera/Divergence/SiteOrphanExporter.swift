@@ -34,7 +34,7 @@ final class SiteOrphanExporter: GaleraSiteComponent {
         if site.reconciler.machine.divergedAt != nil { try await awaitLeaderReport() }
         var common = try await sharedPosition()
         if wasSetBack { common = common.excluding(site.ownDomain) }
-        let endpoint = site.best(for: site.need(after: common)).id.map { site[$0] } ?? endpoint
+        let endpoint = await node(withBinlogs: site.need(after: common)) ?? endpoint
         let seen = try await wasSetBack ? endpoint.observe(inSync: true) : site.observe(endpoint, inSync: true)
         let held = seen.binlogState.restricted(to: site.domains)
         var start = Self.exportStart(common, held: seen.binlogState.position)
@@ -76,8 +76,28 @@ final class SiteOrphanExporter: GaleraSiteComponent {
         }
     }
 
+    /// The best node to export from. One that has the binlogs is preferred, even if it has returned too recently to count
+    /// as usable.
+    private func node(withBinlogs need: BinlogRangeNeededByReader) async -> MonitoredGaleraNode? {
+        guard let best = site.best(for: need).id.map({ site[$0] }) else { return nil }
+        if best.candidate(for: need).missing == nil { return best }
+        for node in site.managedNodes where !node.isReachable && !site.isOutside(node) && !site.isQuarantined(node) {
+            // A node that does not answer is skipped, and the export is then marked as incomplete.
+            guard let seen = try? await site.observe(node, inSync: false) else { continue }
+            if seen.binlog == .open, need.missing(whenLogsBeginAfter: seen.binlogStart) == nil { return node }
+        }
+        return best
+    }
+
+    /// Whether an export lacks orphans, because the node that it was read from lacked their binlogs.
+    func isIncomplete(_ export: OrphanExport) async throws -> Bool {
+        try await threads.runIfActive {
+            try OrphanExportFolder(directory: export.directory).manifest().site?.isIncomplete == true
+        }
+    }
+
     /// An export with every orphan of the diverged site, and the GTID state that it covers. Orphans written since the
-    /// last export are exported first.
+    /// last export are exported first. An incomplete export is repeated, because a node with older binlogs may be back.
     func currentExport() async throws -> (folder: OrphanExportFolder, through: GTIDState) {
         try await awaitLeaderReport()
         let endpoint = try divergedEndpoint()
@@ -86,6 +106,7 @@ final class SiteOrphanExporter: GaleraSiteComponent {
         let start = Self.exportStart(try await sharedPosition(), held: held)
         if let folder = latest.map({ OrphanExportFolder(directory: $0.directory) }),
             let range = try await threads.runIfActive({ try? folder.manifest().site }), !range.hasRejoined,
+            !range.isIncomplete,
             range.through.position.covers(held), start.covers(range.after.position)
         {
             return (folder, range.through)

@@ -216,7 +216,11 @@ final class SiteDataReload: UsesBridgeActionExecutor {
             return try await Self.isEmpty(endpoint)
                 ? nil : bridge.exporter.exportOrphans(from: endpoint, wasSetBack: true)
         }
-        if let exported { return exported }
+        if let exported {
+            // All nodes answer by now, and one may have binlogs that the first export could not read. (I19)
+            return try await bridge.exporter.isIncomplete(exported)
+                ? bridge.exporter.exportOrphans(from: endpoint) : exported
+        }
         if try await wasSetBack(endpoint) {
             return try await bridge.exporter.exportOrphans(from: endpoint, wasSetBack: true)
         }
