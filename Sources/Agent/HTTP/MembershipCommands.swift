@@ -71,7 +71,8 @@ final class MembershipCommands: NodeComponent {
         }
         if isSafe { return }
         logger.warning(
-            "the votes are not adjusted yet; stop no agent while `wolfscale members` shows exactly two that vote")
+            "two members may still be the only voters, so stopping either would stop writes. Keep both running until `wolfscale members` shows one voter"
+        )
     }
 
     private var votePolicy: BridgeVotePolicy? {
