@@ -58,11 +58,25 @@ final class MemoryTransport: PeerTransport {
         guard let node = reachable.first(where: { "\($0.identity.nodeID):1" == address }) else {
             throw AgentError("\(address) is unreachable")
         }
+        let (answers, connection) = AsyncThrowingStream.makeStream(of: ByteBuffer.self)
+        // The peer continues with a request whose caller has given up.
+        Task {
+            do { connection.yield(try await deliver(payload, to: node)) } catch { connection.finish(throwing: error) }
+        }
+        let timer = process.schedule(after: timeout) {
+            connection.finish(throwing: AgentError("\(address) has not answered in time"))
+        }
+        defer { timer.cancel() }
+        for try await answer in answers { return answer }
+        throw CancellationError()
+    }
+
+    private func deliver(_ request: ByteBuffer, to node: TestNode) async throws -> ByteBuffer {
         // A request must not overtake the reports that were sent before it.
         try await node.clock.sleep(for: latency)
-        let answer = try await node.answer(payload.decodeJSON(PeerRequest.self))
+        let answer = try await node.answer(request.decodeJSON(PeerRequest.self))
         try await process.sleep(for: .zero)
-        guard !node.process.isKilled else { throw AgentError("\(address) has closed the connection") }
+        guard !node.process.isKilled else { throw AgentError("\(node.identity.nodeID) has closed the connection") }
         return try ByteBuffer(json: answer)
     }
 

@@ -110,7 +110,9 @@ package final class ModelGaleraCluster {
 
     /// Lets a running node join the primary component, by an incremental or a full state transfer.
     func admit(_ node: ModelGaleraNode) {
-        guard hasQuorum, !isStalled, node.isResponsive, !node.isPartitioned, !node.isMember else { return }
+        guard hasQuorum, !isStalled, node.isResponsive, !node.isMember,
+            !(members + [node]).contains(where: \.isPartitioned)
+        else { return }
         let engine = node.disk.engine
         if engine.stateID == stateID, (seqno - UInt64(cache.count)...seqno).contains(engine.seqno) {
             node.receive(cache.filter { $0.seqno > engine.seqno })

@@ -103,7 +103,10 @@ package final class ModelGaleraNode {
         cluster.suspect(self)
     }
 
-    package func thaw() { server?.process.isFrozen = false }
+    package func thaw() {
+        server?.process.isFrozen = false
+        catchUp()
+    }
 
     func didJoin() {
         hasJoined = true
