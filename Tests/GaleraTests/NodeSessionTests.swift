@@ -1,9 +1,7 @@
-import Config
 import LabSupport
 import MariaDBClient
 import Reconciler
 import Testing
-import WANLink
 
 @testable import DataTransfer
 @testable import Galera
@@ -39,10 +37,7 @@ import WANLink
             "--sql-mode=PAD_CHAR_TO_FULL_LENGTH",
         ]
         try await MariaDBServer.withServer(id: 1, options: options) { server in
-            var login = server.login()
-            login.initStatements = try SQLLogin(user: "", password: nil, encryptedAs: Configuration())
-                .configuration(at: PeerAddress(host: "127.0.0.1", port: server.port)).initStatements
-            let enabled = try await BlockingThread.run("test") { [login] in
+            let enabled = try await BlockingThread.run("test") { [login = server.login()] in
                 let session = try SQLSession(login)
                 try session.query("CREATE DATABASE `日本`")
                 try session.query("CREATE EVENT `日本`.e ON SCHEDULE EVERY 1 DAY DISABLE DO DO 1")

@@ -131,9 +131,7 @@ package struct SQLLogin: Sendable {
     func configuration(at node: PeerAddress, initStatements: [SQL] = []) -> SQLConfiguration {
         SQLConfiguration(
             address: .tcp(host: node.host, port: node.port), user: user, password: password, tls: tls?.sql,
-            connectTimeout: .seconds(1),
-            // With skip-character-set-client-handshake, a node ignores the character set of the login.
-            initStatements: ["SET NAMES utf8mb4"] + initStatements)
+            connectTimeout: .seconds(1), initStatements: initStatements)
     }
 
     /// The TLS context for a binlog connection. Like libmariadb, each connection reloads the CA certificates.

@@ -37,8 +37,9 @@ public struct SQLConfiguration: Sendable, Hashable {
     public var readTimeout: Duration?
     /// The largest packet, and thus row, accepted from the server; nil for libmariadb's default of 1 GiB.
     public var packetBytesMax: Int?
-    /// The character set requested in the handshake. Results are always decoded as UTF-8.
-    public var characterSet = "utf8mb4"
+    /// A character set to request in the handshake, which the server may ignore. If it is nil, the session has
+    /// utf8mb4 on any server, as ``SQL`` requires. Results are always decoded as UTF-8.
+    public var characterSet: String?
     /// Statements that run in order after each login, before the session is used.
     public var initStatements: [SQL]
 

@@ -16,9 +16,6 @@ public final class SQLSession: @unchecked Sendable {
     /// Set by an error after which the connection cannot be used.
     public internal(set) var isLost = false
 
-    /// Enables plain autocommit, regardless of the server's defaults.
-    private static let autocommit: SQL = "SET SESSION completion_type = 'NO_CHAIN', autocommit = 1"
-
     /// Connects, logs in and runs the initial statements.
     public init(_ configuration: SQLConfiguration) throws(SQLError) {
         try LibmariadbInitializer.prepareThread()
@@ -26,7 +23,10 @@ public final class SQLSession: @unchecked Sendable {
         let handle = try SQLSession.connect(configuration)
         self.handle = handle
         socket = SQLSocketInterrupter(duplicating: Int32(mysql_get_socket(handle)))
-        for statement in [Self.autocommit] + configuration.initStatements {
+        // With skip-character-set-client-handshake, a server ignores the character set of the login.
+        let names: SQL = configuration.characterSet == nil ? "NAMES utf8mb4, " : ""
+        let defaults: SQL = "SET \(names)SESSION completion_type = 'NO_CHAIN', autocommit = 1"
+        for statement in [defaults] + configuration.initStatements {
             do {
                 _ = try query(statement)
             } catch {
@@ -223,7 +223,7 @@ extension SQLSession {
         if let bytes = configuration.packetBytesMax {
             withUnsafePointer(to: UInt(bytes)) { _ = mysql_options(handle, MYSQL_OPT_MAX_ALLOWED_PACKET, $0) }
         }
-        _ = mysql_options(handle, MYSQL_SET_CHARSET_NAME, configuration.characterSet)
+        _ = mysql_options(handle, MYSQL_SET_CHARSET_NAME, configuration.characterSet ?? "utf8mb4")
         switch configuration.address {
         case .unix: set(MYSQL_OPT_PROTOCOL, UInt32(MYSQL_PROTOCOL_SOCKET.rawValue))
         case .tcp: set(MYSQL_OPT_PROTOCOL, UInt32(MYSQL_PROTOCOL_TCP.rawValue))
