@@ -38,6 +38,45 @@ import Testing
         }
     }
 
+    /// The first channel starts after the writes of the other site's load, which only that node's position shows.
+    @Test(arguments: [[], [1]]) func theChannelMovesBeforeItHasAppliedAnything(backlog: [Int]) async throws {
+        try await ModelBridge.with { bridge, a, b in
+            try await bridge.switchOver(.init(), at: a)
+            try await bridge.settle()
+            let first = try await restartChannel(at: a, of: bridge)
+            first.shutDown()
+            for id in backlog { try b.insert(id) }
+            try await bridge.wait("another node has the channel") { a.state == .replica && a.nodeInUse !== first }
+            first.start()
+            try b.insert(2)
+            try await bridge.expectRows(backlog + [2])
+        }
+    }
+
+    @Test func aStandbySiteThatWasSetBackWaitsForAnAdministrator() async throws {
+        try await ModelBridge.with { bridge, a, b in
+            let backup = b.nodes[0].disk
+            try a.insert(1)
+            try await bridge.expectRows([1])
+            try await restartChannel(at: b, of: bridge)
+            b.galera.restore(backup)
+            try await bridge.wait("the channel stays off") {
+                b.backend.problem?.reason.contains("`wolfscale bridge retry`") == true
+            }
+            _ = try await b.backend.retryBridge(acceptingOrphans: false)
+            try await bridge.expectRows([1])
+        }
+    }
+
+    /// Stops the channel, so that the agent notes the node's position and starts it again. Returns that node.
+    @discardableResult
+    private func restartChannel(at site: ModelSite, of bridge: ModelBridge) async throws -> ModelGaleraNode {
+        let node = try #require(site.nodeInUse)
+        for channel in node.channels { channel.stop() }
+        try await bridge.wait("the channel runs again") { node.channels.contains(where: \.canApply) }
+        return node
+    }
+
     @Test func whatStopsTheApplierIsExplainedAndNothingIsSkipped() async throws {
         try await ModelBridge.with { bridge, a, b in
             for node in b.nodes { node.disk.engine.tables[.application]?[1] = 0 }

@@ -104,7 +104,7 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
         if site.overstatesPosition(seen) { throw ServerControlError.wrongState(Self.overstated) }
         let expected = comparator.highWaterMark
         comparator.remember(seen)
-        guard seen.position.covers(expected) else {
+        if try await comparator.isBehind(seen.position, expected) {
             throw ServerControlError.wrongState(
                 "\(endpoint.name) holds \(seen.position), and the cluster has been seen at \(expected), so the channel stays off. "
                     + "If the whole cluster was restored from an older backup: `wolfscale bridge retry`")

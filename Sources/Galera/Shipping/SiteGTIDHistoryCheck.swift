@@ -25,6 +25,16 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
 
     func remember(_ seen: GaleraObservation) { highWaterMark.advance(to: seen.position.restricted(to: site.domains)) }
 
+    /// Whether a node at `held` lacks a transaction of a node at `other`.
+    ///
+    /// A channel starts after other sites' accepted orphans, which advances the position of its own node alone. So in
+    /// their domains, only the transactions of the log count.
+    func isBehind(_ held: GTIDPosition, _ other: GTIDPosition) async throws -> Bool {
+        if held.covers(other) { return false }
+        guard other.gtids.allSatisfy({ held.covers($0) || site.otherDomains.contains($0.domain) }) else { return true }
+        return try await readLog { try $0.start(for: held) < $0.start(for: GTIDPosition(held.gtids + other.gtids)) }
+    }
+
     func compare(_ endpoint: MonitoredGaleraNode, through lsn: LSN) async throws -> SiteToLogComparison {
         let domain = try site.requireDomain()
         var seen = try await site.observe(endpoint, inSync: true)
