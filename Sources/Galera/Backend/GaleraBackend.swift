@@ -284,7 +284,7 @@ extension GaleraBackend {
         return BridgeSiteStatus(
             member: cluster.membership[identity.number]?.id ?? "", site: configuration.node.site,
             state: site.state.name,
-            trouble: bridge.problemReason ?? site.state.trouble.map(site.named), domain: site.ownDomain,
+            trouble: bridge.monitor.problem?.reason ?? site.state.trouble.map(site.named), domain: site.ownDomain,
             clusterID: site.galeraIdentity?.stateID, nodes: site.endpoints.map(nodeStatus), channel: channelStatus,
             capture: captureStatus, choice: bridge.inUse.map { GaleraNodeChoice.explain($0, among: candidates) },
             writable: site.isWritable)

@@ -22,7 +22,7 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
     private(set) lazy var monitor = SiteMonitor(capture, channel)
     private(set) lazy var unshipped: UnshippedWriteMonitor = UnshippedWriteMonitor(capture)
     private(set) lazy var events = ScheduledEventReconciler(site)
-    private(set) lazy var switchover = SiteSwitchover(leadership, site.reconciler, site: self)
+    private(set) lazy var switchover = SiteSwitchover(leadership, monitor)
     private(set) lazy var replacement: SiteAgentReplacement = .init(consensus, site.reconciler)
     private lazy var strayWrites = StandbyWriteDetector(exporter)
     private lazy var measuring = jobs.makeJob("finding the applied position")
@@ -68,6 +68,8 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
         channel.applied = .zero
         site.memory.partialTransaction = nil
         site.reconciler.handle(.retry)
+        // The status must not advise the repair that has just ended.
+        monitor.update(lastFailure: nil, strayWrite: strayWrites.strayWrite)
         // Restarting the channel compares the site with the log, which exports its stray writes.
         guard strayWrites.strayWrite != nil, let holder = channel.holder else { return }
         site.reconciler.handle(.channelLost(holder, reason: "this site has writes of its own"))
@@ -118,7 +120,9 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
     }
 
     func failed(_ action: BridgeAction, _ error: any Error) -> BridgeActionResult {
-        logger.log(level: attempts.failed("\(error)") ? .warning : .debug, "bridge: \(action) failed: \(error)")
+        logger.log(
+            level: attempts.failed("\(error)") ? .warning : .debug,
+            "bridge: \(site.named("\(action)")) failed: \(error)")
         return .failed(reason: "\(error)")
     }
 
@@ -137,7 +141,7 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
 
     func report(_ notice: BridgeNotice) {
         var note = notice
-        note.reason = named(note.reason)
+        note.reason = site.named(note.reason)
         switchover.handle(note)
         // A notice that repeats with every retry is logged once.
         guard note != lastNotice else { return }
@@ -187,19 +191,6 @@ extension BridgeActionExecutor: GaleraSiteDelegate {
             strayWrites.check(own, logged: logged)
         }
     }
-}
-
-extension BridgeActionExecutor: SwitchoverSiteView {
-    var problemReason: String? { monitor.problem?.reason }
-    var fencingObstacle: String? {
-        site.unreachableMembers.first
-            ?? site.channelsFromOtherSites.first(where: \.isRunning).map {
-                "\($0) would keep running beside the bridge; \($0.removalAdvice)"
-            }
-    }
-    var noNodeReason: String? { site.choice.id == nil ? named(site.choice.reason) : nil }
-    func membershipReleasingLease() -> Membership? { site.lease.released() }
-    func named(_ text: String) -> String { site.named(text) }
 }
 
 /// A component that works on the site through its ``BridgeActionExecutor``.

@@ -3,51 +3,40 @@ import ClusterCore
 import Jobs
 import Logging
 import Platform
+import Probes
 import Reconciler
 import ReplicatedLog
 import Replication
 
-/// What a ``SiteSwitchover`` needs to know about the local Galera cluster.
-@NodeLoop
-protocol SwitchoverSiteView: AnyObject, Sendable {
-    /// Why writes at this site may not reach the log; nil while it is healthy.
-    var problemReason: String? { get }
-    /// Why a member of the Galera cluster cannot be fenced; nil if all can.
-    var fencingObstacle: String? { get }
-    /// Why no Galera node is usable; nil if one is.
-    var noNodeReason: String? { get }
-    /// The membership without this site's lease; nil if there is none, or it must be left to expire.
-    func membershipReleasingLease() -> Membership?
-    /// Replaces the endpoint ids in a message by the nodes' addresses.
-    func named(_ text: String) -> String
-}
-
 /// Runs `wolfscale switchover` on a bridge, planned or forced. ``SiteSwitchoverPolicy`` decides whether the primary site may move,
 /// and how. This type uses only consensus and the ``BridgeRoleMachine`` state machine, never SQL.
 @NodeLoop
-final class SiteSwitchover: NodeComponent {
+final class SiteSwitchover: GaleraSiteComponent {
     private let leadership: LeadershipCoordinator
-    private let reconciler: RoleReconciler<BridgeRoleMachine>
-    private unowned let site: any SwitchoverSiteView
+    private let monitor: SiteMonitor
     private lazy var handover = jobs.makeJob("site handover")
 
     private static let catchUpTimeMax = Duration.seconds(10)
     /// A switchover waits until the target is at most this many entries behind, or for ``catchUpTimeMax``.
     private static let backlogGoal: UInt64 = 200
 
-    init(
-        _ leadership: LeadershipCoordinator, _ reconciler: RoleReconciler<BridgeRoleMachine>,
-        site: any SwitchoverSiteView
-    ) {
+    init(_ leadership: LeadershipCoordinator, _ monitor: SiteMonitor) {
         self.leadership = leadership
-        self.reconciler = reconciler
-        self.site = site
+        self.monitor = monitor
     }
 
-    var environment: NodeEnvironment { leadership.environment }
-    private var consensus: Consensus { leadership.consensus }
+    var site: GaleraSite { monitor.site }
+    private var reconciler: RoleReconciler<BridgeRoleMachine> { site.reconciler }
     private var state: BridgeRoleState { reconciler.machine.state }
     private var isHandingOver: Bool { if case .draining(.handingOver, _, _) = state { true } else { false } }
+
+    /// Why a member of the Galera cluster cannot be fenced; nil if all can.
+    private var fencingObstacle: String? {
+        site.unreachableMembers.first
+            ?? site.channelsFromOtherSites.first(where: \.isRunning).map {
+                "\($0) would keep running beside the bridge; \($0.removalAdvice)"
+            }
+    }
 
     /// Makes the site writable again after a failed transfer, and fences it after another site's forced takeover.
     func handle(_ event: ClusterEvent) {
@@ -139,10 +128,10 @@ final class SiteSwitchover: NodeComponent {
         if cluster.resumingPrimary != nil { return .busy(state: "changing its agent") }
         switch state {
         case .needsCopy: return .closed
-        case .sourcing(.running, _) where site.problemReason == nil:
-            return site.fencingObstacle.map { .troubled(reason: $0) } ?? .running
+        case .sourcing(.running, _) where monitor.problem == nil:
+            return fencingObstacle.map { .troubled(reason: $0) } ?? .running
         case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .diverged, .stopped:
-            return site.problemReason.map { .troubled(reason: $0) } ?? .busy(state: state.name)
+            return monitor.problem.map { .troubled(reason: $0.reason) } ?? .busy(state: state.name)
         }
     }
 
@@ -153,7 +142,7 @@ final class SiteSwitchover: NodeComponent {
         case .stopped: .troubled(reason: "its agent is stopping")
         // A faulted or diverged site can be repaired only under a leader, so it must be allowed to take over.
         case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .diverged:
-            site.noNodeReason.map { .troubled(reason: $0) } ?? .ready(behind: 0)
+            site.chosen == nil ? .troubled(reason: site.named(site.choice.reason)) : .ready(behind: 0)
         }
     }
 
@@ -251,7 +240,7 @@ final class SiteSwitchover: NodeComponent {
         }
         handover.start { [self] in
             do {
-                if isHandingOver, !reconciler.machine.isAbandoned, let released = site.membershipReleasingLease() {
+                if isHandingOver, !reconciler.machine.isAbandoned, let released = site.lease.released() {
                     do { try await consensus.members.change(to: released) } catch {
                         logger.warning(
                             "cannot release the lease, so the next site waits until it expires",

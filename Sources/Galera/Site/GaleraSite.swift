@@ -234,7 +234,8 @@ final class GaleraSite: NodeComponent {
         choice = new
         if new.reason.isEmpty { choice.reason = "it was in use before" }
         if let chosen { memory.lastChosen = chosen.name }
-        logger.notice("the best Galera node is \(chosen?.name ?? "none")", metadata: ["reason": "\(choice.reason)"])
+        logger.notice(
+            "the best Galera node is \(chosen?.name ?? "none")", metadata: ["reason": "\(named(choice.reason))"])
         history.record("endpoint", "\(chosen?.name ?? "none"): \(named(choice.reason))")
         reconciler.handle(.endpoint(new.id, reason: named(new.reason)))
     }

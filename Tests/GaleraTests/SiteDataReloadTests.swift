@@ -1,0 +1,45 @@
+import APIModel
+import ClusterCore
+import ControlPlaneSupport
+import Galera
+import GaleraModel
+import Platform
+import Reconciler
+import Replication
+import Testing
+
+/// What a model bridge does before and after it replaces a site's data.
+@NodeLoop @Suite struct SiteDataReloadTests {
+    @Test func aFinishedReloadIsNotAdvisedAgain() async throws {
+        try await ModelBridge.with { bridge, _, b in
+            _ = try await b.backend.reloadSite(SiteReloadRequest())
+            b.nodes[0].isCutOffFromAgent = true
+            try await bridge.wait("the status shows the reload") { b.backend.problem?.code == .needsCopy }
+            b.nodes[0].isCutOffFromAgent = false
+            try await bridge.wait("the reload ends") { b.backend.reloadStatus.state == .finished }
+            #expect(b.backend.problem?.advice == nil)
+        }
+    }
+
+    @Test func orphansAreReadFromANodeThatReturnsDuringTheReload() async throws {
+        try await ModelBridge.with { bridge, a, b in
+            a.kill()
+            try a.nodes[0].write([ModelChange(id: 1, after: 1)])
+            try await bridge.clock.sleep(for: .seconds(5))
+            for node in a.nodes.dropFirst() { node.purgeBinlogs() }
+            try await bridge.switchOver(SwitchoverRequest(force: true), at: b)
+            a.nodes[0].shutDown()
+            try a.start()
+            try await bridge.wait("the first export exists") { a.backend.orphans != nil }
+            a.nodes[0].isCutOffFromAgent = true
+            a.nodes[0].start()
+            try await bridge.wait("the node has rejoined") { a.nodes[0].isMember }
+            _ = try await a.backend.reloadSite(SiteReloadRequest())
+            try await bridge.wait("the reload has begun") { a.state == .provisioning }
+            #expect(try a.exportedRows().isEmpty)
+            a.nodes[0].isCutOffFromAgent = false
+            try await bridge.expectRows([])
+            #expect(try a.exportedRows() == [1])
+        }
+    }
+}
