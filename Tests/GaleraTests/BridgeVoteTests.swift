@@ -1,3 +1,4 @@
+import APIModel
 import ClusterCore
 import ControlPlaneSupport
 import GaleraModel
@@ -79,6 +80,22 @@ import Testing
             }
             try await bridge.wait("one member votes") { primary.cluster.membership.voters.count == 1 }
             try await expectIndependence(of: primary, in: bridge)
+        }
+    }
+
+    /// A member first confirms the entries that both logs share, and only then finds that the rest differs.
+    @Test func aDivergedMemberGetsNoVote() async throws {
+        try await ModelBridge.simulate(.init(sizes: [1, 1], hasWitness: true)) { bridge in
+            let (a, b) = (bridge.sites[0], bridge.sites[1])
+            bridge.network.latency = .milliseconds(150)
+            try await bridge.start()
+            let repair = try await bridge.lose(b)
+            try await bridge.commit(1, at: a)
+            try await bridge.switchOver(.init(force: true), at: b)
+            try await bridge.wait("b takes writes") { b.isWritable }
+            repair()
+            try await bridge.clock.sleep(for: .seconds(10))
+            #expect(b.isWritable && b.voters == ["db2"])
         }
     }
 
