@@ -22,14 +22,11 @@ import Testing
         }
     }
 
-    /// The log still ends with the old primary site's writes then. At first, that site also still has its vote.
-    @Test(arguments: [1, 2]) func theNewPrimarySiteStaysOpenWhenItsAgentEndsBeforeTheFirstWrite(voters: Int)
-        async throws
-    {
+    /// The log still ends with the old primary site's writes then.
+    @Test func theNewPrimarySiteStaysOpenWhenItsAgentEndsBeforeTheFirstWrite() async throws {
         try await ModelBridge.with { bridge, a, b in
             try await bridge.commit(1, at: a)
             try await bridge.switchOver(.init(), at: a)
-            try await bridge.wait("\(voters) sites vote") { b.voters.count == voters }
             b.kill()
             try b.insert(2)
             try b.start()

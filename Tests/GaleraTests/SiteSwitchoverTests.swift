@@ -26,6 +26,23 @@ import Testing
         }
     }
 
+    @Test func theNewPrimarySiteKeepsItsWritesIfItsAgentStallsAtOnce() async throws {
+        try await ModelBridge.with { bridge, a, b in
+            let switchover = Task { try await bridge.switchOver(.init(), at: a) }
+            try await bridge.clock.wait(upTo: .seconds(10), pollingEvery: .milliseconds(1)) {
+                b.nodes[0].takesClientWrites
+            }
+            #expect(b.voters == ["db2"])
+            b.node.process.isFrozen = true
+            try b.insert(1)
+            try await bridge.clock.sleep(for: .seconds(10))
+            b.node.process.isFrozen = false
+            _ = await switchover.result
+            try await bridge.wait("the row is shipped") { a.galera.rows[1] != nil }
+            #expect(bridge.primary === b)
+        }
+    }
+
     @Test func aFailedDrainMakesTheSiteWritableAgain() async throws {
         try await ModelBridge.with { bridge, a, b in
             let reopening = bridge.clock.schedule(every: .microseconds(100)) { a.nodes[1].server?.isReadOnly = false }

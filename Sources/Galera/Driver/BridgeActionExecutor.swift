@@ -101,7 +101,7 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
             try await site.fence()
         case .open:
             site.memory.promotedInEra = cluster.term.era
-            if case .promoting(_, let term) = site.state { site.memory.promotedInTerm = term }
+            try await switchover.takeBackVote()
             try await site.lease.acquire()
             try await site.makeWritable()
         case .compare(let id, let lsn): return .compared(try await channel.comparator.compare(site[id], through: lsn))

@@ -258,18 +258,28 @@ final class SiteSwitchover: GaleraSiteComponent {
     /// Takes the next step of the ``BridgeVotePolicy``, unless leadership is moving. Call this periodically.
     func reconcileVotes() {
         guard !isHandingOver, !leadership.isSwitchingOver, cluster.leadsForOwnSite, cluster.noOpCommitted,
-            cluster.transferTarget == nil,
-            let next = BridgeVotePolicy(cluster.membership, leader: identity.number)?.nextStep(
-                answering: cluster.answeringMembers,
-                caughtUp: Set(cluster.others.filter { consensus.members.hasCaughtUp($0) }.map(\.number)),
-                isPrimary: state.serving == .primary)
+            let next = nextVotes(isPrimary: state.serving == .primary)
         else { return }
         consensus.members.proposeVotes(next)
+    }
+
+    /// Makes this agent the only voter again after a handover, whether that succeeded or not, so that its site may open.
+    func takeBackVote() async throws {
+        guard site.sharesVotesWithoutLease, let next = nextVotes(isPrimary: true) else { return }
+        try await consensus.members.change(to: next)
+    }
+
+    private func nextVotes(isPrimary: Bool) -> Membership? {
+        guard cluster.transferTarget == nil else { return nil }
+        return BridgeVotePolicy(cluster.membership, leader: identity.number)?.nextStep(
+            answering: cluster.answeringMembers,
+            caughtUp: Set(cluster.others.filter { consensus.members.hasCaughtUp($0) }.map(\.number)),
+            isPrimary: isPrimary)
     }
 }
 
 extension Consensus {
-    /// Transfers leadership to another site. A learner first gets a vote, until ``SiteSwitchover/reconcileVotes()``.
+    /// Transfers leadership to another site. A learner first gets a vote, until ``SiteSwitchover/takeBackVote()``.
     func lendVoteAndTransferLeadership(to target: NodeNumber) async throws {
         if var member = cluster.membership[target], member.role == .learner {
             member.role = .voter

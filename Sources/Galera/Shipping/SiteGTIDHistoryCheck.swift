@@ -54,7 +54,7 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
         if sentAtMost.isEmpty { sentAtMost = try await site.position(through: committed) }
         let domains = site.domains
         let wasLastPrimary =
-            site.lease.isRecorded || wasPrimary(inTermBefore: lsn)
+            site.lease.isRecorded
             || Self.wasLastPrimary(identity.number, membership, cluster.term, promotedInEra: site.memory.promotedInEra)
         let wanted = try await site.position(through: lsn == .zero ? committed : lsn)
         let from = try await site.channelStart(after: seen.position)
@@ -86,13 +86,6 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
             // This site is complete without the orphans that another site has accepted.
             return .contained(complete: seen.position.covers(Self.required(wanted, logged, baseline)))
         }
-    }
-
-    /// Whether this site was promoted in the term that precedes the leader's no-op in the log, so that no other site has
-    /// led since. Just after a switchover, both sites still vote, and only this shows which of them takes writes.
-    private func wasPrimary(inTermBefore noOp: LSN) -> Bool {
-        guard noOp > .zero, let promoted = site.memory.promotedInTerm else { return false }
-        return promoted.era == cluster.term.era && cluster.term(at: noOp.previous) == promoted
     }
 
     /// Whether this site has taken writes since the last switchover, even if none is in the log yet. That is so if it

@@ -24,6 +24,12 @@ extension GaleraSite {
             && endpoints.contains(where: \.isWritable)
     }
 
+    /// Whether another agent votes although there is no lease, as during a handover. It would be elected if this one
+    /// stalled, and the writes of this site would become orphans. (B5)
+    var sharesVotesWithoutLease: Bool {
+        lease.status == .notRequired && cluster.membershipRecords.contains { $0.membership.voters.count > 1 }
+    }
+
     /// The required value of `read_only` on a node; nil to leave it unchanged.
     private func wantsReadOnly(_ endpoint: MonitoredGaleraNode) -> Bool? {
         guard let seen = endpoint.observation, !isForeign(seen), !awaitsAdoption else { return nil }
@@ -35,7 +41,7 @@ extension GaleraSite {
             switch lease.status {
             case .heldBy: return true
             case .missing: return nil
-            case .held, .notRequired: return isInCapturedCluster(endpoint) ? false : nil
+            case .held, .notRequired: return isInCapturedCluster(endpoint) && !sharesVotesWithoutLease ? false : nil
             }
         }
     }

@@ -25,8 +25,6 @@ struct PersistedSiteState: Codable, Sendable, Equatable {
     var bootstrapCandidate: BootstrapCandidate?
     /// The last era in which the site was made the primary. It had no orphans then.
     var promotedInEra: UInt64?
-    /// The term of that promotion; nil if an earlier release made it.
-    var promotedInTerm: Term?
     /// Each node's channels and replicas at its last probe, by `host:port`.
     var nativeReplication: [String: NativeReplication]?
     /// What the other sites' agents last reported, by `node.id`.

@@ -117,6 +117,7 @@ package final class ModelGaleraNode {
         guard hasJoined else { return }
         catchUp()
         (hasJoined, receiveQueue) = (false, [])
+        if let server { server.wasEvictedWritable = !server.isReadOnly }
         for channel in channels { channel.abortTransaction() }
         keepJoining()
     }

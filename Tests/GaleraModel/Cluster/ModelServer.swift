@@ -16,7 +16,9 @@ protocol ModelBinlogReader: AnyObject {
 @NodeLoop
 package final class ModelServer {
     let process: ProcessClock
-    package var isReadOnly: Bool { didSet { startedReadOnly = nil } }
+    package var isReadOnly: Bool { didSet { (startedReadOnly, wasEvictedWritable) = (nil, false) } }
+    /// Whether the server was writable when it was evicted from its cluster, and no statement has set `read_only` since.
+    package internal(set) var wasEvictedWritable: Bool = false
     package var runsEvents: Bool = false
     package var serverID: UInt32
     package var binlog: GaleraObservation.BinlogStatus = .open

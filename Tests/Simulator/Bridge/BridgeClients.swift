@@ -49,7 +49,12 @@ final class BridgeClients {
     }
 
     func write() {
-        let writable = bridge.sites.filter(\.isWritable)
+        var writable = bridge.sites.filter(\.isWritable)
+        for site in writable {
+            guard let node = nodeThatMissedTheFence(of: site) else { continue }
+            writeIgnoringFence(at: node)
+            writable.removeAll { $0 === site }
+        }
         if writable.count > 1, !expectsTwoWriters { report("B7: \(writable.map(\.id)) take writes at the same time") }
         for site in writable {
             let node = world.pick(site.nodes.filter(\.takesClientWrites))
@@ -67,6 +72,14 @@ final class BridgeClients {
                 awaitRemoteSite(lastID, node.disk.binlog.position, at: site)
             }
         }
+    }
+
+    /// Without a lease, a node that was outside its cluster during a switchover is writable from its return until its
+    /// agent reaches it.
+    private func nodeThatMissedTheFence(of site: ModelSite) -> ModelGaleraNode? {
+        guard bridge.witness == nil, !site.cluster.isLeader || site.state == .draining else { return nil }
+        let nodes = site.nodes.filter(\.takesClientWrites)
+        return nodes.allSatisfy { $0.server?.wasEvictedWritable == true } ? nodes.first : nil
     }
 
     /// Inserts a row as an administrator, whom `read_only` does not stop.
