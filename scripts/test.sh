@@ -144,35 +144,6 @@ remaining_tests() { # tier
 
 # The slow tier
 
-slow_tests_beside_build() {
-    need_slow_test_tools
-    # Early, so that it finds no release build and takes the quick one, as it does for a newcomer.
-    job quickstart env WOLFSCALE_BINARY= scripts/quickstart.sh
-    root_job "the bridge's setup page, command by command" topologies/galera-bridge/follow-readme.sh
-    tests_beside_build slow
-    job "alert rules" promtool test rules dashboards/alerts*.test.yml
-    job "the seeds that once found a bug" "$quick_build/Simulator" --regressions
-    job "simulated bridges" "$quick_build/Simulator" --only bridges --seed 2 --seeds 8
-    job "simulated bridges with a witness" "$quick_build/Simulator" --only leases --seed 2 --seeds 4
-}
-
-slow_server_tests() {
-    # Few of these tests keep a core busy, so more of them fit.
-    local jobs_max=$((jobs_max * 5 / 4))
-    root_job "a few faults under load" scripts/chaos.sh --no-build --seed "$seed" --faults 6 --rest 5000
-    job "a bridge is added to a cluster in production" scripts/chaos.sh install --no-build --seed 8
-    remaining_tests slow
-}
-
-slow_tier() {
-    stage "release build; quickstart, commands" release_build_beside slow_tests_beside_build
-    stage "real servers: measured traffic" exclusive_tests slow
-    stage "real servers: all subjects" slow_server_tests
-    tests_of slow | require_results
-}
-
-# The extended tier
-
 build_previous_release() {
     if [ -n "${WOLFSCALE_LAB_PREVIOUS:-}" ]; then return; fi
     if has_git_history; then
@@ -183,6 +154,38 @@ build_previous_release() {
         sed -i "/$upgrades/d" "$logs/tests"
     fi
 }
+
+slow_tests_beside_build() {
+    need_slow_test_tools
+    # Early, so that it finds no release build and takes the quick one, as it does for a newcomer.
+    job quickstart env WOLFSCALE_BINARY= scripts/quickstart.sh
+    root_job "the bridge's setup page, command by command" topologies/galera-bridge/follow-readme.sh
+    build_previous_release
+    tests_beside_build slow
+    job "alert rules" promtool test rules dashboards/alerts*.test.yml
+    job "the seeds that once found a bug" "$quick_build/Simulator" --regressions
+    job "simulated bridges" "$quick_build/Simulator" --only bridges --seed 2 --seeds 8
+    job "simulated bridges with a witness" "$quick_build/Simulator" --only leases --seed 2 --seeds 4
+}
+
+slow_server_tests() {
+    # Few of these tests keep a core busy, so more of them fit.
+    local jobs_max=$((jobs_max * 5 / 4))
+    chaos "faults of a bridge" scripts/chaos.sh bridge --rest 40000 --faults 5 --restores 2 \
+        --only sourceKilled,targetFrozen,agentAKilled,linkHangs,donor
+    root_job "a few faults under load" scripts/chaos.sh --no-build --seed "$seed" --faults 6 --rest 5000
+    job "a bridge is added to a cluster in production" scripts/chaos.sh install --no-build --seed 8
+    remaining_tests slow
+}
+
+slow_tier() {
+    stage "release builds; quickstart, commands" release_build_beside slow_tests_beside_build
+    stage "real servers: measured traffic" exclusive_tests slow
+    stage "real servers: all subjects" slow_server_tests
+    tests_of slow | require_results
+}
+
+# The extended tier
 
 need_extended_test_tools() {
     need_slow_test_tools
@@ -203,7 +206,6 @@ fuzzers() {
 
 extended_tests_beside_build() {
     need_extended_test_tools
-    build_previous_release
     topologies
     tests_beside_build extended
     fuzzers
@@ -228,8 +230,6 @@ faults() {
     # On the disk, so that kills also hit servers that are waiting for a sync.
     root_job "faults under load" env -u WOLFSCALE_LAB_DIR scripts/chaos.sh --no-build --seed "$seed" --faults 17
     chaos "faults and administrators' mistakes" scripts/chaos.sh --acts --faults 16
-    chaos "faults of a bridge" scripts/chaos.sh bridge --rest 40000 --faults 5 --restores 2 \
-        --only sourceKilled,targetFrozen,agentAKilled,linkHangs,donor
     # With the slow tier's seed: an empty site, and two circular pairs, with steps in a wrong order.
     job "a bridge is added to clusters in production" scripts/chaos.sh install --no-build --seed 9 --seeds 2
     chaos "faults during DDL" scripts/chaos.sh --definitions --switchovers --rest 100000 --faults 6
@@ -268,7 +268,7 @@ extended_server_tests() {
 }
 
 extended_tier() {
-    stage "release builds; topologies, upgrades, fuzzers" release_build_beside extended_tests_beside_build
+    stage "release build; topologies, upgrades, fuzzers" release_build_beside extended_tests_beside_build
     # The exclusive tests mostly wait, so the simulator is built and runs beside them.
     stage "client drivers, emulated links; long simulations" side_by_side extended_exclusive_tests simulations
     stage "containers: Compose, Helm, Ansible" deployments
