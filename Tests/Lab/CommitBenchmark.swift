@@ -76,7 +76,8 @@ struct CommitBenchmark: ParsableCommand {
         let other = try LabCluster(
             name: "bench-other",
             settings: besideEncrypted
-                ? durabilitySetting.merging(["node": ["encryption_key_file = \"\(key)\""]], uniquingKeysWith: +) : [:])
+                ? durabilitySetting.merging(["node": ["encryption_key_file = \"\(key)\""]], uniquingKeysWith: +)
+                : durabilitySetting)
         defer { other.remove() }
         for _ in 1...3 { try other.addNode().agent = beside ?? Lab.agent }
         try other.start(3)
@@ -84,7 +85,7 @@ struct CommitBenchmark: ParsableCommand {
             Contender(port: try cluster.leader().databasePort) { try cluster.waitUntilApplied(within: .seconds(300)) }
         }
         for contender in contenders { try contender.bench.prepare() }
-        for relaxed in besideEncrypted ? [cluster, other] : [cluster] where durability == "log" {
+        for relaxed in [cluster, other] where durability == "log" {
             try relaxed.waitUntilSkippingSyncs()
         }
         for count in threads.split(separator: ",").compactMap({ Int($0) }) {
