@@ -17,6 +17,7 @@ final class ModelBinlogStream: BinlogStream, ModelBinlogReader {
     private var offset: UInt64 = 0
     private var isReading: Bool = true
     private var isDisconnected: Bool = false
+    private var finalError: BinlogClientError?
     private var delivery: ScheduledTimer?
 
     private static let transactionsPerRead: Int = 16
@@ -34,6 +35,8 @@ final class ModelBinlogStream: BinlogStream, ModelBinlogReader {
         if !isClosed { inFlight += transactions }
         deliverLater()
     }
+
+    func fail(_ message: String) { finalError = BinlogClientError(.serverError, message) }
 
     func disconnect() {
         isDisconnected = true
@@ -60,6 +63,7 @@ final class ModelBinlogStream: BinlogStream, ModelBinlogReader {
         }
         inFlight.removeFirst(read.count)
         receiver?.received(read)
+        if inFlight.isEmpty, let finalError { end(finalError) }
     }
 
     private func end(_ error: BinlogClientError?) {

@@ -209,7 +209,8 @@ package final class ModelSiteNode: SiteNode {
         let server = try await run(in: dumps, deadline: Self.deadline) { $0 }
         guard server === node.server else { throw BinlogClientError(.disconnected, "the server ended the stream") }
         let stream = ModelBinlogStream(from: node, to: receiver, in: agent)
-        server.attach(stream, backlog: try node.disk.binlog.transactions(after: start, isStrict: true))
+        server.attach(
+            stream, backlog: try node.disk.binlog.transactions(after: start, isStrict: true), of: node.disk.binlog)
         return stream
     }
 

@@ -140,6 +140,7 @@ final class ModelReplicaSession: RelayReplicaConnection, ModelBinlogReader {
     func send(_ transactions: [ModelTransaction]) { for transaction in transactions { channel?.receive(transaction) } }
     func send(events: ByteBuffer) { channel?.receive(ModelTransaction(events)) }
     func flush() {}
+    func fail(_ message: String) { close(.server(1236, message)) }
     func disconnect() { close(nil) }
     func close(error code: UInt16, sqlState: String, message: String) { close(.server(UInt32(code), message)) }
 

@@ -45,6 +45,8 @@ package struct ModelBinlog: Sendable {
     package private(set) var transactions: [ModelTransaction] = []
     /// The last GTID of each domain and server id, in the order in which they were logged.
     private var latest: [GTID]
+    /// The last complete transaction of each file that ends inside an event.
+    var tornAfter: Set<GTID> = []
 
     init(after start: GTIDState = GTIDState()) { (self.start, latest) = (start, start.gtids) }
 

@@ -143,7 +143,7 @@ package final class ModelGaleraCluster {
             let rest = members.filter(\.isInGroup)
             // A member without peers has nobody to evict it.
             if members.count == 1, node.hasJoined { return }
-            hasQuorum = rest.count * 2 > members.count
+            hasQuorum = rest.map(\.weight).reduce(0, +) * 2 > members.map(\.weight).reduce(0, +)
             for member in members where !hasQuorum || !member.isInGroup { member.didLeave() }
             if hasQuorum { install(rest) }
             world.transcript.record(name, hasQuorum ? "the members are \(rest.map(\.name))" : "the quorum is lost")

@@ -37,6 +37,8 @@ package final class ModelGaleraNode {
     private(set) var receiveQueue: [ModelWriteSet] = []
     private var startCount: Int = 0
 
+    /// `pc.weight`
+    package var weight: Int = 1
     /// How long a write set from another node waits in the receive queue.
     package var applyDelay: Duration = .milliseconds(2)
     /// How long a replica channel takes for a transaction.
@@ -146,6 +148,11 @@ package final class ModelGaleraNode {
         for channel in channels where channel.infoFile == .unsynced { channel.infoFile = .empty }
     }
 
+    /// Leaves a part of an event at the end of a crashed node's binlog.
+    package func tearBinlog() {
+        if let last = disk.binlog.transactions.last { disk.binlog.tornAfter.insert(last.gtid) }
+    }
+
     /// Has the effect of a crash recovery that commits a prepared transaction. That keeps the seqno but loses the GTID
     /// counter, so the server continues after the last GTID that its binlog has under the configured `server_id`.
     package func loseGTIDCounter() {
@@ -229,8 +236,9 @@ extension ModelGaleraNode: ModelBinlogSource {
     func accept(_ replica: ModelReplicaSession, as login: MariaDBCredentials, at position: GTIDPosition) -> Bool {
         guard let server, server.acceptsConnections, isResponsive else { return false }
         do {
-            server.attach(replica, backlog: try disk.binlog.transactions(after: position, isStrict: false))
-        } catch { replica.close(error: 1236, sqlState: "HY000", message: error.message) }
+            server.attach(
+                replica, backlog: try disk.binlog.transactions(after: position, isStrict: false), of: disk.binlog)
+        } catch { replica.fail(error.message) }
         return true
     }
 }

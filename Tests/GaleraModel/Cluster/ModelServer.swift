@@ -9,6 +9,8 @@ import Probes
 protocol ModelBinlogReader: AnyObject {
     var isClosed: Bool { get }
     func send(_ transactions: [ModelTransaction])
+    /// Ends the stream with error 1236, after all that was sent.
+    func fail(_ message: String)
     func disconnect()
 }
 
@@ -43,7 +45,11 @@ package final class ModelServer {
         killBinlogReaders()
     }
 
-    func attach(_ reader: any ModelBinlogReader, backlog: [ModelTransaction]) {
+    func attach(_ reader: any ModelBinlogReader, backlog: [ModelTransaction], of binlog: ModelBinlog) {
+        if let last = backlog.firstIndex(where: { binlog.tornAfter.contains($0.gtid) }) {
+            reader.send(Array(backlog[...last]))
+            return reader.fail("binlog truncated in the middle of event")
+        }
         binlogReaders = binlogReaders.filter { !$0.isClosed } + [reader]
         reader.send(backlog)
     }

@@ -23,6 +23,10 @@ enum NodeEvent: Sendable {
     case syncOnlyBinlog
     case shutDown
     case cutPower
+    /// Leaves a part of an event at the end of a crashed node's binlog, as some power cuts do.
+    case tearBinlog
+    /// Raises `pc.weight`, so that this node keeps the quorum without the other one.
+    case outweighPeer
     /// Kills the server while the insert of this row is prepared and in the binlog, and configures another `server_id`.
     case killWhilePrepared(Int, nextServerID: UInt32)
     /// Rejoins the cluster, or bootstraps a cluster of one. Throws if the server refuses to start.
@@ -62,6 +66,8 @@ struct ModelContractCluster: ContractCluster {
         case .syncOnlyBinlog: (node.options.syncsBinlog, node.options.syncsEngine) = (true, false)
         case .shutDown: node.shutDown()
         case .cutPower: node.cutPower()
+        case .tearBinlog: node.tearBinlog()
+        case .outweighPeer: node.weight = 2
         case .killWhilePrepared(let id, let serverID):
             try node.write([ModelChange(id: id, after: id)])
             node.kill()

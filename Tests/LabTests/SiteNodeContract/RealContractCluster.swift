@@ -69,6 +69,8 @@ nonisolated struct RealContractCluster: ContractCluster {
 
     @NodeLoop func connect(to node: Int) -> any SiteNode { connector.node(at: address(node)) }
 
+    func execute(_ statement: String, at node: Int) throws { try galera.nodes[node].execute(statement) }
+
     func rowIDs(at node: Int) throws -> [Int] {
         try galera.nodes[node].execute("SELECT id FROM shop.t ORDER BY id").rows.compactMap { Int($0[0] ?? "") }
     }
@@ -104,8 +106,11 @@ nonisolated struct RealContractCluster: ContractCluster {
             try PowerDisk.cut([disk], killing: [node.pid].compactMap { $0 })
             node.kill()
             try disk.restorePower()
+        case .tearBinlog: try tearBinlog(of: node)
+        case .outweighPeer: try node.execute("SET GLOBAL wsrep_provider_options = 'pc.weight=2'")
         case .killWhilePrepared(let id, let serverID): try killWhilePrepared(id, node, nextServerID: serverID)
-        case .start: if galera.nodes.count == 1 { try galera.startAfterLoss() } else { try galera.restart(node) }
+        case .start:
+            if galera.nodes.count == 1 { try galera.startAfterLoss() } else { try galera.restartAfterRecovery(node) }
         }
     }
 
@@ -118,6 +123,17 @@ nonisolated struct RealContractCluster: ContractCluster {
     private func fail(_ statement: SQL, with errno: UInt32, at node: GaleraNode) throws {
         do { try node.client().query(statement) } catch let error as SQLError where error.errno == errno { return }
         throw LabError("this has not failed: \(statement.text)")
+    }
+
+    /// Appends the beginning of the newest file's first event to that file.
+    private func tearBinlog(of node: GaleraNode) throws {
+        let names = try FileManager.default.contentsOfDirectory(atPath: node.data)
+        guard let newest = names.filter({ $0.wholeMatch(of: /binlog\.\d+/) != nil }).max() else {
+            throw LabError("\(node.data) has no binlog")
+        }
+        let file = URL(fileURLWithPath: "\(node.data)/\(newest)")
+        let bytes = try Data(contentsOf: file)
+        try (bytes + bytes[4..<40]).write(to: file)
     }
 
     /// Semi-sync without a replica holds the commit between the binlog and InnoDB.

@@ -27,6 +27,8 @@ import Testing
         try await RealContractCluster.with("a", domain: 1, size: 2) { pair in
             try await RealContractCluster.with("b", domain: 2, size: 1) { single in
                 try await SiteNodeContract(pair: pair, single: single, clock: SystemClock()).run()
+                let refusal = #expect(throws: SQLError.self) { try pair.execute("SET GLOBAL server_id = 8", at: 0) }
+                #expect(refusal?.errno == 1231, "`setServerID` has to switch wsrep_gtid_mode off")
                 var source = single.source
                 source.login.password = String(repeating: "secret", count: 50)
                 do {
@@ -65,6 +67,7 @@ private struct SiteNodeContract {
         try await aHungDiskStopsAllCommits()
         try await refusedDDLSucceedsOnTheOtherNodes()
         try await aPowerCutLeavesAHoleInAnUnsyncedBinlog()
+        try await aNodeRejoinsAfterATornEventAndAHole()
         try await aRecoveredTransactionRestartsTheGTIDs()
         try await aPowerCutLeavesASyncedBinlogAheadOfTheRows()
         try await aPowerCutAfterANewChannelKeepsTheNodeFromStarting()
@@ -223,6 +226,28 @@ private struct SiteNodeContract {
         try await single.cause(.insert(22), at: 0)
         #expect(try await single.rowIDs(at: 0).contains(20))
         #expect(try await read(b1, after: before, through: 22).flatMap(\.changes).map(\.id) == [22])
+    }
+
+    private func aNodeRejoinsAfterATornEventAndAHole() async throws {
+        try await pair.cause(.outweighPeer, at: 0)
+        let start = try await state(a2).binlogPosition
+        try await pair.cause(.insert(50), at: 0)
+        let synced = try await state(a2).binlogPosition
+        try await pair.cause(.syncDisk, at: 1)
+        try await a2.makeWritable(runsEvents: false, requiresLease: false)
+        for id in [51, 52] { try await pair.cause(.insert(id), at: 1) }
+        for event in [NodeEvent.cutPower, .tearBinlog] { try await pair.cause(event, at: 1) }
+        try await eventually("the node is evicted") { try await a1.probe().clusterSize == 1 }
+        try await pair.cause(.insert(53), at: 0)
+        try await pair.cause(.start, at: 1)
+
+        // Row 53 came by an incremental state transfer, since a full one logs nothing.
+        #expect(try await !read(a2, after: synced, through: 53).contains { $0.changes.first?.id == 51 })
+        #expect(try await pair.rowIDs(at: 1).contains([50, 51, 52, 53]))
+        do {
+            _ = try await read(a2, after: start, through: 53)
+            Issue.record("the binlog was read across a torn event")
+        } catch let error as BinlogClientError { #expect(error.code == .serverError) }
     }
 
     private func aRecoveredTransactionRestartsTheGTIDs() async throws {

@@ -220,26 +220,38 @@ public final class GaleraCluster: @unchecked Sendable {
         for node in nodes where node.isRunning { node.kill() }
         var best: (node: GaleraNode, seqno: Int, position: String)?
         for node in nodes {
-            let log = node.folder + "/recover.log"
-            _ = unlink(log)
-            try Lab.run(
-                Lab.server(of: node.name),
-                ["--defaults-file=\(node.folder)/my.cnf", "--user=root", "--wsrep-recover", "--log-error=\(log)"])
-            // uuid:seqno,GTID
-            let text = try String(contentsOfFile: log, encoding: .utf8)
-            guard
-                let position = text.components(separatedBy: "Recovered position: ").dropFirst().last?.prefix(while: {
-                    $0 != "\n"
-                }),
-                let seqno = position.split(separator: ",").first?.split(separator: ":").last.flatMap({ Int($0) })
-            else { continue }
-            if best.map({ seqno > $0.seqno }) ?? true { best = (node, seqno, String(position)) }
+            guard let (seqno, position) = try recoverPosition(of: node) else { continue }
+            if best.map({ seqno > $0.seqno }) ?? true { best = (node, seqno, position) }
         }
         guard let (first, _, position) = best else { throw LabError("no node of \(name) knows its position") }
         try setSafeToBootstrap(first, true)
         try first.start(joining: [], from: position)
         try first.waitUntilSynced()
         for node in nodes where node !== first { try restart(node) }
+    }
+
+    /// Starts a crashed node from its recovered position, as systemd does, so that it can rejoin by IST.
+    public func restartAfterRecovery(_ node: GaleraNode) throws {
+        try letGo(of: node)
+        try node.start(joining: nodes, from: recoverPosition(of: node)?.position)
+        try node.waitUntilSynced()
+    }
+
+    private func recoverPosition(of node: GaleraNode) throws -> (seqno: Int, position: String)? {
+        let log = node.folder + "/recover.log"
+        _ = unlink(log)
+        try Lab.run(
+            Lab.server(of: node.name),
+            ["--defaults-file=\(node.folder)/my.cnf", "--user=root", "--wsrep-recover", "--log-error=\(log)"])
+        // uuid:seqno,GTID
+        let text = try String(contentsOfFile: log, encoding: .utf8)
+        guard
+            let position = text.components(separatedBy: "Recovered position: ").dropFirst().last?.prefix(while: {
+                $0 != "\n"
+            }),
+            let seqno = position.split(separator: ",").first?.split(separator: ":").last.flatMap({ Int($0) })
+        else { return nil }
+        return (seqno, String(position))
     }
 
     /// A copy of the node's data, taken while it is stopped.
