@@ -1,5 +1,6 @@
 import APIModel
 import ClusterCore
+import Config
 import ControlPlaneSupport
 import GaleraModel
 import Platform
@@ -96,6 +97,16 @@ import Testing
             repair()
             try await bridge.clock.sleep(for: .seconds(10))
             #expect(b.isWritable && b.voters == ["db2"])
+        }
+    }
+
+    @Test func noVoteGoesToAMemberWhoseSilenceWouldDeposeTheLeader() async throws {
+        try await ModelBridge.with { bridge, a, b in
+            let standby: Member = try #require(a.cluster.membership[b.number])
+            #expect(a.node.consensus.members.hasCaughtUp(standby))
+            bridge.isolate(b)
+            try await bridge.clock.sleep(for: .milliseconds(a.host.configuration.cluster.electionTimeoutMinMs))
+            #expect(!a.node.consensus.members.hasCaughtUp(standby))
         }
     }
 

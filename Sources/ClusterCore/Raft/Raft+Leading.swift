@@ -65,6 +65,12 @@ extension Raft {
         return reachable >= membership.quorum
     }
 
+    /// Whether `peer` has answered a heartbeat so recently that this leader would keep its quorum if it needed that
+    /// vote. A peer that has just reconnected confirms entries before it gets a heartbeat.
+    public func isInContact(with peer: NodeNumber, _ now: Instant) -> Bool {
+        progress(of: peer).map { now.nanoseconds(since: $0.confirmed) <= timing.electionMin * 2 / 3 } ?? false
+    }
+
     /// Whether `peer` has left this leader's heartbeats unanswered for a whole election timeout.
     public func isSilent(_ peer: NodeNumber, _ now: Instant) -> Bool {
         progress(of: peer).map { now.nanoseconds(since: $0.confirmed) > timing.electionMax } ?? true

@@ -121,6 +121,7 @@ package final class ClusterView: @NodeLoop ReadOnlyRaftState {
     /// The capabilities of the members' databases, which a witness knows too.
     package var capabilities: DatabaseCapabilities { membership.isBridge ? .galeraSite : .server }
     package func progress(of peer: NodeNumber) -> PeerProgress? { raft.progress(of: peer) }
+    func isInContact(with peer: NodeNumber) -> Bool { raft.isInContact(with: peer, clock.now) }
     package func isSilent(_ peer: NodeNumber) -> Bool { raft.isSilent(peer, clock.now) }
     package func blocksTakeover(_ isAmong: (NodeNumber) -> Bool) -> Bool { raft.blocksTakeover(isAmong) }
 

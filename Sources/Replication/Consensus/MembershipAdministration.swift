@@ -216,7 +216,9 @@ package final class MembershipAdministration: NodeComponent {
 
     /// Whether a member is close enough to the leader to vote. On a slow link, some entries are always in flight.
     package func hasCaughtUp(_ member: Member) -> Bool {
-        guard let progress = cluster.progress(of: member.number), !cluster.isSilent(member.number) else { return false }
+        guard let progress = cluster.progress(of: member.number), cluster.isInContact(with: member.number) else {
+            return false
+        }
         // After a forced takeover, a log that matches up to the new term may still diverge there.
         return progress.state == .replicate && cluster.term(at: progress.match) == cluster.term
             && cluster.last - progress.match <= 1_000
