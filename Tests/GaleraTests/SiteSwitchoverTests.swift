@@ -53,6 +53,23 @@ import Testing
         }
     }
 
+    @Test func anAgentThatIsLostDuringTheDrainGetsNoVote() async throws {
+        try await ModelBridge.with { bridge, a, b in
+            a.nodes[0].isDiskHung = true
+            try a.insert(1)
+            let loss = Task {
+                try await bridge.wait("a drains") { a.state == .draining }
+                b.kill()
+                try await bridge.clock.sleep(for: .seconds(3))
+                a.nodes[0].isDiskHung = false
+            }
+            await bridge.expectRefusal("db2 has stopped answering", .init(), at: a)
+            try await loss.value
+            try await bridge.wait("a takes writes again") { a.isWritable }
+            #expect(a.voters == ["db1"])
+        }
+    }
+
     @Test func aForcedTakeoverFencesTheOldSiteWhenItReturns() async throws {
         try await ModelBridge.with { bridge, a, b in
             let repair = try await bridge.lose(a)

@@ -7,6 +7,7 @@ import Probes
 import Reconciler
 import ReplicatedLog
 import Replication
+import WANLink
 
 /// Runs `wolfscale switchover` on a bridge, planned or forced. ``SiteSwitchoverPolicy`` decides whether the primary site may move,
 /// and how. This type uses only consensus and the ``BridgeRoleMachine`` state machine, never SQL.
@@ -238,6 +239,12 @@ final class SiteSwitchover: GaleraSiteComponent {
             reconciler.handle(.handOverFailed(reason: "there is no other site"))
             return leadership.transferEnded(.noCandidate)
         }
+        if isHandingOver, !isOnline(target) {
+            // With a vote for a lost agent, nothing could be committed, not even taking that vote back.
+            let name: String = cluster.membership[target]?.id ?? "the other site's agent"
+            reconciler.handle(.handOverFailed(reason: "\(name) has stopped answering"))
+            return leadership.transferEnded(.noCandidate)
+        }
         handover.start { [self] in
             do {
                 if isHandingOver, !reconciler.machine.isAbandoned, let released = site.lease.released() {
@@ -253,6 +260,10 @@ final class SiteSwitchover: GaleraSiteComponent {
                 leadership.transferEnded(.noCandidate)
             }
         }
+    }
+
+    private func isOnline(_ member: NodeNumber) -> Bool {
+        peers.linkState(of: member)?.controlConnected != false && cluster.recentReport(of: member) != nil
     }
 
     /// Takes the next step of the ``BridgeVotePolicy``, unless leadership is moving. Call this periodically.
