@@ -8,6 +8,7 @@ import Jobs
 import MariaDBClient
 import Platform
 import Reconciler
+import ReplicatedLog
 import Replication
 import Testing
 import WANLink
@@ -61,6 +62,23 @@ import WANLink
         }
     }
 
+    @Test func aFollowerWithWrongRowsLosesTheBackupsToAnother() async throws {
+        try await TestCluster.with { cluster in
+            let leader = try await cluster.startServers()
+            let followers = cluster.nodes.filter { $0 !== leader }
+            let coordinator = BackupCoordinator(leader.environment)
+            leader.onReport = coordinator.fill
+            for follower in followers { follower.onReport = { $0.canMakeBackups = true } }
+            for (wrong, sound) in zip(followers, followers.reversed()) {
+                var found = DataVerificationStatus()
+                found.differences = [.init(node: wrong.identity.nodeID, table: "shop.t", keys: [])]
+                leader.onReconcile = { [found] in coordinator.runPeriodicTasks(verification: found) }
+                await cluster.clock.run(for: .seconds(3))
+                #expect(BackupCoordinator(sound.environment).isAssignedHere)
+            }
+        }
+    }
+
     @Test func aRequestForABackupLastsUntilThereIsANewOne() async throws {
         try await TestCluster.with {
             $0.backup.destination = "/nonexistent"
@@ -68,7 +86,7 @@ import WANLink
             let leader = try await cluster.startServers()
             let follower = try #require(cluster.nodes.first { $0 !== leader })
             let coordinator = BackupCoordinator(leader.environment)
-            leader.onReconcile = coordinator.runPeriodicTasks
+            leader.onReconcile = { coordinator.runPeriodicTasks() }
             @NodeLoop func reportBackup(_ id: String) async {
                 follower.onReport = { report in
                     (report.canMakeBackups, report.backup) = (true, BackupStatus())

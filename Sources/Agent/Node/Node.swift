@@ -16,6 +16,7 @@ import Platform
 import Reconciler
 import ReplicatedLog
 import Replication
+import Verification
 import WANLink
 
 /// One running node: creates its components, and starts, ticks and stops them. No component knows the node.
@@ -155,7 +156,7 @@ final class Node: NodeComponent {
         if configuration.node.role.hasDatabase { timeline.checkMembers() }
         importer?.run()
         orphanService.runPeriodicTasks()
-        backupCoordinator.runPeriodicTasks()
+        backupCoordinator.runPeriodicTasks(verification: backend.comparison?.status)
         permits.resendRequests()
         peers.sendReport()
         cluster.routingChanged()

@@ -62,7 +62,8 @@ package final class BackupCoordinator: NodeComponent {
         (report.backupKeeper, report.backupAskedMs) = (chosen, request?.id)
     }
 
-    package func runPeriodicTasks() {
+    /// - Parameter verification: The latest comparison of the members' rows.
+    package func runPeriodicTasks(verification: DataVerificationStatus? = nil) {
         if let assignee { assignedUntil = assignee == identity.number ? clock.now + Self.reassignmentDelay : .zero }
         own?.reconcile()
         lastKnown = status ?? lastKnown
@@ -72,7 +73,9 @@ package final class BackupCoordinator: NodeComponent {
         guard cluster.isLeader else { return chosen = nil }
         var candidates = cluster.reports.keys.compactMap { number -> BackupMemberSelector.Candidate? in
             guard let report = cluster.recentReport(of: number), report.canMakeBackups == true else { return nil }
-            return .init(number: number, isPrimary: report.database == .primary, hasKey: hasKey(report.backupKeys))
+            return .init(
+                number: number, isPrimary: report.database == .primary, hasKey: hasKey(report.backupKeys),
+                hasWrongRows: verification?.differences.contains { $0.node == cluster.membership[number]?.id } == true)
         }
         if own?.database.isFitForBackup == true {
             candidates.append(.init(number: identity.number, isPrimary: true, hasKey: hasKey(own?.keys.ownIDs)))
@@ -112,6 +115,8 @@ enum BackupMemberSelector {
         var isPrimary: Bool
         /// Whether the member has the key that the destination uses.
         var hasKey = true
+        /// Whether `wolfscale verify` has found rows that differ from the leader's.
+        var hasWrongRows: Bool = false
     }
 
     /// - Parameter candidates: The members that have a backup destination and a healthy database.
@@ -121,7 +126,7 @@ enum BackupMemberSelector {
         if let current, !candidates.contains(where: { $0.number == current }) { return current }
         let able = candidates.contains(where: \.hasKey) ? candidates.filter(\.hasKey) : candidates
         let followers = able.filter { !$0.isPrimary }
-        let best = followers.isEmpty ? able : followers
+        let best = [followers.filter { !$0.hasWrongRows }, followers].first { !$0.isEmpty } ?? able
         if let current, best.contains(where: { $0.number == current }) { return current }
         return best.map(\.number).min()
     }

@@ -57,7 +57,9 @@ struct EncryptingBackupStore: BackupStore {
     /// An object's content, and the key that decrypted it.
     func open(_ name: String) throws -> (bytes: [UInt8], key: MasterKey?, format: UInt8) {
         let object = try store.get(name)
-        func unreadable(_ reason: String) -> BackupError { BackupError("\(name) \(reason)", isUnreadable: true) }
+        func unreadable(_ reason: String) -> BackupError {
+            BackupError("the backup object \(name) \(reason)", isUnreadable: true)
+        }
         guard object.count >= Self.headerBytes, object.starts(with: Self.magic) else {
             throw unreadable("is damaged, or not written by wolfscale")
         }
