@@ -52,7 +52,7 @@ import Testing
     @Test func aDatabaseOfWhichOnlyTheDirectoryExistsIsDamaged() throws {
         let data = try Lab.makeFolder("empty-schema")
         defer { try? FileManager.default.removeItem(atPath: data) }
-        try Lab.run("mkdir", ["half", "lost+found", "whole"].map { "\(data)/\($0)" })
+        try Lab.run("mkdir", ["half", "lost+found", "#binlog_cache_files", "whole"].map { "\(data)/\($0)" })
         try "default-character-set=latin2".write(toFile: data + "/whole/db.opt", atomically: false, encoding: .utf8)
         #expect(try UnsyncedSchemaFiles(in: data).findDamage().map(\.object) == ["half/db.opt"])
     }

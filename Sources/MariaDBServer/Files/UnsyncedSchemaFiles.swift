@@ -166,7 +166,9 @@ package final class UnsyncedSchemaFiles: Sendable {
     /// The schema directories. Their names never contain a dot, which rules out most other files without a `stat`.
     func schemas() throws -> [String] {
         try FileManager.default.contentsOfDirectory(atPath: dataDirectory).filter { name in
-            !name.contains(".") && name != "lost+found" && FileStatus("\(dataDirectory)/\(name)")?.type == S_IFDIR
+            // The server encodes `#` in a database's name, so `#binlog_cache_files` is a folder of its own.
+            !name.contains(".") && !name.hasPrefix("#") && name != "lost+found"
+                && FileStatus("\(dataDirectory)/\(name)")?.type == S_IFDIR
         }
     }
 
