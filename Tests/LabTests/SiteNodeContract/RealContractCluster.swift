@@ -33,6 +33,8 @@ nonisolated struct RealContractCluster: ContractCluster {
             options: [
                 "read_only=ON", "sql_safe_updates=ON", "innodb_flush_log_at_trx_commit=1",
                 "innodb_flush_log_at_timeout=2700",
+                // With several appliers, the GTIDs after a numbered FLUSH depend on which one gets the next row.
+                "wsrep_slave_threads=1",
             ],
             // With the cache on a hung disk, a node would leave the cluster instead of stalling it.
             timeouts: GaleraCluster.patient + ";gcache.name=../galera.cache")
@@ -107,7 +109,11 @@ nonisolated struct RealContractCluster: ContractCluster {
             node.kill()
             try disk.restorePower()
         case .tearBinlog: try tearBinlog(of: node)
-        case .outweighPeer: try node.execute("SET GLOBAL wsrep_provider_options = 'pc.weight=2'")
+        case .outweighPeer:
+            let hasPlugin = try !node.execute("SHOW GLOBAL VARIABLES LIKE 'wsrep_provider_pc_weight'").rows.isEmpty
+            try node.execute(
+                hasPlugin
+                    ? "SET GLOBAL wsrep_provider_pc_weight = 2" : "SET GLOBAL wsrep_provider_options = 'pc.weight=2'")
         case .killWhilePrepared(let id, let serverID): try killWhilePrepared(id, node, nextServerID: serverID)
         case .start:
             if galera.nodes.count == 1 { try galera.startAfterLoss() } else { try galera.restartAfterRecovery(node) }

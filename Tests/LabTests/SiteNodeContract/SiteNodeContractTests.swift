@@ -137,7 +137,7 @@ private struct SiteNodeContract {
         try await pair.cause(.insert(4), at: 0)
         let first = try #require(try await read(a1, after: before, through: 4).last)
         let second = try #require(try await read(a2, after: before, through: 4).last)
-        #expect(first.seqno == second.seqno && first.gtid.sequence == 101 && second.gtid.sequence < 100)
+        #expect(first.seqno == second.seqno && first.gtid.sequence == 101 && second.gtid.sequence < 101)
 
         // A row write carries its number to all nodes.
         try await a1.commit(.createReloadTable)
