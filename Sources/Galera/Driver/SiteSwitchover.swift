@@ -276,8 +276,13 @@ final class SiteSwitchover: GaleraSiteComponent {
 
     /// Makes this agent the only voter again after a handover, whether that succeeded or not, so that its site may open.
     func takeBackVote() async throws {
-        guard site.sharesVotesWithoutLease, let next = nextVotes(isPrimary: true) else { return }
-        try await consensus.members.change(to: next)
+        while site.sharesVotesWithoutLease {
+            // The change may be in flight already, or may have to wait for another one.
+            if cluster.membershipLSN <= cluster.committed, let next = nextVotes(isPrimary: true) {
+                consensus.members.proposeVotes(next)
+            }
+            try await clock.sleep(for: .milliseconds(2))
+        }
     }
 
     private func nextVotes(isPrimary: Bool) -> Membership? {
