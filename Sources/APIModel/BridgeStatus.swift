@@ -170,6 +170,28 @@ public struct BridgeLinkStatus: Sendable, Hashable, Codable {
     }
 }
 
+/// What a resynchronisation has found so far. A row that has other values at the primary site is removed and written.
+public struct SiteResyncProgress: Sendable, Hashable, Codable {
+    public var removedRows: Int = 0
+    public var writtenRows: Int = 0
+    /// The tables that are copied whole, for example because their definitions differ.
+    public var copiedTables: Int = 0
+    /// The compressed bytes sent over the link.
+    public var sentBytes: UInt64 = 0
+    /// The folder with the replaced rows that are not known to be orphans.
+    public var replaced: String?
+
+    enum CodingKeys: String, CodingKey {
+        case replaced
+        case removedRows = "removed_rows"
+        case writtenRows = "written_rows"
+        case copiedTables = "copied_tables"
+        case sentBytes = "sent_bytes"
+    }
+
+    public init() {}
+}
+
 /// The response of `GET /bridge/reload`: the progress of reloading a bridge site from the other site's data.
 public struct SiteDataReloadStatus: Sendable, Hashable, Codable {
     public enum State: String, Sendable, Hashable, Codable {
@@ -185,7 +207,9 @@ public struct SiteDataReloadStatus: Sendable, Hashable, Codable {
     public var step = ""
     /// What the reload would replace. Only a dry run has it.
     public var preview: SiteReloadPreview?
-    /// The bytes loaded into this site so far. `totalBytes` is the other site's estimate of its data size.
+    /// Nil for a full reload.
+    public var resync: SiteResyncProgress?
+    /// The bytes loaded or compared so far. `totalBytes` is the other site's estimate of its data size.
     public var copiedBytes: UInt64 = 0
     public var totalBytes: UInt64 = 0
     /// The compressed bytes received over the link for the reload.
@@ -200,7 +224,7 @@ public struct SiteDataReloadStatus: Sendable, Hashable, Codable {
     public var serviceAccounts: [String]?
 
     enum CodingKeys: String, CodingKey {
-        case state, step, preview, failure, orphans
+        case state, step, preview, resync, failure, orphans
         case copiedBytes = "copied_bytes"
         case totalBytes = "total_bytes"
         case receivedBytes = "received_bytes"

@@ -27,9 +27,11 @@ public struct OrphanExportSummary: Sendable, Hashable, Codable {
     @ExplicitJSONNull public var transactions: Int?
     /// Why the export cannot be applied.
     @ExplicitJSONNull public var obstacle: String?
+    /// Why applying the export could undo newer writes; nil if it cannot.
+    public var caution: String?
 
     enum CodingKeys: String, CodingKey {
-        case name, directory, state, transactions, obstacle
+        case name, directory, state, transactions, obstacle, caution
         case exportedAt = "exported_at"
     }
 
@@ -135,7 +137,7 @@ public struct OrphanResolutionReport: Sendable, Hashable, Codable {
     public var unapplied: [OrphanApplyOutcome] = []
     /// Whether the diverged site of a bridge rejoins; nil when no site waits for this export.
     @ExplicitJSONNull public var rejoins: Bool?
-    /// Why the site cannot rejoin without `wolfscale bridge reload`.
+    /// Why the site cannot rejoin without `wolfscale bridge resync`.
     @ExplicitJSONNull public var reloadReason: String?
 
     enum CodingKeys: String, CodingKey {

@@ -56,7 +56,7 @@ public struct SiteAdoptionStatus: Sendable, Hashable, Codable {
     }
 }
 
-/// The optional body of `POST /bridge/reload`.
+/// The optional body of `POST /bridge/reload` and `POST /bridge/resync`.
 public struct SiteReloadRequest: Sendable, Hashable, Codable {
     /// Only reports what would be replaced.
     public var dryRun: Bool?

@@ -43,6 +43,7 @@ package protocol ServerRepairOperations: AnyObject, Sendable {
 package protocol SiteRepairOperations: AnyObject, Sendable {
     func retryBridge(acceptingOrphans: Bool) async throws(AdministrationError) -> BridgeRetryResult
     func reloadSite(_ request: SiteReloadRequest) async throws(AdministrationError) -> SiteDataReloadStatus
+    func resyncSite(_ request: SiteReloadRequest) async throws(AdministrationError) -> SiteDataReloadStatus
     var reloadStatus: SiteDataReloadStatus { get }
     func adoptSite(_ request: SiteAdoptionRequest) async throws(AdministrationError) -> SiteAdoptionStatus
     var adoptionStatus: SiteAdoptionStatus { get }

@@ -156,6 +156,8 @@ public enum AdminAPIOperation: Sendable {
     case retryBridge(BridgeRetryRequest)
     /// Starts replacing the data of this node's bridge site with the other site's.
     case reloadSite(SiteReloadRequest)
+    /// Starts replacing only what differs from the other site.
+    case resyncSite(SiteReloadRequest)
     case showSiteReload
     /// Starts taking over from native replication at this node's bridge site.
     case adoptSite(SiteAdoptionRequest)

@@ -273,11 +273,15 @@ extension OpenAPIOperation {
             body: "SiteAdoptionRequest", needsBody: false, response: "SiteAdoption", errorCodes: [409, 413, 415, 503]),
         OpenAPIOperation(
             method: "GET", path: "/bridge/reload", access: .status,
-            summary: "The progress of this bridge site's reload", response: "SiteReload",
+            summary: "The progress of this bridge site's reload or resynchronisation", response: "SiteReload",
             errorCodes: [409, 503]),
         OpenAPIOperation(
             method: "POST", path: "/bridge/reload", access: .administer,
             summary: "Replace the data of this node's site of a bridge by the other site's",
+            body: "SiteReloadRequest", needsBody: false, response: "SiteReload", errorCodes: [409, 413, 415, 503]),
+        OpenAPIOperation(
+            method: "POST", path: "/bridge/resync", access: .administer,
+            summary: "Compare this node's site of a bridge with the other site, and replace what differs",
             body: "SiteReloadRequest", needsBody: false, response: "SiteReload", errorCodes: [409, 413, 415, 503]),
         OpenAPIOperation(
             method: "GET", path: "/bridge/conflict", access: .administer,

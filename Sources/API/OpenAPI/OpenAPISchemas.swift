@@ -178,6 +178,9 @@ enum OpenAPISchemas {
             "preview":{"type":"object","description":"Only after a dry run.","properties":{
             "replaced":{"$ref":"#/components/schemas/SiteContents"},"source":{"$ref":"#/components/schemas/SiteContents"},
             "replicas":{"type":"array","items":{"type":"string"}}}},
+            "resync":{"type":"object","description":"Only for a resynchronisation.","properties":{
+            "removed_rows":{"type":"integer"},"written_rows":{"type":"integer"},"copied_tables":{"type":"integer"},
+            "sent_bytes":{"type":"integer"},"replaced":{"type":"string"}}},
             "step":{"type":"string"},"copied_bytes":{"type":"integer"},"total_bytes":{"type":"integer"},
             "received_bytes":{"type":"integer"},"failure":{"type":["string","null"]},
             "orphans":{"type":["string","null"]},"left_out":{"type":"array","items":{"type":"string"}},
@@ -188,6 +191,7 @@ enum OpenAPISchemas {
     private static let orphans = """
         "OrphanExports": {"type":"array","items":{"type":"object","properties":{"name":{"type":"string"},"directory":{"type":"string"},
             "exported_at":{"type":"string"},"transactions":{"type":["integer","null"]},"obstacle":{"type":["string","null"]},
+            "caution":{"type":"string"},
             "state":{"type":"string","enum":["open","partial","applied","discarded","accepted","superseded","unknown"]}}}},
         "RowChange": {"type":"object","description":"Values are written like SQL literals, and long ones are shortened.","properties":{
             "table":{"type":"string"},"columns":{"type":"array","items":{"type":"string"}},

@@ -38,6 +38,7 @@ struct AdministrationRoutes {
         router.get("/bridge/conflict", use: handler(for: .showBridgeConflict))
         router.post("/bridge/adopt", use: handler { .adoptSite($0) })
         router.post("/bridge/reload", use: handler { .reloadSite($0) })
+        router.post("/bridge/resync", use: handler { .resyncSite($0) })
         router.post("/bridge/retry", use: handler { .retryBridge($0) })
         addOrphans(to: router)
     }

@@ -66,6 +66,7 @@ struct AdminAPIHandler: ClusterAdministration {
         case .backUp: return try await node.backupCoordinator.ask()
         case .retryBridge(let request):
             return try await site().retryBridge(acceptingOrphans: request.acceptOrphans == true)
+        case .resyncSite(let request): return try await site().resyncSite(request)
         case .reloadSite(let request): return try await site().reloadSite(request)
         case .adoptSite(let request): return try await site().adoptSite(request)
         case .showSiteAdoption: return try site().adoptionStatus

@@ -38,6 +38,7 @@ struct SiteSetupResponder {
             case .survey(let withSizes):
                 var summary = try await site.summary(withSizes: withSizes)
                 summary.copyObstacle = await site.privilegeObstacle(to: .send)
+                summary.sendsDifferences = true
                 return .summary(summary)
             case .mark(let floor): try await mark(above: floor)
             case .retireChannels(let other):

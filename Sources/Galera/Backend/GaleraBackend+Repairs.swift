@@ -80,6 +80,16 @@ extension GaleraBackend: SiteRepairOperations {
         + "`wolfscale switchover --force` at the other one. To export them and keep them at this site only, add --accept-orphans"
 
     package func reloadSite(_ request: SiteReloadRequest) async throws(AdministrationError) -> SiteDataReloadStatus {
+        try await replaceData(request, byDifference: false)
+    }
+
+    package func resyncSite(_ request: SiteReloadRequest) async throws(AdministrationError) -> SiteDataReloadStatus {
+        try await replaceData(request, byDifference: true)
+    }
+
+    private func replaceData(_ request: SiteReloadRequest, byDifference: Bool) async throws(AdministrationError)
+        -> SiteDataReloadStatus
+    {
         await cluster.awaitFirstReports()
         if reload.status.state == .running { return reload.status }
         if let obstacle = reload.obstacle { throw .refused(reason: obstacle) }
@@ -88,15 +98,19 @@ extension GaleraBackend: SiteRepairOperations {
         }
         let (isDryRun, mayErase) = (request.dryRun == true, request.replace != nil)
         var status = reload.status
+        var plan: SiteResyncPlan?
         do {
             try await clock.wait(upTo: Self.leaderTimeout) { site.endpoints.allSatisfy(\.isReachable) }
-            status.preview = try await SiteReloadClearance(for: site, mayErase: mayErase, withSizes: isDryRun).preview
+            let clearance: SiteReloadClearance = try await .init(for: site, mayErase: mayErase, withSizes: isDryRun)
+            if byDifference { try clearance.requireResync() }
+            status.preview = clearance.preview
             // Removing the last native channel for this reload may have started an automatic adoption.
             try await clock.wait(upTo: Self.comparisonTimeout) { !adoption.isRunning }
+            if byDifference, !isDryRun { plan = try await reload.planResync() }
         } catch { throw .refused(reason: "\(error)") }
         if adoption.isRunning { throw .refused(reason: "this site is being adopted; see `wolfscale status`") }
         if isDryRun { return status }
-        if reload.status.state != .running { reload.begin(mayErase: mayErase) }
+        if reload.status.state != .running { reload.begin(mayErase: mayErase, resync: plan) }
         return reload.status
     }
 

@@ -16,6 +16,13 @@ package protocol SiteCopyReceiver: AnyObject, Sendable {
     ///
     /// - Parameter nodes: All nodes of this site, which are fenced. The copy is written through the first.
     func receive(from other: Member, into nodes: [PeerAddress]) async throws -> GTIDPosition
+    /// Has the result of ``receive(from:into:)``, but transfers only what differs. Rows are exported before they are
+    /// overwritten or deleted.
+    ///
+    /// - Parameter didExport: Called when the export is durable, before the first change to the site.
+    func resync(
+        from other: Member, into nodes: [PeerAddress], plan: SiteResyncPlan, didExport: @NodeLoop () throws -> Void
+    ) async throws -> GTIDPosition
     /// Adds the progress of the latest copy to a reload's status.
     func fill(_ status: inout SiteDataReloadStatus)
     /// Aborts the latest copy if it is in flight, and forgets its progress.
@@ -82,6 +89,12 @@ final class LogicalCopyReceiver: SiteCopyReceiver, NodeComponent {
             logger.notice("kept with this site's password and privileges: account \(account)")
         }
         return beginning.position.position
+    }
+
+    func resync(
+        from other: Member, into nodes: [PeerAddress], plan: SiteResyncPlan, didExport: @NodeLoop () throws -> Void
+    ) async throws -> GTIDPosition {
+        throw AgentError("this agent cannot resynchronise a site; run `wolfscale bridge reload`")
     }
 
     /// Connects to the other site and sends the request; nil while the link is down.

@@ -12,7 +12,8 @@ import Reconciler
 import ReplicatedLog
 import Replication
 
-/// Replaces this site's data with the primary site's.
+/// Replaces this site's data with the primary site's: by a full copy, or by a resynchronisation, which transfers only
+/// what differs.
 ///
 /// A marker table shows that a reload is unfinished, so that no agent applies the log to half a copy. The reload's own
 /// writes get GTIDs of this cluster, and are recorded as accepted, like accepted orphans.
@@ -25,6 +26,8 @@ final class SiteDataReload: UsesBridgeActionExecutor {
     private let startCheck: Job
     private let copies: any SiteCopyReceiver
     private var exportDirectory: String?
+    private var journal: SiteResyncJournal
+    private var isResync: Bool = false
 
     private static let attemptsMax = 10
 
@@ -42,14 +45,18 @@ final class SiteDataReload: UsesBridgeActionExecutor {
     init(_ bridge: BridgeActionExecutor, copies: any SiteCopyReceiver) {
         self.bridge = bridge
         self.copies = copies
+        journal = SiteResyncJournal(in: bridge.configuration.node.dataDirectory)
         job = bridge.jobs.makeJob("site reload", backoff: timeouts.retry)
         startCheck = bridge.jobs.makeJob("the check for an empty site", backoff: .fixed(timeouts.startCheck))
     }
+
+    private var eventKind: String { isResync ? "site.resync" : "site.reload" }
 
     var status: SiteDataReloadStatus {
         var report = SiteDataReloadStatus()
         report.state = .init(job.state)
         (report.step, report.failure, report.orphans) = (job.step, job.failure, exportDirectory)
+        if isResync { report.resync = SiteResyncProgress() }
         copies.fill(&report)
         return report
     }
@@ -57,7 +64,8 @@ final class SiteDataReload: UsesBridgeActionExecutor {
     /// The progress of a running reload, for `wolfscale status`.
     var warning: String? {
         guard status.state == .running else { return nil }
-        return "loading the other site's data: \(status.description)"
+        let activity: String = isResync ? "resynchronising with the other site" : "loading the other site's data"
+        return "\(activity): \(status.description)"
             + (status.failure.map { " (again: \($0))" } ?? "")
     }
 
@@ -73,9 +81,10 @@ final class SiteDataReload: UsesBridgeActionExecutor {
         // The leader's report may predate a restart of this log, which has caught up since.
         let lags = cluster.leader.flatMap { cluster.reports[$0] }.map { cluster.last < $0.content.applied } ?? false
         if cluster.isLeftBehind, lags, case .following = site.state {
-            let reason = "the log no longer reaches back to what this site has. Run `wolfscale bridge reload` here"
+            let reason = "the log no longer reaches back to what this site has. Run `wolfscale bridge resync` here"
             site.reconciler.handle(.reload(reason: reason))
         }
+        resumeResync()
         guard !job.isRunning, job.state != .failed, case .needsCopy = site.state, obstacle == nil,
             !cluster.isPaused, let endpoint = site.chosen
         else { return }
@@ -84,9 +93,34 @@ final class SiteDataReload: UsesBridgeActionExecutor {
             let isUnfinished = try await endpoint.connection.hasReloadMarker()
             let mayBegin = isUnfinished ? true : try await Self.isEmpty(endpoint)
             guard mayBegin else { return }
-            _ = try await SiteReloadClearance(for: site, mayErase: isUnfinished)
-            if !job.isRunning, case .needsCopy = site.state { begin(mayErase: isUnfinished) }
+            let plan: SiteResyncPlan? = isUnfinished ? journal.latest : nil
+            let mayErase: Bool = isUnfinished && plan == nil
+            _ = try await SiteReloadClearance(for: site, mayErase: mayErase)
+            if !job.isRunning, case .needsCopy = site.state { begin(mayErase: mayErase, resync: plan) }
         }
+    }
+
+    /// Resumes an interrupted resynchronisation, even if the site has lost the marker and seems able to follow.
+    private func resumeResync() {
+        guard let plan = journal.unfinished, !job.isRunning else { return }
+        if case .sourcing = site.state {
+            // The site was made the primary as it is.
+            startCheck.startIfDue { [self] in try journal.finish() }
+        } else if job.state != .failed, obstacle == nil, !cluster.isPaused {
+            begin(mayErase: false, resync: plan)
+        }
+    }
+
+    /// The plan for a resynchronisation that starts now.
+    func planResync() async throws -> SiteResyncPlan {
+        let endpoint: MonitoredGaleraNode = try await SiteDataReloadTarget.find(bridge).endpoint
+        if try await endpoint.connection.hasReloadMarker() {
+            return journal.latest ?? SiteResyncPlan(held: GTIDPosition(), mayHaveOwnWrites: false)
+        }
+        var mayHaveOwnWrites: Bool = true
+        if let export = try await awaitExport() { mayHaveOwnWrites = try await bridge.exporter.isIncomplete(export) }
+        let held: GTIDPosition = try await endpoint.observe(inSync: true).position.restricted(to: site.domains)
+        return SiteResyncPlan(held: held, mayHaveOwnWrites: mayHaveOwnWrites)
     }
 
     /// Why an empty site is not being loaded; nil if nothing prevents that.
@@ -112,38 +146,49 @@ final class SiteDataReload: UsesBridgeActionExecutor {
     }
 
     /// - Parameter mayErase: Whether this site's data may be replaced although the primary site has none.
-    func begin(mayErase: Bool) {
+    /// - Parameter resync: Nil for a full reload. An interrupted resynchronisation keeps its earlier plan.
+    func begin(mayErase: Bool, resync: SiteResyncPlan? = nil) {
+        isResync = resync != nil
         (exportDirectory, job.step) = (nil, "beginning")
         copies.reset()
         job.reset()
         job.start(attemptsMax: Self.attemptsMax) { [self] in
-            try await load(mayErase: mayErase)
+            try await load(mayErase: mayErase, resync: resync.map { journal.unfinished ?? $0 })
         } onFailure: { [self] error in
             let attempt = job.consecutiveFailures
             logger.error("the other site's data could not be loaded: \(error)", metadata: ["attempt": "\(attempt)"])
-            history.record("site.reload", "failed: \(error)")
+            history.record(eventKind, "failed: \(error)")
         }
     }
 
     // MARK: The steps of a reload
 
-    private func load(mayErase: Bool) async throws {
+    private func load(mayErase: Bool, resync plan: SiteResyncPlan?) async throws {
         guard let other = cluster.sourceSite, obstacle == nil else {
             throw AgentError(obstacle ?? "there is no other site")
         }
-        history.record("site.reload", "the data of \(other.id)'s site replaces this site's")
-        logger.notice("loading the other site's data", metadata: ["from": "\(other.id)"])
+        if plan == nil {
+            history.record("site.reload", "the data of \(other.id)'s site replaces this site's")
+            logger.notice("loading the other site's data", metadata: ["from": "\(other.id)"])
+        } else {
+            history.record("site.resync", "this site is compared with \(other.id)'s, and what differs is replaced")
+            logger.notice("resynchronising with the other site", metadata: ["from": "\(other.id)"])
+        }
         let exported = try await awaitExport()
         job.step = "fencing this site"
         site.reconciler.handle(.reload(reason: "the data of \(other.id)'s site is being loaded"))
         let target = try await awaitCluster()
         let clearance = try await SiteReloadClearance(for: site, mayErase: mayErase)
+        if plan != nil { try clearance.requireResync() }
         try await target.fence()
+        try journal.begin(plan)
         job.step = "looking for writes that only this site has"
         if site.awaitsAdoption, let galera = site.galeraIdentity {
             try await setGalera(galera.accepting(receivedBy: clearance.source), waits: true)
         }
-        if let orphans = try await exportOrphans(of: target, unless: exported) { exportDirectory = orphans.directory }
+        // A resynchronisation finds orphans in the rows, so it needs no further export from the binlogs.
+        let orphans: OrphanExport? = plan == nil ? try await exportOrphans(of: target, unless: exported) : exported
+        if let orphans { exportDirectory = orphans.directory }
         // A node that has just started does not know the leader yet.
         try await clock.wait(upTo: timeouts.leader, pollingEvery: timeouts.poll) { cluster.leaderMember != nil }
         if cluster.divergedAt != nil {
@@ -156,7 +201,12 @@ final class SiteDataReload: UsesBridgeActionExecutor {
         try await advanceSequences(of: target, clearance)
         try await setGalera(target.identity(accepting: nil), waits: true)
         job.step = "copying"
-        let position = try await copies.receive(from: other, into: target.addresses)
+        let position: GTIDPosition =
+            if let plan {
+                try await copies.resync(from: other, into: target.addresses, plan: plan) { try journal.markExported() }
+            } else {
+                try await copies.receive(from: other, into: target.addresses)
+            }
         job.step = "waiting for the log"
         try await awaitLog(position)
         job.step = "finishing"
@@ -164,11 +214,12 @@ final class SiteDataReload: UsesBridgeActionExecutor {
         let last = try await target.lastWrite()
         try await setGalera(target.identity(accepting: last), waits: true)
         try await target.finish(at: position, domains: site.domains, with: last)
+        try journal.finish()
         // The reload has replaced whatever external sources had written to this site.
         site.memory.foreignBaseline = nil
         bridge.retry()
         logger.notice("the other site's data is loaded", metadata: ["position": "\(position)"])
-        history.record("site.reload", "finished, at \(position)")
+        history.record(eventKind, "finished, at \(position)")
         job.step = "this site follows the other one"
     }
 

@@ -27,6 +27,14 @@ struct SiteReloadClearance {
                 + "If you really want to erase it, run `wolfscale bridge reload --replace \(site.identity.nodeID)`")
     }
 
+    /// Throws unless the primary site's agent can send a difference.
+    func requireResync() throws {
+        if source.sendsDifferences == true { return }
+        throw AgentError(
+            "the primary site's agent runs an earlier release, which cannot resynchronise a site, so nothing was changed. "
+                + "Upgrade that agent, and run `wolfscale bridge resync` here")
+    }
+
     /// What an administrator confirms.
     var preview: SiteReloadPreview {
         func data(_ site: SiteSummary) -> SiteReloadPreview.Contents {

@@ -112,6 +112,8 @@ public struct SiteSummary: Sendable, Hashable, Codable {
     public var unpreparedNodes: [String]
     /// Why the site's agent cannot send a copy; nil if it can.
     public var copyObstacle: String?
+    /// Whether the site's agent can resynchronise another site; nil from an earlier release.
+    public var sendsDifferences: Bool?
 
     public init(_ topology: SiteTopology, contents: SiteContents, nodes: [GaleraObservation]) {
         self.topology = topology

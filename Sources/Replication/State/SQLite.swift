@@ -1,32 +1,32 @@
 import CSQLite
 
 /// A connection to an SQLite file, for one thread at a time.
-final class SQLite {
-    enum Value: Hashable, Sendable {
+package final class SQLite {
+    package enum Value: Hashable, Sendable {
         case null
         case integer(Int64)
         case text(String)
         case bytes([UInt8])
 
-        var integer: Int64? { if case .integer(let value) = self { value } else { nil } }
+        package var integer: Int64? { if case .integer(let value) = self { value } else { nil } }
         var text: String? { if case .text(let value) = self { value } else { nil } }
-        var bytes: [UInt8]? { if case .bytes(let value) = self { value } else { nil } }
+        package var bytes: [UInt8]? { if case .bytes(let value) = self { value } else { nil } }
     }
 
-    struct Failure: Error, Hashable {
+    package struct Failure: Error, Hashable {
         /// SQLite's extended result code.
         var code: Int32
         var message: String
 
         var isNoDatabase: Bool { code & 0xFF == SQLITE_NOTADB }
         var isCorruption: Bool { code & 0xFF == SQLITE_CORRUPT }
-        var isDiskFull: Bool { code & 0xFF == SQLITE_FULL }
+        package var isDiskFull: Bool { code & 0xFF == SQLITE_FULL }
     }
 
     private var handle: OpaquePointer?
 
     /// Opens the SQLite file, creating it if necessary.
-    init(path: String) throws(Failure) {
+    package init(path: String) throws(Failure) {
         let code = sqlite3_open_v2(path, &handle, SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE, nil)
         guard code == SQLITE_OK else {
             defer { sqlite3_close_v2(handle) }
@@ -39,14 +39,14 @@ final class SQLite {
     deinit { sqlite3_close_v2(handle) }
 
     /// Executes statements that return nothing.
-    func execute(_ script: String) throws(Failure) {
+    package func execute(_ script: String) throws(Failure) {
         let code = sqlite3_exec(handle, script, nil, nil, nil)
         guard code == SQLITE_OK else { throw failure(code) }
     }
 
     /// Executes one statement, binding `values` to its `?` placeholders.
     @discardableResult
-    func run(_ sql: String, _ values: [Value] = []) throws(Failure) -> [[Value]] {
+    package func run(_ sql: String, _ values: [Value] = []) throws(Failure) -> [[Value]] {
         var statement: OpaquePointer?
         let code = sqlite3_prepare_v2(handle, sql, -1, &statement, nil)
         guard code == SQLITE_OK else { throw failure(code) }

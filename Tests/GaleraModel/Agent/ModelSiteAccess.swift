@@ -3,7 +3,10 @@ import ClusterCore
 import ControlPlaneSupport
 import Galera
 import MariaDBWire
+import NIOCore
+import Orphans
 import Platform
+import Reconciler
 import Replication
 import WANLink
 
@@ -54,22 +57,58 @@ final class ModelCopyReceiver: SiteCopyReceiver {
     func reset() {}
 
     func receive(from other: Member, into nodes: [PeerAddress]) async throws -> GTIDPosition {
+        let (rows, position) = try await snapshot(of: other)
+        for contents in [[:], rows] { try await write(contents, at: site.node(at: nodes[0])) }
+        return position
+    }
+
+    /// Exports every row that it replaces as an insert, whether it is an orphan or only stale.
+    func resync(
+        from other: Member, into nodes: [PeerAddress], plan: SiteResyncPlan, didExport: @NodeLoop () throws -> Void
+    ) async throws -> GTIDPosition {
+        let (rows, position) = try await snapshot(of: other)
+        let target: ModelGaleraNode = site.node(at: nodes[0])
+        try await agent.sleep(for: site.world.duration(upTo: .seconds(1)))
+        target.catchUp()
+        try export(target.rows.filter { rows[$0.key] != $0.value }, asOrphans: plan.mayHaveOwnWrites)
+        try didExport()
+        for contents in [target.rows.filter { rows[$0.key] == $0.value }, rows] {
+            try await write(contents, at: target)
+        }
+        return position
+    }
+
+    private func export(_ rows: [Int: Int], asOrphans: Bool) throws {
+        guard !rows.isEmpty, let node = bridge.sites.first(where: { $0.galera === site })?.node else { return }
+        let events: [ByteBuffer] = rows.keys.sorted().map { id in
+            ModelTransaction(
+                gtid: GTID(domain: 0, server: 0, sequence: 1), changes: [ModelChange(id: id, after: rows[id])]
+            ).events
+        }
+        let folder: OrphanExportFolder = OrphanExportFolder(
+            directory: OrphanExportFolder.newDirectory(in: node.orphanDirectory, at: node.clock.date))
+        try DurableFile.makeDirectory(folder.directory)
+        try DurableFile.write(
+            Array(buffer: BinlogFileBuilder.bytes(of: events)), to: folder.directory + "/binlog.000001")
+        try folder.setState(asOrphans ? .open : .discarded)
+    }
+
+    private func snapshot(of other: Member) async throws -> (rows: [Int: Int], position: GTIDPosition) {
         guard let source = bridge.sites.first(where: { $0.id == other.id }), source.isResponsive,
             let donor = source.galera.nodes.first(where: \.canCommit)
         else { throw AgentError("\(other.id) sends no copy") }
         try await source.backend.skipLostBinlogs()
         donor.catchUp()
-        let (rows, position) = (donor.rows, donor.disk.binlog.state.position)
-        let target = site.node(at: nodes[0])
-        for contents in [[:], rows] {
-            try await agent.sleep(for: site.world.duration(upTo: .seconds(1)))
-            target.catchUp()
-            let changes = Set(contents.keys).union(target.rows.keys).sorted().map {
-                ModelChange(id: $0, before: target.rows[$0], after: contents[$0])
-            }
-            try target.commit(ModelWriteSet(changes))
+        return (donor.rows, donor.disk.binlog.state.position)
+    }
+
+    private func write(_ contents: [Int: Int], at target: ModelGaleraNode) async throws {
+        try await agent.sleep(for: site.world.duration(upTo: .seconds(1)))
+        target.catchUp()
+        let changes: [ModelChange] = Set(contents.keys).union(target.rows.keys).sorted().map {
+            ModelChange(id: $0, before: target.rows[$0], after: contents[$0])
         }
-        return position
+        try target.commit(ModelWriteSet(changes.filter { $0.before != $0.after }))
     }
 }
 
