@@ -36,6 +36,26 @@ import Testing
         #expect(other?.reason.hasPrefix("nothing arrives") == true && other?.advice?.contains("--force") == false)
     }
 
+    @Test(arguments: [
+        (true, true, "the nodes take writes that do not reach bridge-b"), (true, false, "applications cannot write"),
+        (false, false, "nothing arrives"),
+    ])
+    func nodesWithoutTheOptionFileNeedToBePrepared(isSource: Bool, isWritable: Bool, effect: String) {
+        let problem = find(isSource ? running : fed, isSource: isSource) {
+            ($0.noNodeReason, $0.unprepared, $0.isWritable) = ("a1 is mismatched", ["a1"], isWritable)
+        }
+        #expect(problem?.reason.hasPrefix(effect) == true)
+        #expect(problem?.advice?.hasPrefix("run `wolfscale bridge prepare`") == true)
+    }
+
+    @Test func aRunningClusterIsNeverBootstrapped() {
+        let problem = find(running, isSource: true) {
+            $0.noNodeReason = "a1 is rejecting; a2 is non-primary"
+            ($0.hasPrimaryComponent, $0.hasNonPrimaryNode) = (true, true)
+        }
+        #expect(problem?.advice?.contains("bootstrap") == false)
+    }
+
     @Test func aStalledApplierIsReportedAtOnceAndFailsTheHealthCheckLater() {
         #expect(find(fed, isSource: false) { $0.stall = .applierPaused }?.isBrief == true)
         #expect(find(fed, isSource: false) { $0.stall = .applierStalled }?.isBrief == false)

@@ -34,6 +34,9 @@ final class SiteMonitor: GaleraSiteComponent {
 
     var site: GaleraSite { capture.site }
 
+    /// Whether applications can write at this site, even if only on nodes that the agent cannot use.
+    var isWritable: Bool { site.isWritable || unprepared.contains { $0.observation?.isReadOnly == false } }
+
     func readReports() {
         otherSites = cluster.otherSites.filter { $0.galera?.awaitsAdoption != true }.compactMap { member in
             let report = cluster.reports[member.number]?.content
@@ -69,12 +72,26 @@ final class SiteMonitor: GaleraSiteComponent {
             noNodeReason: site.choice.id == nil
                 ? SiteProblem.list(site.endpoints.map { ($0.name, $0.tracker.assessment) }) : nil,
             hasNonPrimaryNode: site.endpoints.contains { $0.verdict == .nonPrimary },
+            hasPrimaryComponent: !clusterMembers.isEmpty, unprepared: unprepared.map(\.name),
             bootstrapCandidate: bootstrap.candidate,
-            isWritable: site.isWritable, stall: stall(now),
+            isWritable: isWritable, stall: stall(now),
             other: other?.id ?? "the other site", hasWitness: membership.members.contains { $0.role == .witness },
             awaitedLease: site.lease.awaited, lastFailure: lastFailure, otherCluster: otherCluster,
             quarantined: site.quarantinedNodes.map(\.name), filters: filters, unshipped: unshipped,
             strayWrite: strayWrite, hasCorrections: site.memory.isApplierStopped == true)
+    }
+
+    /// The nodes that answer from the primary component of this site's cluster, whether or not they can be used.
+    private var clusterMembers: [MonitoredGaleraNode] {
+        site.managedNodes.filter {
+            $0.isReachable && $0.observation?.isPrimaryComponent == true
+                && $0.observation?.stateID == site.expected?.stateID
+        }
+    }
+
+    /// The members that lack the cluster's GTID domain or a binlog, as after a restart without the option file.
+    private var unprepared: [MonitoredGaleraNode] {
+        clusterMembers.filter { $0.verdict == .mismatched || $0.observation?.binlog == .disabled }
     }
 
     /// Nodes that form a cluster with another UUID than this site's. Without a usable node, that cluster has replaced it.
@@ -152,10 +169,7 @@ final class SiteMonitor: GaleraSiteComponent {
     var topologyWarnings: [String] {
         let foreign = site.endpoints.filter { $0.origin == .configured && $0.observation.map(site.isForeign) == true }
         let channels = site.state.isRunning ? site.channelsFromOtherSites : []
-        let unprepared = site.managedNodes.filter {
-            $0.verdict == .mismatched && $0.observation?.stateID == site.expected?.stateID
-        }
-        return unprepared.map {
+        return unprepared.filter { $0.verdict == .mismatched }.map {
             "\($0.name) has lost its GTID settings; run `wolfscale bridge prepare`, and copy the option file to all nodes"
         }
             + foreign.map {

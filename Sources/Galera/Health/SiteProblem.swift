@@ -22,6 +22,10 @@ enum SiteProblem {
         /// Why no Galera node can be used; nil when one can.
         var noNodeReason: String?
         var hasNonPrimaryNode = false
+        /// Whether some node runs in the cluster's primary component, so that a bootstrap would split the cluster.
+        var hasPrimaryComponent: Bool = false
+        /// Nodes that run without the settings of `wolfscale bridge prepare`.
+        var unprepared: [String] = []
         var bootstrapCandidate: BootstrapCandidate?
         /// Whether some node takes writes.
         var isWritable = true
@@ -74,6 +78,7 @@ enum SiteProblem {
                     "the Galera cluster has a new UUID, as after a bootstrap without grastate.dat, so nothing crosses the bridge",
                 advice: "run `wolfscale bridge retry` there; it discards no writes")
         }
+        if view.noNodeReason != nil, !view.unprepared.isEmpty { return lostSettings(view) }
         if let noNodeReason = view.noNodeReason { return lostDatabases(noNodeReason, view) }
         switch view.state {
         case .sourcing(.running, _):
@@ -190,10 +195,28 @@ enum SiteProblem {
         return (["\(names) unreachable"] + reasons).joined(separator: "; ")
     }
 
+    private static func lostSettings(_ view: HealthFacts) -> Problem {
+        let effect: String =
+            switch (view.isSource, view.isWritable) {
+            case (false, _): "nothing arrives at this site"
+            case (true, false): "applications cannot write"
+            case (true, true): "the nodes take writes that do not reach \(view.other), and the proxy cannot use them"
+            }
+        return Problem(
+            .noUsableNode,
+            reason:
+                "\(effect), because the bridge's settings are missing on \(view.unprepared.joined(separator: ", ")), "
+                + "as after a restart without the option file",
+            action: view.isSource && view.hasWitness ? "handing over to \(view.other)" : nil,
+            advice: "run `wolfscale bridge prepare` there, and copy its option file to all nodes")
+    }
+
     private static func lostDatabases(_ noNodeReason: String, _ view: HealthFacts) -> Problem {
         let noNodeReason = view.quarantined.isEmpty ? noNodeReason : "\(noNodeReason); \(quarantineReason(view))"
         let repair =
-            if view.hasNonPrimaryNode {
+            if view.hasPrimaryComponent, view.quarantined.isEmpty {
+                "the cluster is running, so wait for a joining node, or correct the setting that makes a node reject queries"
+            } else if view.hasNonPrimaryNode {
                 "start the nodes that are missing. If they are lost, run `SET GLOBAL wsrep_provider_options = 'pc.bootstrap=YES'` on the "
                     + "node that is furthest ahead. If the wsrep-provider plugin is loaded, as on MariaDB 11.8, run "
                     + "`SET GLOBAL wsrep_provider_pc_bootstrap = ON` instead"
