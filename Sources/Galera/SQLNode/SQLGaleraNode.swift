@@ -197,19 +197,21 @@ package final class SQLGaleraNode: SiteNode {
                     """
             }
             if let domain = source.ignoredDomain { options.append(", IGNORE_DOMAIN_IDS=(\(domain))") }
-            try session.queryChannels(
-                """
+            let change: SQL = """
                 CHANGE MASTER \(literal: name) TO MASTER_HOST=\(literal: source.address.host), \
                 MASTER_PORT=\(source.address.port), MASTER_USER=\(literal: source.login.user), \
                 MASTER_PASSWORD=\(literal: source.login.password), \
                 MASTER_CONNECT_RETRY=1, MASTER_HEARTBEAT_PERIOD=1, MASTER_USE_GTID=slave_pos, \(options)
-                """)
+                """
+            try ChannelInfoFiles.syncing(session) { () throws(SQLError) in try session.queryChannels(change) }
         }
     }
 
     package func startChannel(_ name: String) async throws(SQLError) {
         try await control.run(deadline: Self.channelDeadline) { session throws(SQLError) in
-            try session.query("START SLAVE \(literal: name)")
+            try ChannelInfoFiles.syncing(session) { () throws(SQLError) in
+                try session.query("START SLAVE \(literal: name)")
+            }
         }
     }
 

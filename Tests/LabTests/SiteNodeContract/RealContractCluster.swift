@@ -71,7 +71,8 @@ nonisolated struct RealContractCluster: ContractCluster {
 
     @NodeLoop func connect(to node: Int) -> any SiteNode { connector.node(at: address(node)) }
 
-    func execute(_ statement: String, at node: Int) throws { try galera.nodes[node].execute(statement) }
+    @discardableResult
+    func execute(_ statement: String, at node: Int) throws -> SQLResult { try galera.nodes[node].execute(statement) }
 
     func rowIDs(at node: Int) throws -> [Int] {
         try galera.nodes[node].execute("SELECT id FROM shop.t ORDER BY id").rows.compactMap { Int($0[0] ?? "") }
