@@ -1,5 +1,6 @@
 import ClusterCore
 import MariaDBClient
+import Platform
 import Testing
 
 @testable import Galera
@@ -28,8 +29,49 @@ import Testing
         let plan = PreparationPlan(nodes, .init(number: 2))
         #expect(nodes.flatMap(plan.changes).isEmpty && plan.obstacles.isEmpty && plan.domain == 7)
         #expect(plan.notes.contains { $0.contains("--number 2 is not used") })
-        for name in ["server_id", "log_bin =", "expire"] { #expect(!plan.optionFile.contains(name)) }
+        for name in ["log_bin =", "expire"] { #expect(!plan.optionFile.contains(name)) }
         #expect(PreparationPlan(nodes, .init(number: 2, replacesDomain: true)).domain == 2)
+    }
+
+    @Test(arguments: [
+        (["1", "1"], false), (["1", "2"], true), (["101", "101"], true), (["3905001026", "1"], false),
+    ])
+    func theOptionFileHasTheServerIDUnderWhichTheClusterLogs(configured: [String], warns: Bool) {
+        let plan = PreparationPlan(configured.enumerated().map { node($0, ["server_id": $1]) }, .init())
+        #expect(plan.optionFile.contains("server_id = 1\n"))
+        #expect(plan.notes.contains { $0.contains("logs under server_id 1, but") } == warns)
+    }
+
+    @Test func aServerIDOnWhichNativeReplicationReliesIsKept() {
+        var nodes = [node(1), node(2, ["server_id": "2"])]
+        nodes[0].seen.native.channels = [nativeChannel(from: "b", id: 20)]
+        #expect(ServerIDPlan(nodes: nodes).optionValue == "1")
+        nodes[1].seen.native.replicas = [AttachedReplica(serverID: 1, address: "r:3306")]
+        #expect(ServerIDPlan(nodes: nodes).optionValue == nil)
+        (nodes[1].seen.native.replicas, nodes[1].seen.native.channels) = ([], nodes[0].seen.native.channels)
+        #expect(ServerIDPlan(nodes: nodes).optionValue == nil)
+        #expect(ServerIDPlan(nodes: nodes).warning?.contains("adopted or removed") == true)
+    }
+
+    @Test(arguments: [("1", nil), ("101", "101")] as [(String, String?)])
+    func mixedServerIDsAreNamedAndLeftAlone(first: String, option: String?) {
+        var nodes = [node(1, ["server_id": first]), node(2, ["server_id": "101"])]
+        nodes[1].seen.native.loggedServerID = 101
+        #expect(ServerIDPlan(nodes: nodes).optionValue == option)
+        #expect(ServerIDPlan(nodes: nodes).warning?.contains("n1:3306 under 1, n2:3306 under 101") == true)
+    }
+
+    @Test(arguments: [
+        ("1", "1", "loses no commit"), ("1", "3", "loses no commit"), ("1", "2", "restore from the binlog"),
+        ("0", "1", "lose the last commit"), ("100", "0", "lose about a second"),
+    ])
+    func syncSettingsAreExplainedButNeverChanged(binlog: String, engine: String, loss: String) {
+        let nodes = [1, 2].map { node($0, ["sync_binlog": binlog, "innodb_flush_log_at_trx_commit": engine]) }
+        let findings = PowerCutCheck.findings(nodes)
+        #expect(findings.map(\.result) == [loss == "loses no commit" ? .ok : .warning])
+        #expect(findings.first?.message.contains(loss) == true)
+        let plan = PreparationPlan(nodes, .init())
+        #expect(nodes.flatMap(plan.changes).isEmpty && !plan.optionFile.contains("sync_binlog"))
     }
 
     @Test func onlyNewBinlogsGetARetention() {

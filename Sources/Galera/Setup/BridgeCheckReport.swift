@@ -54,13 +54,17 @@ package struct BridgeCheckReport: Encodable {
         let obstacles = survey.unreadable + survey.sessions.unreachableMembers + plan.obstacles
         findings = obstacles.map { DiagnosticCheck("galera", .failed, $0) }
         findings += plan.notes.map { DiagnosticCheck("galera", .warning, $0) }
+        if !plan.changesGTIDs, let shift = GTIDAlignment(survey: survey).shiftWarning() {
+            findings.append(DiagnosticCheck("galera", .warning, shift))
+        }
+        findings += PowerCutCheck.findings(survey.nodes)
         findings += GaleraSettingChecks.channels(survey.nodes.topology)
         findings += GaleraSettingChecks.majority(survey.sessions.memberCount)
         findings += try GaleraSettingChecks.tables(session)
         for node in survey.nodes {
             findings += GaleraSettingChecks.otherEngines(node.name, mode: node.settings["wsrep_mode"] ?? "")
             guard node.seen.binlog == .open else { continue }
-            findings += GaleraProductionChecks.settings(of: node.name, node.settings).filter { $0.result != .ok }
+            findings += GaleraProductionChecks.retention(of: node.name, node.settings).filter { $0.result != .ok }
         }
     }
 

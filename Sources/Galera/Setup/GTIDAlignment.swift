@@ -4,6 +4,13 @@ import Probes
 
 /// Makes a cluster's nodes agree on its GTIDs, so that a reader can move from one node to another. Blocks.
 struct GTIDAlignment {
+    private enum CounterComparison {
+        case equal(UInt64)
+        case shifted([UInt64])
+        /// Commits arrived during every round of readings, and may hide a small shift.
+        case undecided
+    }
+
     /// The cluster before its settings were changed.
     let survey: GaleraSurvey
 
@@ -21,17 +28,43 @@ struct GTIDAlignment {
         let isStandby =
             (isFenced || !nodes.topology.replicas.isEmpty) && nodes.contains { !$0.seen.slavePosition.isEmpty }
         if !isStandby, nodes.contains(where: { $0.seen.binlogPosition[plan.domain] == nil }) { return true }
-        for _ in 0..<Self.counterReadingsMax {
-            // Reading the first node again shows that nothing was committed meanwhile.
-            let counters = Set(try counters(of: nodes.count > 1 ? nodes + nodes.prefix(1) : nodes))
-            if counters.count == 1, let counter = counters.first { return counter < lastLogged(in: plan.domain) }
-        }
-        return true
+        if nodes.hasMixedServerIDs { return false }
+        guard case .equal(let counter) = try compareCounters() else { return true }
+        return counter < lastLogged(in: plan.domain)
     }
 
+    /// A numbered write moves only the counters of nodes with its server id, and would shift them against the others.
+    /// So a cluster with mixed ids gets an ordinary write. Only its agent can realign it, behind a fence.
     func align(in domain: UInt32) throws {
+        let session: SQLSession = survey.sessions.nodes[0].session
+        if survey.nodes.hasMixedServerIDs {
+            try session.query(MarkerTransactionTable.definition)
+            return try MarkerTransactionTable.write(session)
+        }
         let floor = try counters(of: survey.nodes).reduce(lastLogged(in: domain), max)
-        try MarkerTransactionTable.alignSequence(above: floor, survey.sessions.nodes[0].session)
+        try MarkerTransactionTable.alignSequence(above: floor, session)
+    }
+
+    /// Names counters that are proved to differ, or the reason why they cannot be read.
+    func shiftWarning() -> String? {
+        do {
+            guard case .shifted(let counters) = try compareCounters() else { return nil }
+            let readings: [String] = zip(survey.nodes, counters).map { "\($0.name) is at \($1)" }
+            return "the nodes' GTID counters are shifted (\(readings.joined(separator: ", "))), so they number one "
+                + "transaction differently. The site's agent realigns them automatically"
+                + (survey.nodes.hasMixedServerIDs ? " once it runs" : "; without one, run `wolfscale bridge prepare`")
+        } catch { return "cannot compare the nodes' GTID counters: \(error). Try again when all nodes are Synced" }
+    }
+
+    private func compareCounters() throws -> CounterComparison {
+        let nodes: [SurveyedNode] = survey.nodes
+        for _ in 0..<Self.counterReadingsMax {
+            // Equal counters can only grow from one reading to the next, up to a second reading of the first node.
+            let readings: [UInt64] = try counters(of: nodes.count > 1 ? nodes + nodes.prefix(1) : nodes)
+            if readings != readings.sorted() { return .shifted(readings) }
+            if let counter = readings.first, counter == readings.last { return .equal(counter) }
+        }
+        return .undecided
     }
 
     private func counters(of nodes: [SurveyedNode]) throws -> [UInt64] {

@@ -36,32 +36,40 @@ package enum GaleraProductionChecks {
     }
 
     static func settings(of node: String, _ variables: [String: String]) -> [DiagnosticCheck] {
+        let values: [String: UInt64] = variables.compactMapValues { UInt64($0) }
+        var checks: [DiagnosticCheck] = retention(of: node, variables)
+        if values["sync_binlog"] != 1 {
+            let text: String =
+                "\(node): a power cut can leave a gap in the binlog; SET GLOBAL sync_binlog=1, and put it under [mariadb]"
+            checks.append(DiagnosticCheck("sync_binlog", .warning, text))
+        }
+        if let bytes = values["innodb_buffer_pool_size"], bytes <= defaultBufferPoolBytes {
+            let text = "\(node): InnoDB takes only \(bytes >> 20) MB; raise innodb_buffer_pool_size under [mariadb]"
+            checks.append(DiagnosticCheck("memory", .warning, text))
+        }
+        return checks
+    }
+
+    static func retention(of node: String, _ variables: [String: String]) -> [DiagnosticCheck] {
         let values = variables.compactMapValues { UInt64($0) }
         var checks: [DiagnosticCheck] = []
-        func warn(_ name: String, _ finding: String, set assignment: String) {
+        func warn(_ finding: String, set assignment: String) {
             let text = "\(node): \(finding); SET GLOBAL \(assignment), and put it under [mariadb]"
-            checks.append(DiagnosticCheck(name, .warning, text))
+            checks.append(DiagnosticCheck("binlogs", .warning, text))
         }
         let retention = values["binlog_expire_logs_seconds"] ?? 0
         let week = "binlog_expire_logs_seconds=604800"
         if retention == 0 {
-            warn("binlogs", "binlogs never expire, so they can fill the disk", set: week)
+            warn("binlogs never expire, so they can fill the disk", set: week)
         } else if retention < retentionSecondsMin {
-            warn("binlogs", "binlogs expire after \(retention) s, even if they are not shipped yet", set: week)
+            warn("binlogs expire after \(retention) s, even if they are not shipped yet", set: week)
         } else {
             checks.append(DiagnosticCheck("binlogs", .ok, "\(node) keeps its binlogs for \(retention / 86_400) days"))
         }
         if let bytes = values["max_binlog_total_size"], bytes > 0 {
             warn(
-                "binlogs", "binlogs beyond \(bytes >> 20) MB are purged early, and no alert warns of that",
+                "binlogs beyond \(bytes >> 20) MB are purged early, and no alert warns of that",
                 set: "max_binlog_total_size=0")
-        }
-        if values["sync_binlog"] != 1 {
-            warn("sync_binlog", "a power cut can leave a gap in the binlog", set: "sync_binlog=1")
-        }
-        if let bytes = values["innodb_buffer_pool_size"], bytes <= defaultBufferPoolBytes {
-            let text = "\(node): InnoDB takes only \(bytes >> 20) MB; raise innodb_buffer_pool_size under [mariadb]"
-            checks.append(DiagnosticCheck("memory", .warning, text))
         }
         return checks
     }

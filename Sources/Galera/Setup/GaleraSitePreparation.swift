@@ -52,6 +52,7 @@ package struct GaleraSitePreparation {
             say("\(isDryRun ? "would " : "")align the nodes' GTIDs, by a write to \(MarkerTransactionTable.table)")
             if !isDryRun { try alignment.align(in: plan.domain) }
         }
+        if !isDryRun, survey.nodes.hasMixedServerIDs, let warning = alignment.shiftWarning() { say(warning) }
         if let warning = try closer?.finish() { say(warning) }
         for note in try plan.notes + survey.sessions.nodes.flatMap(account.notes) { say(note) }
         return RemainingSetup(optionFile: plan.optionFile, restarts: plan.restarts)

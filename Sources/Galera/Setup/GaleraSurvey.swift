@@ -26,6 +26,9 @@ extension [SurveyedNode] {
         SiteTopology(domain: first?.seen.domain ?? 0, nodes: map { $0.seen.native.named($0.name) })
     }
 
+    /// Whether the nodes log one transaction under different server ids.
+    var hasMixedServerIDs: Bool { topology.loggedServerIDs.count > 1 }
+
     /// The value of a variable, if all nodes have the same.
     func common(_ variable: String) -> String? {
         Set(map { $0.settings[variable] }).count == 1 ? first?.settings[variable] : nil

@@ -3,8 +3,8 @@ import Probes
 
 /// The fewest changes to server settings that make a surveyed cluster ready for a bridge. It performs no I/O.
 ///
-/// `server_id` is never changed: running nodes would keep logging under the old one, and circular replication relies
-/// on it. The agent resolves a collision when it starts its channel at a standby site.
+/// A running node's `server_id` is never changed, because it would keep logging under the old one. Both sites may have
+/// the same id: the agent resolves that when it starts its channel at a standby site.
 struct PreparationPlan {
     /// What the administrator has said about the cluster's GTID domain.
     struct Numbering {
@@ -22,6 +22,7 @@ struct PreparationPlan {
     /// The cluster's `wsrep_gtid_domain_id` after the changes.
     let domain: UInt32
     private let numbering: Numbering
+    private let serverIDs: ServerIDPlan
     private let localDomains: [String: UInt32]
 
     /// The distance to the next candidate for a domain that is in use. It keeps clear of the other sites' numbers.
@@ -32,6 +33,7 @@ struct PreparationPlan {
         self.nodes = nodes
         self.numbering = numbering
         domain = Self.chooseDomain(nodes, numbering)
+        serverIDs = ServerIDPlan(nodes: nodes)
         localDomains = RequiredGaleraSetting.localDomainChanges(nodes, cluster: domain)
     }
 
@@ -104,6 +106,7 @@ struct PreparationPlan {
                 "replicas receive the cluster's writes in the GTID domain \(domain). One that has DO_DOMAIN_IDS must "
                     + "list it beforehand")
         }
+        if let warning = serverIDs.warning { notes.append(warning) }
         let readOnly = nodes.filter(\.seen.isReadOnly).map(\.name)
         if !readOnly.isEmpty, readOnly.count < nodes.count {
             notes.append(
@@ -176,14 +179,14 @@ struct PreparationPlan {
         return nodes.common("log_bin") == "OFF" ? "\(Self.defaultRetentionSeconds)" : nil
     }
 
-    /// The nodes' own `server_id`, if the cluster also logs under it. A bootstrap then continues its GTIDs.
-    private var serverID: String? { nodes.topology.serverIDs.count == 1 ? nodes.common("server_id") : nil }
-
     /// The file repeats values that all nodes share, because it may replace an earlier one from which they came.
     var optionFile: String {
         let required = RequiredGaleraSetting.all.filter { $0.isRequired && $0.name != "log_bin" }
         let options: [(name: String, value: String?)] =
-            [("log_bin", binlogName), ("binlog_expire_logs_seconds", retentionSeconds), ("server_id", serverID)]
+            [
+                ("log_bin", binlogName), ("binlog_expire_logs_seconds", retentionSeconds),
+                ("server_id", serverIDs.optionValue),
+            ]
             + required.map { ($0.name, $0.value) }
             + [
                 ("wsrep_gtid_domain_id", "\(domain)"),

@@ -163,6 +163,40 @@ import Testing
         }
     }
 
+    @Test(arguments: [false, true]) func prepareNeitherMixesServerIDsNorShiftsCounters(isMixed: Bool) throws {
+        var cluster = ExistingCluster(.twoClusterGuide, nodes: 2)
+        (cluster.hasGTIDMode, cluster.hasServerIDPerNode) = (false, true)
+        try withProduction(.empty, a: cluster) { lab in
+            lab.load.stop()
+            let (site, login) = (lab.bridge.a, lab.dba.adminOptions.joined(separator: " "))
+            func bootstrapFromSecondNode() throws {
+                try site.nodes[0].stop()
+                try site.nodes[1].execute("CREATE DATABASE ahead")
+                try site.nodes[1].stop()
+                try site.startAfterLoss()
+            }
+            func check() throws -> String {
+                try output("bridge check \(site.nodes[0].address) \(login)", at: nil, in: lab)
+            }
+            if isMixed { try bootstrapFromSecondNode() }
+            _ = try output("bridge prepare --output \(site.optionFolder)/99-wolfscale.cnf \(login)", at: .a, in: lab)
+            if !isMixed { try bootstrapFromSecondNode() }
+            let gtids: [[Substring]] = try site.nodes.map {
+                try $0.execute("SET wsrep_sync_wait = 1", "SELECT WSREP_LAST_SEEN_GTID()").scalar?.split(separator: "-")
+                    ?? []
+            }
+            #expect(isMixed ? gtids[0].last == gtids[1].last : gtids[0] == gtids[1], "\(gtids)")
+            let report: String = try check()
+            #expect(report.contains("different server ids") == isMixed && !report.contains("shifted"), "\(report)")
+
+            // Numbered DDL moves the counter of its own node only.
+            try site.nodes[0].execute("SET wsrep_gtid_seq_no = 5000000", "CREATE DATABASE numbered")
+            #expect(try check().contains("counters are shifted"))
+            try lab.dba.prepare(.a)
+            #expect(try check().contains("counters are shifted") == isMixed)
+        }
+    }
+
     @Test func aStretchedClusterIsSplitWithoutACopy() throws {
         let lab = try BridgeLab(name: "bridge-split", nodes: 2, timeouts: GaleraCluster.patient)
         try BridgeTests.run(lab) {
