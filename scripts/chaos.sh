@@ -4,6 +4,8 @@
 #   bridge            two Galera clusters and the bridge between them; --witness adds automatic failover.
 #                     The standby site is kept behind, so that faults hit batches; --no-backlog lets it keep up
 #                     --restores N also makes backups, and restores N random moments
+#   bridge --power    power cuts of nodes, agents and sites, with the sync settings that the seed picks; needs root.
+#                     --seeds N runs N seeds from --seed on, and --list only prints them
 #   install           no faults: adds a bridge to somebody else's clusters under load. --seeds N runs N seeds from --seed on
 #   backup            backups to MinIO, and restores to random moments
 #   --power           power cuts and hung disks, on loop devices; needs root. --durability log lets the databases skip syncs
@@ -26,7 +28,7 @@ run=()
 while [ $# -gt 0 ]; do
     case "$1" in
     --no-build) wants_build=no ;;
-    --power | --starved) what=chaos-${1#--} ;;
+    --power | --starved) what+=-${1#--} ;;
     --mariadb | --mixed)
         run=("$1")
         series=${2:?"$1" needs a release, as 11.8}
@@ -37,7 +39,7 @@ while [ $# -gt 0 ]; do
     shift
 done
 if [ $wants_build = yes ]; then
-    { need_build_packages; need_server_packages; need_packages iproute2 nftables e2fsprogs; build --product wolfscale; build --product wolfscale-lab; } >&2
+    { need_build_packages; need_server_packages; need_packages iproute2 nftables e2fsprogs xfsprogs; build --product wolfscale; build --product wolfscale-lab; } >&2
 fi
 bin=$(bin_path)
 export WOLFSCALE_BINARY=$bin/wolfscale

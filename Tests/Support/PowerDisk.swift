@@ -1,16 +1,21 @@
 import Foundation
 import Glibc
 
-/// An ext4 file system on a loop device, which can hang and lose its power. Needs root.
+/// A file system on a loop device, which can hang and lose its power. Needs root.
 public final class PowerDisk: Sendable {
+    /// XFS loses more of what was not synced, because its journal does not wait for the data of other files.
+    public enum FileSystem: CaseIterable, Sendable { case ext4, xfs }
+
     public let mountPoint: String
+    private let fileSystem: FileSystem
     private var image: String { mountPoint + ".img" }
 
     public static var isAvailable: Bool {
         geteuid() == 0 && (try? Lab.run("losetup", ["--find"], expecting: nil).status) == 0
     }
 
-    public init(at mountPoint: String) throws {
+    public init(at mountPoint: String, fileSystem: FileSystem = .ext4) throws {
+        self.fileSystem = fileSystem
         self.mountPoint = mountPoint
         try FileManager.default.createDirectory(atPath: mountPoint, withIntermediateDirectories: true)
         try format()
@@ -58,16 +63,33 @@ public final class PowerDisk: Sendable {
         if (try? unmount()) == nil { _ = try? Lab.run("umount", ["--lazy", mountPoint]) }
     }
 
+    /// Removes the disk, and leaves a copy of its files in its place.
+    func removeKeepingFiles() {
+        _ = try? Lab.run("cp", ["-a", "--sparse=always", mountPoint, mountPoint + ".copy"])
+        remove()
+        unlink(image)
+        rename(mountPoint + ".copy", mountPoint)
+    }
+
     private func format() throws {
         try Lab.run("truncate", ["--size=3G", image])
-        try Lab.run("mkfs.ext4", ["-q", "-m0", "-N16384", "-Jsize=16", image])
+        switch fileSystem {
+        case .ext4: try Lab.run("mkfs.ext4", ["-q", "-m0", "-N16384", "-Jsize=16", image])
+        case .xfs:
+            try Lab.run("mkfs.xfs", ["-q", image])
+            // The journal is 64 MB of zeros.
+            try Lab.run("fallocate", ["--dig-holes", image])
+        }
         try mount()
         rmdir(mountPoint + "/lost+found")
         chmod(mountPoint, 0o700)
         try settle()
     }
 
-    private func mount() throws { try Lab.run("mount", ["-o", "loop,noinit_itable,discard", image, mountPoint]) }
+    private func mount() throws {
+        let options: String = "loop,discard," + (fileSystem == .ext4 ? "noinit_itable" : "nouuid")
+        try Lab.run("mount", ["-o", options, image, mountPoint])
+    }
 
     private func unmount() throws {
         try Lab.eventually("\(mountPoint) is unmounted", within: .seconds(30)) {

@@ -38,16 +38,13 @@ nonisolated struct RealContractCluster: ContractCluster {
             ],
             // With the cache on a hung disk, a node would leave the cluster instead of stalling it.
             timeouts: GaleraCluster.patient + ";gcache.name=../galera.cache")
-        let data = galera.nodes[size - 1].data
-        try Lab.run("mv", [data, data + ".template"])
-        let disk = try PowerDisk(at: data)
+        let disk = try galera.nodes[size - 1].moveToDisk()
         defer {
             disk.thaw()
             galera.remove()
             disk.remove()
         }
         do {
-            try Lab.run("cp", ["-a", data + ".template/.", data])
             try galera.start()
             for node in galera.nodes {
                 try node.execute(

@@ -279,7 +279,9 @@ public struct BridgeFaultInjector {
 extension GaleraNode {
     /// Takes its data away, so that it must be given all of it anew.
     public func wipe() throws {
-        try FileManager.default.removeItem(atPath: data)
-        try FileManager.default.createDirectory(atPath: data, withIntermediateDirectories: true)
+        // The directory itself may be a mount point.
+        for file in try FileManager.default.contentsOfDirectory(atPath: data) {
+            try FileManager.default.removeItem(atPath: "\(data)/\(file)")
+        }
     }
 }

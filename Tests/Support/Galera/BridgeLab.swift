@@ -212,6 +212,13 @@ public final class BridgeLab: @unchecked Sendable {
         return clusters.flatMap(\.nodes).first { $0.address == endpoint }
     }
 
+    func otherAgent(than agent: LabNode) -> LabNode { agent === agentA ? agentB : agentA }
+
+    /// How many resynchronisations the agents have logged as complete.
+    public var resynchronisations: Int {
+        agents.reduce(0) { $0 + tail($1, lines: .max).components(separatedBy: "resynchronised").count - 1 }
+    }
+
     // MARK: The end
 
     public func tail(_ agent: LabNode, lines: Int = 25) -> String {

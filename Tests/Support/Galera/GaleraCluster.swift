@@ -80,8 +80,8 @@ public final class GaleraCluster: @unchecked Sendable {
         guard nodes.count > 1 else { return }
         try first.stop()
         for node in nodes.dropFirst() {
-            try FileManager.default.removeItem(atPath: node.data)
-            try Lab.run("cp", ["-a", "--reflink=auto", first.data, node.data])
+            try node.wipe()
+            try Lab.run("cp", ["-a", "--reflink=auto", first.data + "/.", node.data])
             for file in try FileManager.default.contentsOfDirectory(atPath: node.data)
             where file.contains("-bin.") || file == "galera.cache" {
                 try FileManager.default.removeItem(atPath: "\(node.data)/\(file)")
@@ -136,7 +136,7 @@ public final class GaleraCluster: @unchecked Sendable {
     /// The nodes keep the one that the cluster's GTIDs began with (it lies in InnoDB), so the template has it too.
     static func serverID(_ number: Int) -> Int { 100 + number }
 
-    private func setSafeToBootstrap(_ node: GaleraNode, _ on: Bool) throws {
+    func setSafeToBootstrap(_ node: GaleraNode, _ on: Bool) throws {
         let path = node.data + "/grastate.dat"
         let text = try String(contentsOfFile: path, encoding: .utf8)
         let lines = text.split(separator: "\n").map {
@@ -171,7 +171,7 @@ public final class GaleraCluster: @unchecked Sendable {
     }
 
     /// A killed node that comes back while the others are still about to throw it out can cost them their primary component.
-    private func letGo(of node: GaleraNode) throws {
+    func letGo(of node: GaleraNode) throws {
         let others = nodes.filter { $0 !== node && $0.isRunning }
         if others.isEmpty { return }
         var isBootstrapped = false
@@ -237,12 +237,13 @@ public final class GaleraCluster: @unchecked Sendable {
         try node.waitUntilSynced()
     }
 
-    private func recoverPosition(of node: GaleraNode) throws -> (seqno: Int, position: String)? {
+    func recoverPosition(of node: GaleraNode) throws -> (seqno: Int, position: String)? {
         let log = node.folder + "/recover.log"
         _ = unlink(log)
         try Lab.run(
             Lab.server(of: node.name),
-            ["--defaults-file=\(node.folder)/my.cnf", "--user=root", "--wsrep-recover", "--log-error=\(log)"])
+            ["--defaults-file=\(node.folder)/my.cnf", "--user=root", "--wsrep-recover", "--log-error=\(log)"],
+            within: .seconds(120))
         // uuid:seqno,GTID
         let text = try String(contentsOfFile: log, encoding: .utf8)
         guard

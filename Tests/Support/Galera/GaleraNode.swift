@@ -77,6 +77,19 @@ public final class GaleraNode: Sendable {
             .write(toFile: folder + "/my.cnf", atomically: true, encoding: .utf8)
     }
 
+    /// Moves the data directory of the stopped node to a disk of its own, which the caller removes.
+    public func moveToDisk(_ fileSystem: PowerDisk.FileSystem = .ext4) throws -> PowerDisk {
+        let original: String = data + ".original"
+        try FileManager.default.moveItem(atPath: data, toPath: original)
+        defer { try? FileManager.default.removeItem(atPath: original) }
+        let disk: PowerDisk = try PowerDisk(at: data, fileSystem: fileSystem)
+        do { try Lab.run("cp", ["-a", original + "/.", data]) } catch {
+            disk.remove()
+            throw error
+        }
+        return disk
+    }
+
     // MARK: The process
 
     /// - Parameters:

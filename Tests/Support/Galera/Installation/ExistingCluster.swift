@@ -25,6 +25,8 @@ public struct ExistingCluster: Sendable {
     /// `expire_logs_days`; 0 keeps binlogs forever.
     public var retentionDays: Int = 0
     public var timeZone: String = "SYSTEM"
+    /// More lines of each node's option file.
+    public var moreOptions: [String] = []
 
     public init(_ profile: Profile = .plain, nodes: Int = 1, serverID: Int = 1, domain: Int = 0) {
         (self.profile, self.nodes, self.serverID, self.domain) = (profile, nodes, serverID, domain)
@@ -44,6 +46,7 @@ public struct ExistingCluster: Sendable {
             "server_id=\(serverID + (hasServerIDPerNode ? node - 1 : 0))", "wsrep_gtid_domain_id=\(domain)",
             "default_time_zone=\(timeZone)", "expire_logs_days=\(retentionDays)",
         ]
+        lines += moreOptions
         if hasGTIDMode { lines.append("wsrep_gtid_mode=ON") }
         if let firstLocalDomain { lines.append("gtid_domain_id=\(firstLocalDomain + node - 1)") }
         if hasBinlog { lines.append(hasBinlogNamePerNode ? "log_bin=\(site)\(node)-bin" : "log_bin=mysql-bin") }

@@ -1,0 +1,152 @@
+import ClusterCore
+import Foundation
+import Glibc
+import MariaDBClient
+
+/// One power cut of a bridge: which hosts it hits, what they are doing, and how they return.
+public struct BridgePowerCut: Sendable, CustomStringConvertible {
+    public enum Target: String, CaseIterable, Sendable {
+        case primaryNode, standbyNode, primaryAgent, standbyAgent
+        /// All nodes of a site, while its agent keeps running.
+        case primaryCluster, standbyCluster
+        case primarySite, standbySite, bothSites
+    }
+
+    public enum Activity: String, CaseIterable, Sendable {
+        case load, ddl
+        /// The link is down, so writes wait in the primary agent's log.
+        case linkBacklog
+        /// The primary site's agent is stopped, so writes wait in the binlogs.
+        case binlogBacklog
+        /// The standby site is being reloaded.
+        case copy
+        case switchover
+        /// The same hosts have just returned from another cut.
+        case recovery
+    }
+
+    private let target: Target
+    private let activity: Activity
+    private let startsAgentsFirst: Bool
+    /// Whether the standby site takes over before the primary site returns.
+    private let failsOver: Bool
+    /// Decides the details, such as the node and the moment.
+    private let seed: UInt64
+
+    /// Each target and each activity comes once before any is repeated.
+    public static func plan(_ count: Int, targets: [Target], activities: [Activity], using generator: inout SplitMix64)
+        -> [BridgePowerCut]
+    {
+        var (nextTargets, nextActivities): ([Target], [Activity]) = ([], [])
+        return (0..<count).map { _ in
+            if nextTargets.isEmpty { nextTargets = targets.shuffled(using: &generator) }
+            if nextActivities.isEmpty { nextActivities = activities.shuffled(using: &generator) }
+            let (target, activity): (Target, Activity) = (nextTargets.removeLast(), nextActivities.removeLast())
+            let canFailOver: Bool = target == .primarySite && ![.copy, .switchover, .recovery].contains(activity)
+            return BridgePowerCut(
+                target: target, activity: activity, startsAgentsFirst: generator.pick([false, true]),
+                failsOver: generator.pick([false, true, true]) && canFailOver, seed: generator.next())
+        }
+    }
+
+    public var description: String {
+        "\(target) during \(activity)\(failsOver ? ", failover" : ""), \(startsAgentsFirst ? "agents" : "nodes") first"
+    }
+
+    /// Returns when the bridge is healthy again, and has passed its audit.
+    public func inflict(on lab: BridgePowerLab) throws {
+        var generator: SplitMix64 = SplitMix64(seed: seed)
+        func wait(ms range: ClosedRange<UInt32>) { usleep(.random(in: range, using: &generator) * 1_000) }
+        let bridge: BridgeLab = lab.bridge
+        lab.dba.appliesOrphans = generator.pick([false, true, true])
+        if generator.pick([false, true]) { try lab.syncDisks() }
+        try lab.load.waitForWrites(2, remote: true)
+        let (primary, cluster): (LabNode, GaleraCluster) = try Lab.eventually("a site is primary") {
+            try bridge.primary()
+        }
+        let standby: LabNode = bridge.otherAgent(than: primary)
+        let (nodes, agents): ([GaleraNode], [LabNode]) = try hosts(of: bridge, primary: primary, using: &generator)
+        let clusters: [GaleraCluster] = bridge.clusters.shuffled(using: &generator)
+        func restart() throws {
+            if startsAgentsFirst { try lab.startAgents() }
+            for cluster in clusters { try lab.startNodes(of: cluster) }
+            try lab.startAgents()
+        }
+
+        var command: Child?
+        defer { command?.end() }
+        switch activity {
+        case .load: break
+        case .ddl: command = try startDDL(on: generator.pick(cluster.nodes))
+        case .linkBacklog: bridge.setLink(isUp: false)
+        case .binlogBacklog: primary.endAgent()
+        case .copy:
+            command = try Self.start(["bridge", "reload", "--yes"], at: standby)
+            lab.dba.hasInterruptedReload = true
+        case .switchover: command = try Self.start(["switchover", "--to", standby.id], at: primary)
+        case .recovery:
+            try lab.cutPower(nodes: nodes, agents: agents)
+            try restart()
+            wait(ms: 0...2_000)
+        }
+        wait(ms: activity == .switchover ? 0...500 : 0...1_200)
+        try lab.load.setPace(.burst)
+        wait(ms: 150...350)
+        try lab.cutPower(nodes: nodes, agents: agents)
+        command?.end()
+        bridge.setLink(isUp: true)
+        if failsOver { try lab.failOver(to: standby) }
+        try restart()
+        try lab.recover()
+        if let node = clusters.flatMap(\.nodes).first(where: { !$0.isRunning }) {
+            throw LabError("\(node.name) has exited: \(node.tail())")
+        }
+    }
+
+    private func hosts(of bridge: BridgeLab, primary: LabNode, using generator: inout SplitMix64) throws -> (
+        nodes: [GaleraNode], agents: [LabNode]
+    ) {
+        let standby: LabNode = bridge.otherAgent(than: primary)
+        func nodes(_ agent: LabNode) -> [GaleraNode] { (agent === bridge.agentA ? bridge.a : bridge.b).nodes }
+        /// The node in use is twice as likely as each other one.
+        func oneNode(_ agent: LabNode) throws -> [GaleraNode] {
+            [generator.pick(nodes(agent) + [try bridge.nodeInUse(agent) ?? nodes(agent)[0]])]
+        }
+        switch target {
+        case .primaryNode: return (try oneNode(primary), [])
+        case .standbyNode: return (try oneNode(standby), [])
+        case .primaryAgent: return ([], [primary])
+        case .standbyAgent: return ([], [standby])
+        case .primaryCluster: return (nodes(primary), [])
+        case .standbyCluster: return (nodes(standby), [])
+        case .primarySite: return (nodes(primary), [primary])
+        case .standbySite: return (nodes(standby), [standby])
+        case .bothSites: return (nodes(primary) + nodes(standby), [primary, standby])
+        }
+    }
+
+    private static func start(_ arguments: [String], at agent: LabNode) throws -> Child {
+        PowerOperator.record("\(agent.id): " + arguments.joined(separator: " "))
+        return try Child(
+            [agent.agent] + arguments + ["--config", agent.configuration], output: .file(agent.folder + "/commands.log")
+        )
+    }
+
+    /// Creates, fills, alters, renames and drops tables until the client is ended.
+    private func startDDL(on node: GaleraNode) throws -> Child {
+        let prefix: String = "t\(seed % 10_000)_"
+        let statements: [String] = (1...100).flatMap { round -> [String] in
+            let table: String = prefix + "\(round)"
+            return [
+                "CREATE TABLE \(table)_new (id INT PRIMARY KEY)", "INSERT INTO \(table)_new VALUES (1), (2)",
+                "ALTER TABLE \(table)_new ADD amount INT DEFAULT 7, ADD KEY (amount)",
+                "RENAME TABLE \(table)_new TO \(table)", "DROP TABLE IF EXISTS \(prefix)\(round - 1)",
+                "ALTER TABLE items COMMENT '\(table)'", "DO SLEEP(0.1)",
+            ]
+        }
+        return try Child([
+            "mariadb", "--no-defaults", "--skip-ssl", "-h\(node.place.host)", "-P\(node.port)", "-u\(LabNode.user)",
+            "-p\(LabNode.password)", LabNode.schema, "-e", statements.joined(separator: ";"),
+        ])
+    }
+}

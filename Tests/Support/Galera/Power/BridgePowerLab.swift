@@ -1,0 +1,199 @@
+import Foundation
+import Glibc
+import MariaDBClient
+
+/// A bridge that was installed by the manual, whose nodes and agents each have a disk that can lose its power.
+public final class BridgePowerLab {
+    public let bridge: BridgeLab
+    public let load: LedgerLoad
+    public let dba: PowerOperator
+    private let scenario: PowerScenario
+    private let installer: BridgeOperator
+    private var audit: LedgerAudit
+    private var totals: LedgerAudit.Totals = LedgerAudit.Totals()
+    /// By the name of the node or agent.
+    private var disks: [String: PowerDisk] = [:]
+
+    private static let recoveryTimeMax: Duration = .seconds(120)
+    /// For how long a write may fail to arrive while status says "Healthy". A busy machine needs most of it.
+    private static let arrivalTimeMax: Duration = .seconds(20)
+
+    private init(name: String, scenario: PowerScenario) throws {
+        self.scenario = scenario
+        let settings: [String: [String]] = [
+            "proxy": ["enabled = true", "tunnel = true", "durability_timeout_ms = 2000"],
+            "cluster": [
+                "election_timeout_min_ms = 4000", "election_timeout_max_ms = 5000", "heartbeat_interval_ms = 300",
+            ],
+        ]
+        let gcache: String = ";gcache.size=16M" + (scenario.cutsGcache ? "" : ";gcache.name=../galera.cache")
+        let installation: InstallationLab = try InstallationLab(
+            name: name, scenario: scenario.installation, witness: scenario.hasWitness, settings: settings,
+            timeouts: GaleraCluster.quick + gcache, wan: Line(delay: .milliseconds(10)))
+        (bridge, installer) = (installation.bridge, installation.dba)
+        load = LedgerLoad(bridge: bridge)
+        dba = PowerOperator(bridge: bridge)
+        audit = LedgerAudit(bridge: bridge, load: load)
+    }
+
+    /// Runs `body` on a healthy bridge under light load. After a failure, the logs are printed, and the files are kept.
+    ///
+    /// - Parameter program: The release of `wolfscale` that installs the bridge.
+    public static func run(
+        _ name: String, _ scenario: PowerScenario, installedBy program: String = Lab.agent,
+        _ body: (BridgePowerLab) throws -> Void
+    ) throws {
+        let lab: BridgePowerLab = try BridgePowerLab(name: name, scenario: scenario)
+        do {
+            try lab.install(with: program)
+            try body(lab)
+        } catch {
+            lab.bridge.printLogs()
+            lab.remove(keepingFiles: true)
+            throw LabError("\(error)\nThe logs and files are in \(lab.bridge.folder)")
+        }
+        lab.remove(keepingFiles: ProcessInfo.processInfo.environment["WOLFSCALE_LAB_KEEP"] != nil)
+    }
+
+    private var siteAgents: [LabNode] { [bridge.agentA, bridge.agentB] }
+    private var nodes: [GaleraNode] { bridge.clusters.flatMap(\.nodes) }
+
+    private func install(with program: String) throws {
+        PowerOperator.record("installing in \(bridge.folder)")
+        for node in nodes { disks[node.name] = try node.moveToDisk(scenario.fileSystem) }
+        for agent in siteAgents {
+            disks[agent.id] = try PowerDisk(at: agent.dataDirectory, fileSystem: scenario.fileSystem)
+        }
+        for agent in bridge.agents { agent.agent = program }
+        for cluster in bridge.clusters { try cluster.create() }
+        try LedgerLoad.createSchema(on: bridge.a.nodes[0])
+        try installer.install()
+        try bridge.startWitness()
+        load.start()
+        try recover()
+        try syncDisks()
+    }
+
+    private func remove(keepingFiles: Bool) {
+        bridge.remove(keep: true)
+        load.stop()
+        for disk in disks.values { if keepingFiles { disk.removeKeepingFiles() } else { disk.remove() } }
+        if !keepingFiles { try? FileManager.default.removeItem(atPath: bridge.folder) }
+    }
+
+    // MARK: Power
+
+    /// Writes all dirty pages, as the kernel does every half minute.
+    public func syncDisks() throws { for disk in disks.values { try disk.settle() } }
+
+    /// Cuts the power of these hosts in the same instant. They stay down.
+    public func cutPower(nodes: [GaleraNode] = [], agents: [LabNode] = []) throws {
+        let hosts: [String] = nodes.map(\.name) + agents.map(\.id)
+        let affected: [PowerDisk] = hosts.compactMap { disks[$0] }
+        try PowerDisk.cut(affected, killing: nodes.compactMap(\.pid) + agents.compactMap(\.agentPID))
+        PowerOperator.record("power cut: " + hosts.joined(separator: ", "))
+        try load.setPace(.light)
+        for node in nodes { node.kill() }
+        for agent in agents { agent.endAgent(SIGKILL) }
+        for disk in affected { try disk.restorePower() }
+    }
+
+    /// Starts the site's stopped nodes, with a bootstrap if none runs.
+    public func startNodes(of cluster: GaleraCluster) throws {
+        if !cluster.nodes.contains(where: \.isRunning) {
+            for site in bridge.clusters where !site.nodes.contains(where: \.isRunning) { audit.recordOutage(of: site) }
+            for node in nodes where node.isSynced { try audit.recordSurvivors(on: node) }
+            try audit.recordSurvivors(on: dba.bootstrap(cluster))
+        }
+        for node in cluster.nodes where !node.isRunning { try dba.rejoin(node, to: cluster) }
+    }
+
+    public func startAgents() throws {
+        for agent in siteAgents where !agent.agentIsRunning {
+            PowerOperator.record("\(agent.id) starts")
+            try agent.start(.again)
+        }
+    }
+
+    // MARK: Recovery
+
+    /// Waits until the standby site has taken over from a lost primary site. Without a witness, the DBA forces that.
+    public func failOver(to standby: LabNode) throws {
+        if !scenario.hasWitness {
+            try Lab.eventually("\(standby.id) takes over by force", within: .seconds(60), every: .seconds(1)) {
+                try standby.status().raft.state == "leader" || dba.intervene("switchover --force --yes", at: standby)
+            }
+        }
+        try bridge.waitUntil(standby, is: "primary")
+        try load.waitForWrites(5)
+    }
+
+    /// Follows the advice of status until both agents say "Healthy". Throws if that is untrue, or if a write is lost.
+    public func recover() throws {
+        let deadline: ContinuousClock.Instant = .now + Self.recoveryTimeMax
+        var problems: [String] = []
+        while true {
+            if let agent = bridge.agents.first(where: { !$0.agentIsRunning }) {
+                throw LabError("\(agent.id) has exited: \(bridge.tail(agent))")
+            }
+            let found: [String] = try siteAgents.compactMap { agent in
+                try dba.followAdvice(of: agent).map { "\(agent.id): \($0)" }
+            }
+            for problem in found where !problems.contains(problem) { PowerOperator.record(problem) }
+            problems = found
+            if problems.isEmpty, isReportedHealthy, try auditHealthyBridge() { break }
+            guard .now < deadline else { throw LabError("the bridge does not become healthy: \(problems)") }
+            usleep(300_000)
+        }
+        dba.hasInterruptedReload = false
+        PowerOperator.record("healthy, and audited")
+    }
+
+    private var isReportedHealthy: Bool {
+        siteAgents.allSatisfy {
+            (try? Lab.run($0.agent, ["members", "--config", $0.configuration], within: .seconds(30)))?.output
+                .hasPrefix("Healthy") == true
+        }
+    }
+
+    /// - Returns: False if status withdrew its "Healthy" before a new write had reached every node.
+    private func auditHealthyBridge() throws -> Bool {
+        try load.setPace(.paused)
+        defer { try? load.setPace(.light) }
+        var probe: Int?
+        let hasArrived: Bool = try Lab.eventually(
+            "status says Healthy, so a write reaches every node", within: Self.arrivalTimeMax, every: .milliseconds(200)
+        ) { () throws -> Bool? in
+            do {
+                let id: Int = try probe ?? load.write(on: bridge.primary().cluster.anyNode())
+                probe = id
+                for node in nodes where node.isRunning {
+                    try Lab.eventually("\(node.name) has write \(id)", within: .seconds(1), every: .milliseconds(100)) {
+                        try node.execute("SELECT 1 FROM shop.ledger WHERE id = \(id)").scalar != nil
+                    }
+                }
+                return true
+            } catch {
+                if isReportedHealthy { throw error }
+                PowerOperator.record("status is no longer Healthy: \(error)")
+                return false
+            }
+        }
+        guard hasArrived else { return false }
+        // Transactions commit in order, so nothing is in flight after the probe.
+        do { try audit.requireEqualNodes() } catch { throw LabError("status said Healthy, but \(error)") }
+        totals = try audit.requireNothingLost(on: bridge.a.anyNode())
+        return true
+    }
+
+    // MARK: Figures
+
+    public var summary: String {
+        let writes: [LedgerLoad.Write] = load.confirmed
+        let figures: [String] = [
+            "confirmed \(writes.count)", "remote \(writes.count(where: \.isRemote))", "exported \(totals.exported)",
+            "never synced \(totals.unsynced)", "resyncs \(bridge.resynchronisations)",
+        ]
+        return (figures + dba.interventions.map { "\($0) \($1)" }.sorted()).joined(separator: ", ")
+    }
+}

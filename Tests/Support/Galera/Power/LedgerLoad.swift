@@ -1,0 +1,161 @@
+import Foundation
+import MariaDBClient
+import Synchronization
+
+/// Clients that write to whichever site of a bridge accepts them, and record what was confirmed.
+///
+/// Each transaction enters its number in `ledger`, inserts an item, updates another, and deletes a third. An item is
+/// updated and deleted at most once, so its final state shows which transactions took effect.
+public final class LedgerLoad: Sendable {
+    /// A confirmed transaction.
+    struct Write {
+        /// Also the id of the item that it inserted.
+        let id: Int
+        let node: String
+        let isRemote: Bool
+        let updated: Int?
+        let deleted: Int?
+    }
+
+    public enum Pace: Sendable {
+        case paused, light
+        /// No rest, so that a cut finds transactions in every phase of their commit.
+        case burst
+    }
+
+    private struct State {
+        var pace: Pace = .paused
+        var isStopped: Bool = false
+        var clientsWriting: Int = 0
+        var lastID: Int = 0
+        var confirmed: [Write] = []
+        var toUpdate: [Int] = []
+        var toDelete: [Int] = []
+        var deletionsAttempted: Set<Int> = []
+    }
+
+    private let bridge: BridgeLab
+    private let state: Mutex<State> = Mutex(State())
+    private let clients: DispatchGroup = DispatchGroup()
+    /// How many items wait for their update, and for their deletion.
+    private static let itemsWaiting: Int = 40
+
+    init(bridge: BridgeLab) { self.bridge = bridge }
+
+    var confirmed: [Write] { state.withLock { $0.confirmed } }
+    var deletionsAttempted: Set<Int> { state.withLock { $0.deletionsAttempted } }
+
+    static func createSchema(on node: GaleraNode) throws {
+        try node.execute(
+            "CREATE DATABASE shop", "CREATE TABLE shop.ledger (id INT PRIMARY KEY, note VARCHAR(20), node VARCHAR(8))",
+            "CREATE TABLE shop.items (id INT PRIMARY KEY, name VARCHAR(20), note VARCHAR(20))")
+    }
+
+    /// Starts the clients paused: three that write to nodes, and one with `remote` durability at a proxy.
+    func start() {
+        for client in 0..<4 {
+            clients.enter()
+            Thread.detachNewThread { [self] in
+                run(client, isRemote: client == 0)
+                clients.leave()
+            }
+        }
+    }
+
+    func stop() {
+        state.withLock { $0.isStopped = true }
+        clients.wait()
+    }
+
+    /// After `.paused`, no client is in a transaction.
+    public func setPace(_ pace: Pace) throws {
+        state.withLock { $0.pace = pace }
+        guard pace == .paused else { return }
+        try Lab.eventually("the clients have paused") { state.withLock { $0.clientsWriting == 0 } }
+    }
+
+    public func waitForWrites(_ count: Int, remote: Bool = false) throws {
+        let before: Int = confirmed.count
+        try Lab.eventually("\(count) \(remote ? "remote" : "local") writes are confirmed", within: .seconds(60)) {
+            confirmed[before...].count { $0.isRemote == remote } >= count
+        }
+    }
+
+    /// Commits one transaction on the node, and returns its number.
+    @discardableResult
+    public func write(on node: GaleraNode) throws -> Int {
+        let session: SQLSession = try node.client()
+        defer { session.close() }
+        return try write(in: session, isRemote: false)
+    }
+
+    private func run(_ client: Int, isRemote: Bool) {
+        var session: SQLSession?
+        var target: Int = client
+        while !state.withLock({ $0.isStopped }) {
+            let pace: Pace = state.withLock {
+                if $0.pace != .paused { $0.clientsWriting += 1 }
+                return $0.pace
+            }
+            if pace != .paused {
+                do {
+                    let open: SQLSession = try session ?? connect(to: target, isRemote: isRemote)
+                    session = open
+                    try write(in: open, isRemote: isRemote)
+                } catch {
+                    session.take()?.close()
+                    target += 1
+                }
+                state.withLock { $0.clientsWriting -= 1 }
+            }
+            if pace != .burst || session == nil { usleep(.random(in: 50_000...200_000)) }
+        }
+        session?.close()
+    }
+
+    private func connect(to target: Int, isRemote: Bool) throws -> SQLSession {
+        guard isRemote else {
+            let nodes: [GaleraNode] = bridge.clusters.flatMap(\.nodes)
+            return try nodes[target % nodes.count].client(readTimeout: .seconds(10), connectTimeout: .seconds(1))
+        }
+        let session: SQLSession = try bridge.agents[target % 2].proxyClient(readTimeout: .seconds(10))
+        try session.query("SET @wolfscale_durability = 'remote'")
+        return session
+    }
+
+    @discardableResult
+    private func write(in session: SQLSession, isRemote: Bool) throws -> Int {
+        let id: Int = state.withLock {
+            $0.lastID += 1
+            return $0.lastID
+        }
+        try session.query("START TRANSACTION")
+        let node: String =
+            try session.query("INSERT INTO ledger VALUES (\(id), 'write \(id)', @@wsrep_node_name) RETURNING node")
+            .scalar ?? ""
+        try session.query("INSERT INTO items VALUES (\(id), 'item \(id)', '')")
+        // A cut may have taken the item, and the statement then changes nothing.
+        func change(_ item: Int?, by statement: String) throws -> Int? {
+            guard let item else { return nil }
+            return try session.query(statement + " WHERE id = \(item)").affectedRows == 1 ? item : nil
+        }
+        let updated: Int? = try change(takeItem(from: \.toUpdate), by: "UPDATE items SET note = 'update \(id)'")
+        let deleted: Int? = try change(takeItem(from: \.toDelete), by: "DELETE FROM items")
+        if let deleted { state.withLock { _ = $0.deletionsAttempted.insert(deleted) } }
+        try session.query("COMMIT")
+        state.withLock {
+            $0.confirmed.append(Write(id: id, node: node, isRemote: isRemote, updated: updated, deleted: deleted))
+            $0.toUpdate.append(id)
+            // The other half stays, as evidence of the updates.
+            if let updated, updated.isMultiple(of: 2) { $0.toDelete.append(updated) }
+        }
+        return id
+    }
+
+    private func takeItem(from list: WritableKeyPath<State, [Int]>) -> Int? {
+        state.withLock {
+            let count: Int = $0[keyPath: list].count
+            return count > Self.itemsWaiting ? $0[keyPath: list].remove(at: .random(in: 0..<count)) : nil
+        }
+    }
+}

@@ -1,0 +1,134 @@
+import Foundation
+
+/// The DBA after a power cut, who starts the nodes by the runbook, and otherwise does only what status advises.
+public final class PowerOperator {
+    private let bridge: BridgeLab
+    /// Whether orphans are applied before the rest is discarded.
+    public var appliesOrphans: Bool = true
+    /// How often each command or repair was needed.
+    public private(set) var interventions: [String: Int] = [:]
+    /// Whether a reload that the lab had ordered was cut short, so that status may ask to repeat it.
+    var hasInterruptedReload: Bool = false
+    /// Each agent's current advice, and when it first appeared.
+    private var advice: [String: (command: String?, since: ContinuousClock.Instant)] = [:]
+
+    /// Advice that is withdrawn sooner would never reach a person.
+    private static let reactionTime: Duration = .seconds(2)
+
+    init(bridge: BridgeLab) { self.bridge = bridge }
+
+    /// Prints a step with the time, to be read beside the logs.
+    static func record(_ step: String) {
+        Lab.tell(Date().formatted(.iso8601.time(includingFractionalSeconds: true)) + " " + step)
+    }
+
+    private func count(_ intervention: String, at host: String) {
+        Self.record("\(host): \(intervention)")
+        interventions[intervention, default: 0] += 1
+    }
+
+    // MARK: Nodes
+
+    /// Bootstraps the node with the highest seqno, and returns it.
+    func bootstrap(_ cluster: GaleraCluster) throws -> GaleraNode {
+        let seqnos: [Int] =
+            cluster.nodes.count == 1 ? [0] : cluster.nodes.map { (try? cluster.recoverPosition(of: $0))?.seqno ?? -1 }
+        let node: GaleraNode = cluster.nodes[seqnos.firstIndex { $0 == seqnos.max() } ?? 0]
+        func attempt() throws {
+            try cluster.setSafeToBootstrap(node, true)
+            try boot(node, of: cluster, joining: [])
+        }
+        do { try attempt() } catch {
+            try deleteGaleraCaches(of: node, after: error)
+            try attempt()
+        }
+        return node
+    }
+
+    /// Starts a node of a running cluster.
+    func rejoin(_ node: GaleraNode, to cluster: GaleraCluster) throws {
+        func attempt() throws {
+            try cluster.letGo(of: node)
+            try boot(node, of: cluster, joining: cluster.nodes.filter(\.isRunning))
+        }
+        do { return try attempt() } catch { try deleteGaleraCaches(of: node, after: error) }
+        do { return try attempt() } catch { Self.record("\(error)") }
+        count("emptied datadir", at: node.name)
+        node.kill()
+        try node.wipe()
+        try cluster.restart(node)
+    }
+
+    /// Starts a node as Debian's unit does.
+    private func boot(_ node: GaleraNode, of cluster: GaleraCluster, joining peers: [GaleraNode]) throws {
+        let position: String? = try cluster.recoverPosition(of: node)?.position
+        Self.record("\(node.name) \(peers.isEmpty ? "bootstraps" : "joins") at \(position ?? "no position")")
+        try node.start(joining: peers, from: position)
+        try node.waitUntilSynced()
+    }
+
+    /// Galera does not sync these files, and may refuse to start with what is left of them.
+    private func deleteGaleraCaches(of node: GaleraNode, after failure: any Error) throws {
+        // The files of the bridge's channel are the agent's responsibility.
+        guard !node.tail(lines: 60).contains("Failed to initialize multi master structures") else {
+            throw LabError("the files of the replica channel keep \(node.name) from starting: \(failure)")
+        }
+        Self.record("\(failure)")
+        count("deleted gcache", at: node.name)
+        node.kill()
+        for path in [node.data + "/galera.cache", node.folder + "/galera.cache", node.data + "/gvwstate.dat"] {
+            unlink(path)
+        }
+    }
+
+    // MARK: Advice
+
+    /// Runs the first command that the agent's status names for its own site. Throws if that is a full reload.
+    ///
+    /// - Returns: The site's problem; nil if it has none.
+    func followAdvice(of agent: LabNode) throws -> String? {
+        let problem: String? = problem(of: agent)
+        let command: String? =
+            problem?.firstMatch(of: /`wolfscale (orphans|bridge re(?:try|sync|load)[^`]*)/).map { String($0.1) }
+        guard let command, let known = advice[agent.id], known.command == command else {
+            advice[agent.id] = (command, .now)
+            return problem
+        }
+        guard known.since.duration(to: .now) > Self.reactionTime else { return problem }
+        advice[agent.id] = nil
+        switch command {
+        case "orphans":
+            if appliesOrphans, try intervene("orphans apply", at: agent) { break }
+            try intervene("orphans discard --yes", at: agent)
+        case "bridge resync":
+            let isPrimary: Bool = (try? agent.status().raft.state) == "leader"
+            try intervene("bridge resync --yes", at: isPrimary ? bridge.otherAgent(than: agent) : agent)
+        case "bridge reload" where hasInterruptedReload: try intervene("bridge reload --yes", at: agent)
+        case _ where command.hasPrefix("bridge retry"): try intervene(command, at: agent)
+        default: throw LabError("\(agent.id) advises a full reload: \(problem ?? "")")
+        }
+        return problem
+    }
+
+    private func problem(of agent: LabNode) -> String? {
+        guard let body = try? agent.http("GET", "/cluster/nodes", timeout: 10).body,
+            let members = try? JSONSerialization.jsonObject(with: body) as? [[String: Any]]
+        else { return "no answer" }
+        let condition: [String: Any]? =
+            members.first { $0["id"] as? String == agent.id }?["condition"] as? [String: Any]
+        return condition.map { fields in
+            ["code", "advice", "reason"].compactMap { fields[$0] as? String }.joined(separator: " | ")
+        }
+    }
+
+    /// - Returns: Whether the command succeeded.
+    @discardableResult
+    func intervene(_ command: String, at agent: LabNode) throws -> Bool {
+        count(command.replacing(" --yes", with: ""), at: agent.id)
+        let (status, output): (Int32, String) = try Lab.run(
+            agent.agent, command.components(separatedBy: " ") + ["--config", agent.configuration], expecting: nil,
+            within: .seconds(120))
+        Self.record("exit \(status): " + output.split(separator: "\n").suffix(3).joined(separator: " "))
+        return status == 0
+    }
+}

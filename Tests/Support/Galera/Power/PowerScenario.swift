@@ -1,0 +1,65 @@
+import ClusterCore
+
+/// The hosts and settings of a bridge whose power is cut.
+public struct PowerScenario: Sendable, CustomStringConvertible {
+    /// The defaults are MariaDB's.
+    public struct Site: Sendable, CustomStringConvertible {
+        let nodes: Int
+        let syncBinlog: Int
+        /// `innodb_flush_log_at_trx_commit`.
+        let flushLog: Int
+
+        public init(nodes: Int = 1, syncBinlog: Int = 0, flushLog: Int = 1) {
+            (self.nodes, self.syncBinlog, self.flushLog) = (nodes, syncBinlog, flushLog)
+        }
+
+        var options: [String] { ["sync_binlog=\(syncBinlog)", "innodb_flush_log_at_trx_commit=\(flushLog)"] }
+        public var description: String { "nodes \(nodes), " + options.joined(separator: ", ") }
+    }
+
+    let a: Site
+    let b: Site
+    let hasWitness: Bool
+    private(set) var fileSystem: PowerDisk.FileSystem = .xfs
+    /// Whether each node has a `server_id` of its own before `bridge prepare` runs.
+    private(set) var hasServerIDPerNode: Bool = false
+    /// Galera never syncs its gcache, so a node that loses it with the power usually costs its peers a slow SST.
+    private(set) var cutsGcache: Bool = false
+
+    public init(a: Site = Site(), b: Site = Site(), hasWitness: Bool = false) {
+        (self.a, self.b, self.hasWitness) = (a, b, hasWitness)
+    }
+
+    public init(using generator: inout SplitMix64) {
+        func site() -> Site {
+            Site(
+                nodes: generator.pick([1, 1, 2, 2, 3]), syncBinlog: generator.pick([0, 1]),
+                flushLog: generator.pick([0, 1, 2]))
+        }
+        (a, b) = (site(), site())
+        hasWitness = generator.pick([false, true])
+        fileSystem = generator.pick(PowerDisk.FileSystem.allCases)
+        hasServerIDPerNode = generator.pick([false, true])
+        cutsGcache = generator.pick([false, false, false, true])
+    }
+
+    var installation: InstallationScenario {
+        func cluster(_ site: Site, firstServerID: Int) -> ExistingCluster {
+            var cluster: ExistingCluster = ExistingCluster(
+                nodes: site.nodes, serverID: hasServerIDPerNode ? firstServerID : 1)
+            cluster.enableBinlog()
+            (cluster.hasServerIDPerNode, cluster.moreOptions) = (hasServerIDPerNode, site.options)
+            return cluster
+        }
+        return InstallationScenario(a: cluster(a, firstServerID: 11), b: cluster(b, firstServerID: 21))
+    }
+
+    public var description: String {
+        "site a: \(a); site b: \(b); \(fileSystem)" + (hasWitness ? ", witness" : "")
+            + (hasServerIDPerNode ? ", server_id per node" : "") + (cutsGcache ? ", gcache is cut" : "")
+    }
+}
+
+extension SplitMix64 {
+    mutating func pick<Value>(_ values: [Value]) -> Value { values[Int(next() % UInt64(values.count))] }
+}
