@@ -215,7 +215,7 @@ enum SiteProblem {
         let noNodeReason = view.quarantined.isEmpty ? noNodeReason : "\(noNodeReason); \(quarantineReason(view))"
         let repair =
             if view.hasPrimaryComponent, view.quarantined.isEmpty {
-                "the cluster is running, so wait for a joining node, or correct the setting that makes a node reject queries"
+                "wait for a joining node, or correct the setting that makes a node reject queries; the cluster is running"
             } else if view.hasNonPrimaryNode {
                 "start the nodes that are missing. If they are lost, run `SET GLOBAL wsrep_provider_options = 'pc.bootstrap=YES'` on the "
                     + "node that is furthest ahead. If the wsrep-provider plugin is loaded, as on MariaDB 11.8, run "

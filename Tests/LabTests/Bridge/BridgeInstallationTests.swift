@@ -197,6 +197,25 @@ import Testing
         }
     }
 
+    @Test func aLaggingNodeIsNotTakenForAShiftedCounter() throws {
+        try withProduction(.empty, a: ExistingCluster(.twoClusterGuide, nodes: 2)) { lab in
+            lab.load.stop()
+            try lab.dba.prepare(.a)
+            let (nodes, login) = (lab.bridge.a.nodes, lab.dba.adminOptions.joined(separator: " "))
+            let blocker: SQLSession = try nodes[1].administrator()
+            defer { blocker.close() }
+            let hasPlugin: Bool = try !blocker.query("SHOW VARIABLES LIKE 'wsrep_provider_pc_weight'").rows.isEmpty
+            try blocker.query(
+                hasPlugin
+                    ? "SET GLOBAL wsrep_provider_repl_causal_read_timeout = 1"
+                    : "SET GLOBAL wsrep_provider_options = 'repl.causal_read_timeout=PT1S'")
+            try blocker.query("FLUSH TABLES WITH READ LOCK")
+            try nodes[0].execute("CREATE DATABASE pending")
+            let report: String = try output("bridge check \(nodes[0].address) \(login)", at: nil, in: lab)
+            #expect(report.contains("cannot compare the nodes' GTID counters"), "\(report)")
+        }
+    }
+
     @Test func aStretchedClusterIsSplitWithoutACopy() throws {
         let lab = try BridgeLab(name: "bridge-split", nodes: 2, timeouts: GaleraCluster.patient)
         try BridgeTests.run(lab) {
