@@ -61,6 +61,15 @@ package struct OrphanExport: Sendable, Codable {
             directory: directory, gtids: listed, count: gtids.count, exportedAt: date.formatted(.iso8601))
     }
 
+    /// Writes the text files of an export, which are empty when it has no transactions.
+    package static func describe(_ folder: OrphanExportFolder) throws {
+        let binlogs = try folder.binlogs()
+        guard binlogs.isEmpty else { return try describe(binlogs, in: folder.directory) }
+        for name in ["orphans.sql", "orphans.replay.sql"] {
+            try DurableFile.write("", to: "\(folder.directory)/\(name)", mode: 0o600, replacing: false)
+        }
+    }
+
     /// Decodes binlog files into the two SQL files of an export.
     package static func describe(_ binlogs: [String], after position: String = "", in directory: String) throws {
         let tool = try MariaDBExecutable.require("mariadb-binlog")
@@ -137,7 +146,7 @@ extension OrphanBinlogDumper: BinlogClientDelegate {
 }
 
 /// Writes the events of an export to numbered binlog files.
-private struct BinlogFileWriter {
+struct BinlogFileWriter {
     static let fileBytesMax = 16 << 20
 
     let directory: String

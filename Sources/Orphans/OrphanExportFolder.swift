@@ -30,12 +30,14 @@ package struct OrphanExportFolder: Sendable {
     }
 
     /// A path in `parent` for a new export, named after `date`.
-    package static func newDirectory(in parent: String, prefix: String = "", at date: Date) -> String {
+    package static func newDirectory(in parent: String, prefix: String = "", suffix: String = "", at date: Date)
+        -> String
+    {
         let stamp = ISO8601DateFormatter().string(from: date).replacingOccurrences(of: ":", with: "")
-        var (path, number) = ("\(parent)/\(prefix)\(stamp)", 1)
+        var (path, number) = ("\(parent)/\(prefix)\(stamp)\(suffix)", 1)
         while FileManager.default.fileExists(atPath: path) {
             number += 1
-            path = "\(parent)/\(prefix)\(stamp)-\(number)"
+            path = "\(parent)/\(prefix)\(stamp)-\(number)\(suffix)"
         }
         return path
     }
@@ -67,9 +69,11 @@ package struct OrphanExportFolder: Sendable {
             manifest = OrphanExportManifest(
                 state: .unknown, exportedAt: "", obstacle: "\(OrphanExportManifest.fileName) is damaged")
         }
-        return OrphanExportSummary(
+        var summary: OrphanExportSummary = OrphanExportSummary(
             name: name, directory: directory, exportedAt: manifest.exportedAt, state: manifest.state,
             transactions: manifest.transactions, obstacle: manifest.obstacle)
+        summary.caution = manifest.caution
+        return summary
     }
 
     package func update(_ change: (inout OrphanExportManifest) -> Void) throws {
@@ -186,6 +190,8 @@ package struct OrphanExportManifest: Codable, Sendable {
     package var fingerprint: String?
     /// Why the export cannot be applied.
     package var obstacle: String?
+    /// Why applying the export could undo newer writes.
+    package var caution: String?
     /// The Galera site's positions; nil unless the export is from the diverged site of a bridge.
     package var site: Site?
 
@@ -213,7 +219,7 @@ package struct OrphanExportManifest: Codable, Sendable {
     }
 
     enum CodingKeys: String, CodingKey {
-        case state, transactions, shared, fingerprint, obstacle, site
+        case state, transactions, shared, fingerprint, obstacle, caution, site
         case exportedAt = "exported_at"
     }
 

@@ -49,11 +49,11 @@ package struct TableDefinition {
 }
 
 /// A foreign key that deletes or changes its rows with their parent. The binlog does not record that.
-struct CascadingForeignKey {
-    var parent: TableName
-    var child: TableName
-    var parentColumns: [String]
-    var childColumns: [String]
+package struct CascadingForeignKey {
+    package var parent: TableName
+    package var child: TableName
+    package var parentColumns: [String]
+    package var childColumns: [String]
     var onUpdate: Bool
     var onDelete: Bool
 }
@@ -123,7 +123,7 @@ package struct TableDefinitionCache {
             uniqueKeys: keys.filter { !$0.isEmpty }, hasTriggers: !triggers.rows.isEmpty)
     }
 
-    private static func readCascadingKeys(_ session: SQLSession) throws(SQLError) -> [CascadingForeignKey] {
+    package static func readCascadingKeys(_ session: SQLSession) throws(SQLError) -> [CascadingForeignKey] {
         let constraints = try session.query(
             """
             SELECT CONSTRAINT_SCHEMA, TABLE_NAME, CONSTRAINT_NAME, UPDATE_RULE IN ('CASCADE', 'SET NULL') AS u, \

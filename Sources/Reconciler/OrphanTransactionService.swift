@@ -101,8 +101,23 @@ package final class OrphanTransactionService: NodeComponent {
         return nil
     }
 
-    /// The unresolved export of orphans. It is listed until `wolfscale orphans` resolves it, or its folder is removed.
-    package var unresolved: [OrphanExportRecord] {
+    /// The unresolved exports of orphans. Each is listed until `wolfscale orphans` resolves it, or its folder is removed.
+    package var unresolved: [OrphanExportRecord] { unresolvedFromBinlogs + unresolvedFromComparisons }
+
+    /// A resynchronised site follows the primary at once, so only the folders show that it had orphans.
+    private var unresolvedFromComparisons: [OrphanExportRecord] {
+        // `wolfscale orphans list` reports a directory that cannot be read.
+        guard site != nil, let names = try? FileManager.default.names(inDirectory: orphanDirectory) else { return [] }
+        return names.filter { !$0.hasPrefix(".") && $0.hasSuffix(RowExportWriter.Kind.orphans.rawValue) }.sorted()
+            .map { OrphanExportFolder(directory: "\(orphanDirectory)/\($0)").summary }.filter(\.state.isPending)
+            .map {
+                OrphanExportRecord(
+                    gtids: "", transactions: $0.transactions ?? 0, sqlFile: $0.directory + "/orphans.sql",
+                    exportedAt: $0.exportedAt)
+            }
+    }
+
+    private var unresolvedFromBinlogs: [OrphanExportRecord] {
         guard let orphans = backend.orphans, FileManager.default.fileExists(atPath: orphans.directory) else {
             return []
         }
@@ -197,7 +212,10 @@ package final class OrphanTransactionService: NodeComponent {
             report.rejoins = report.reloadReason == nil
         }
         if isDryRun { return report }
-        try await threads.runIfActive { [state] in try folder.setState(state) }
+        try await threads.runIfActive { [state] in
+            // Rows that may be outdated never become pending, because a plain `orphans apply` would then pick them.
+            if !state.isPending || folder.summary.caution == nil { try folder.setState(state) }
+        }
         let text =
             state == .discarded
             ? "the orphans in \(name) were discarded; the export is kept"

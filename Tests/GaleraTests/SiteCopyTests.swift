@@ -86,7 +86,7 @@ import Testing
     /// Else it would run at both sites.
     @Test func eventsOfTheOtherSiteDoNotRunHere() {
         func disabled(_ statement: String) -> String {
-            SiteCopyReader.disabled(NonTableSchemaObject(name: "event", statement: statement)).statement
+            SiteDefinitions.disabled(NonTableSchemaObject(name: "event", statement: statement)).statement
         }
         let event = "CREATE EVENT `e` ON SCHEDULE EVERY 1 DAY ON COMPLETION NOT PRESERVE"
         #expect(disabled("\(event) ENABLE DO SELECT 1") == "\(event) DISABLE ON SLAVE DO SELECT 1")

@@ -7,7 +7,8 @@ struct BridgeCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "bridge", abstract: "Administer this site of a bridge between Galera clusters.",
         subcommands: [
-            BridgeCheckCommand.self, BridgePrepareCommand.self, BridgeAdoptCommand.self, Reload.self, Retry.self,
+            BridgeCheckCommand.self, BridgePrepareCommand.self, BridgeAdoptCommand.self, Resync.self, Reload.self,
+            Retry.self,
             Conflict.self,
         ])
 
@@ -49,6 +50,35 @@ struct BridgeCommand: AsyncParsableCommand {
         }
     }
 
+    struct Resync: AsyncParsableCommand {
+        static let configuration: CommandConfiguration = CommandConfiguration(
+            commandName: "resync", abstract: "Compare this site with the primary site, and replace what differs.",
+            discussion: """
+                Run it at the standby site. Writes continue at the primary site. Rows are exported before they are \
+                overwritten or deleted; see `wolfscale orphans list`. Interrupting this command does not stop the work.
+                """)
+
+        @OptionGroup var options: ConfigFileOption
+        @Flag(help: "Only check whether the resynchronisation is possible.") var dryRun: Bool = false
+        @Flag(help: "Do not wait until it is complete.") var noWait: Bool = false
+        @Flag(help: "Do not ask for confirmation.") var yes: Bool = false
+        @Flag(help: "Print the result as JSON, and nothing else.") var json: Bool = false
+
+        func run() async throws {
+            let api: LocalAgentClient = try LocalAgentClient(options.load())
+            if !yes, !dryRun {
+                try ConfirmationPrompt.ask(
+                    "Whatever differs from the primary site will be exported and replaced. Until then, this site cannot take over."
+                )
+            }
+            let status: SiteDataReloadStatus = try await api.call(
+                .post, "/bridge/resync", body: SiteReloadRequest(dryRun: dryRun), timeout: surveyTimeout)
+            guard dryRun || noWait else { return try await followTransfer(api, json: json) }
+            if json { return try status.printAsJSON() }
+            print(dryRun ? "this site can be resynchronised" : "the comparison has begun; see `wolfscale status`")
+        }
+    }
+
     struct Reload: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "reload", abstract: "Replace this site's data by a copy of the other site's.",
@@ -82,31 +112,40 @@ struct BridgeCommand: AsyncParsableCommand {
             let body = try await api.send(
                 .post, "/bridge/reload", body: SiteReloadRequest(replace: replace), timeout: surveyTimeout)
             if noWait { return json ? body.printAsIs() : print("the copy has begun; see `wolfscale status`") }
-            try await follow(api)
+            try await followTransfer(api, json: json)
         }
+    }
 
-        private func follow(_ api: LocalAgentClient) async throws {
-            var progress = ProgressPrinter(isQuiet: json)
-            while true {
-                let body = try await api.send(.get, "/bridge/reload")
-                let status = try api.decode(SiteDataReloadStatus.self, from: body)
-                switch status.state {
-                case .none: throw CLIError("the agent was restarted; see `wolfscale status`")
-                case .failed: throw CLIError(status.failure ?? "the copy failed; see the agent's log")
-                case .finished:
-                    if json { return body.printAsIs() }
-                    for item in status.leftOut { print("not taken over: \(item)") }
-                    for account in status.serviceAccounts ?? [] {
-                        print("kept with this site's password and privileges: account \(account)")
-                    }
-                    if let orphans = status.orphans { print("the writes that only this site had are in \(orphans)") }
-                    return print("this site has the other site's data, and follows it")
-                case .running:
-                    progress.show(status.description + (status.failure.map { " (tried again: \($0))" } ?? ""))
+    private static func followTransfer(_ api: LocalAgentClient, json: Bool) async throws {
+        var progress = ProgressPrinter(isQuiet: json)
+        while true {
+            let body = try await api.send(.get, "/bridge/reload")
+            let status = try api.decode(SiteDataReloadStatus.self, from: body)
+            switch status.state {
+            case .none: throw CLIError("the agent was restarted; see `wolfscale status`")
+            case .failed: throw CLIError(status.failure ?? "the copy failed; see the agent's log")
+            case .finished:
+                if json { return body.printAsIs() }
+                for item in status.leftOut { print("not taken over: \(item)") }
+                for account in status.serviceAccounts ?? [] {
+                    print("kept with this site's password and privileges: account \(account)")
                 }
-                try await Task.sleep(for: .seconds(1))
+                if let resync = status.resync { print(resync.text(receivedBytes: status.receivedBytes)) }
+                if let orphans = status.orphans { print("the writes that only this site had are in \(orphans)") }
+                return print("this site has the other site's data, and follows it")
+            case .running:
+                progress.show(status.description + (status.failure.map { " (tried again: \($0))" } ?? ""))
             }
+            try await Task.sleep(for: .seconds(1))
         }
+    }
+}
+
+extension SiteResyncProgress {
+    fileprivate func text(receivedBytes: UInt64) -> String {
+        "rows removed: \(removedRows), rows written: \(writtenRows), tables copied whole: \(copiedTables), "
+            + "over the link: \(PeerLinkStatusFormatter.size(sentBytes + receivedBytes))"
+            + (replaced.map { "\nthe replaced rows and definitions are saved in \($0)" } ?? "")
     }
 }
 

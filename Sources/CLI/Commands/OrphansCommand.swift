@@ -96,17 +96,21 @@ struct OrphansCommand: AsyncParsableCommand {
             discussion: """
                 A transaction is applied only if all its rows are still as it found them. A diverged site of a bridge then \
                 undoes its orphans and rejoins. It is safe to repeat the command. The exit status is 1 if a transaction was \
-                not applied, or if the site needs a reload.
+                not applied, or if the site must be resynchronised.
                 """)
 
         @OptionGroup var selection: ExportSelection
         @Flag(help: "Only report what would happen.") var dryRun = false
+        @Flag(help: "Do not ask before applying rows that may be outdated.") var yes: Bool = false
 
         func run() async throws {
             let api = try LocalAgentClient(selection.options.load())
             // An export that is refused must not hold up the others.
             let exports = try await selection.exports(api)
             let ordered = exports.filter { $0.obstacle == nil } + exports.filter { $0.obstacle != nil }
+            for export in ordered where !yes && !dryRun {
+                if let caution = export.caution { try ConfirmationPrompt.ask("\(export.name): \(caution).") }
+            }
             try await selection.resolve(ordered, action: "apply", dryRun: dryRun, api)
         }
     }
@@ -150,7 +154,8 @@ enum OrphanTransactionFormatter {
             ])
         }
         let notes = exports.compactMap { export in export.obstacle.map { "\(export.name) cannot be applied: \($0)" } }
-        return ([table.render()] + notes).joined(separator: "\n")
+        let cautions: [String] = exports.compactMap { export in export.caution.map { "\(export.name): \($0)" } }
+        return ([table.render()] + notes + cautions).joined(separator: "\n")
     }
 
     static func render(_ transaction: DisplayedTransaction) -> String {
@@ -177,7 +182,7 @@ enum OrphanTransactionFormatter {
                 "Enter what you still need at the primary, then run `wolfscale orphans discard \(report.name)`.")
         }
         if let reason = report.reloadReason {
-            lines.append("This site cannot rejoin as it is: \(reason). Run `wolfscale bridge reload` here.")
+            lines.append("This site cannot rejoin as it is: \(reason). Run `wolfscale bridge resync` here.")
         } else if report.rejoins == true {
             lines.append(
                 report.dryRun

@@ -87,7 +87,8 @@ enum NodeStatusFormatter {
     }
 
     private static func orphans(_ orphans: OrphanExportRecord) -> String {
-        "\(orphans.gtids) (\(orphans.transactions) \(orphans.transactions == 1 ? "transaction" : "transactions"), "
+        (orphans.gtids.isEmpty ? "rows" : orphans.gtids)
+            + " (\(orphans.transactions) \(orphans.transactions == 1 ? "transaction" : "transactions"), "
             + "in \(orphans.sqlFile)): only this host had that. Run `wolfscale orphans show`, then `apply` or `discard`"
     }
 

@@ -63,8 +63,8 @@ package enum TableRowDumper {
 
 /// Builds multi-row INSERT statements from result rows. Strings keep their own character set, so the statements need
 /// `SET NAMES binary`.
-struct InsertBuilder {
-    enum LiteralKind {
+package struct InsertBuilder {
+    package enum LiteralKind {
         /// A value that is written without quotes.
         case number
         case text
@@ -72,7 +72,7 @@ struct InsertBuilder {
         /// internal form.
         case ascii
 
-        init(dataType: String) {
+        package init(dataType: String) {
             self =
                 switch dataType.lowercased() {
                 case "tinyint", "smallint", "mediumint", "int", "bigint", "decimal", "float", "double", "year": .number
@@ -92,7 +92,7 @@ struct InsertBuilder {
 
     static let bytesMax = 1 << 20
 
-    init(into table: SQL, columns: [SQL], kinds: [LiteralKind]) {
+    package init(into table: SQL, columns: [SQL], kinds: [LiteralKind]) {
         let insert: SQL = "INSERT INTO \(table) (\(columns.joined(separator: ","))) VALUES "
         head = Array(insert.text.utf8)
         self.kinds = kinds
@@ -105,33 +105,45 @@ struct InsertBuilder {
         statement += head
     }
 
-    var isFull: Bool { statement.count >= Self.bytesMax }
+    package var isFull: Bool { statement.count >= Self.bytesMax }
 
     /// Returns the INSERT built so far and starts a new one; nil if it has no rows.
-    mutating func take() -> [UInt8]? {
+    package mutating func take() -> [UInt8]? {
         guard statement.count > head.count else { return nil }
         defer { begin() }
         return statement
     }
 
     mutating func add(_ row: borrowing SQLRow) {
-        statement.append(UInt8(ascii: statement.count > head.count ? "," : " "))
-        statement.append(UInt8(ascii: "("))
-        for index in 0..<kinds.count {
-            if index > 0 { statement.append(UInt8(ascii: ",")) }
-            guard let value = row.bytes(index) else {
-                statement += Self.null
-                continue
-            }
-            switch kinds[index] {
-            case .number: statement.append(contentsOf: value)
-            case .text: SQL.appendLiteral(value, to: &statement)
-            case .ascii:
-                statement += Self.introducer
-                SQL.appendLiteral(value, to: &statement)
-            }
+        beginRow()
+        for index in 0..<kinds.count { append(row.bytes(index), at: index) }
+        statement.append(UInt8(ascii: ")"))
+    }
+
+    package mutating func add(_ values: [[UInt8]?]) {
+        beginRow()
+        for (index, value) in values.enumerated() {
+            if let value { value.withUnsafeBytes { append($0, at: index) } } else { append(nil, at: index) }
         }
         statement.append(UInt8(ascii: ")"))
+    }
+
+    private mutating func beginRow() {
+        statement.append(UInt8(ascii: statement.count > head.count ? "," : " "))
+        statement.append(UInt8(ascii: "("))
+    }
+
+    @inline(__always)
+    private mutating func append(_ value: UnsafeRawBufferPointer?, at index: Int) {
+        if index > 0 { statement.append(UInt8(ascii: ",")) }
+        guard let value else { return statement += Self.null }
+        switch kinds[index] {
+        case .number: statement.append(contentsOf: value)
+        case .text: SQL.appendLiteral(value, to: &statement)
+        case .ascii:
+            statement += Self.introducer
+            SQL.appendLiteral(value, to: &statement)
+        }
     }
 
     /// Splits a statement of ``take()`` at the row boundary that is nearest to its middle.

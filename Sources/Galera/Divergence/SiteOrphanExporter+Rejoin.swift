@@ -116,7 +116,7 @@ extension SiteOrphanExporter {
         guard cluster.divergedAt != nil else { return }
         guard leaderReport != nil else { throw AgentError(Self.noLeader) }
         guard let (position, membership) = lastSharedEntry else {
-            throw AdministrationError.refused(reason: "\(Self.noSharedHistory): run `wolfscale bridge reload`")
+            throw AdministrationError.refused(reason: "\(Self.noSharedHistory): run `wolfscale bridge resync`")
         }
         try exportDivergedLog(unlessIn: held)
         let state = try cluster.log.state(through: position.lsn)

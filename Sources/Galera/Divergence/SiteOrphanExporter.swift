@@ -235,14 +235,3 @@ final class SiteOrphanExporter: GaleraSiteComponent {
             })
     }
 }
-
-extension OrphanExport {
-    /// Writes the text files of an export, which are empty when it has no transactions.
-    fileprivate static func describe(_ folder: OrphanExportFolder) throws {
-        let binlogs = try folder.binlogs()
-        guard binlogs.isEmpty else { return try describe(binlogs, in: folder.directory) }
-        for name in ["orphans.sql", "orphans.replay.sql"] {
-            try DurableFile.write("", to: "\(folder.directory)/\(name)", mode: 0o600, replacing: false)
-        }
-    }
-}

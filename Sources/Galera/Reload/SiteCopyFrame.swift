@@ -30,6 +30,8 @@ struct SiteCopyHeader: Codable, Equatable, Sendable {
 struct SiteCopyRequest: Codable, Equatable, Sendable {
     var id: String
     var offset: UInt64
+    /// Asks for a difference instead of a copy. At offset 0, the site's signature follows the request.
+    var resync: SiteResyncPlan?
 
     func message() throws -> [UInt8] { Array(try JSONEncoder().encode(self)) + [UInt8(ascii: "\n")] }
 

@@ -4,8 +4,12 @@ import Config
 import DataTransfer
 import Foundation
 import Logging
+import MariaDBClient
 import NIOCore
+import Orphans
 import Platform
+import Reconciler
+import ReplicatedLog
 import Replication
 import WANLink
 
@@ -29,12 +33,17 @@ package protocol SiteCopyReceiver: AnyObject, Sendable {
     func reset()
 }
 
-/// Receives a copy as SQL over the agents' link, and resumes it after each outage.
+/// Receives a copy or a difference over the agents' link, and resumes it after each outage.
 @NodeLoop
 final class LogicalCopyReceiver: SiteCopyReceiver, NodeComponent {
     let environment: NodeEnvironment
     private let login: SQLLogin
     private var writer: SiteCopyWriter?
+    /// The resynchronisation in flight, and the progress of the last one when it ended.
+    private var resync: (running: SiteResync?, ended: SiteResync.Progress?)
+    /// The latest export folders since ``reset()``. An attempt that fails may already have replaced their rows.
+    private var exports: (orphans: String?, rest: String?)
+    private var distrusted: VolatileTables = VolatileTables()
     /// What the copy in flight is doing; nil if there is none.
     private var step: String?
 
@@ -53,11 +62,99 @@ final class LogicalCopyReceiver: SiteCopyReceiver, NodeComponent {
         if progress.isComplete {
             (status.leftOut, status.serviceAccounts) = (progress.leftOut, progress.serviceAccounts)
         }
+        guard let compared = resync.running?.progress ?? resync.ended else { return }
+        (status.copiedBytes, status.totalBytes) = (compared.comparedBytes, compared.totalBytes)
+        (status.resync, status.receivedBytes) = (compared.counts, compared.receivedBytes)
+        status.resync?.replaced = exports.rest
+        status.orphans = exports.orphans ?? status.orphans
     }
 
-    func reset() { writer.take()?.close() }
+    func reset() {
+        writer.take()?.close()
+        resync.running?.close()
+        (resync, exports, distrusted) = ((nil, nil), (nil, nil), VolatileTables())
+    }
 
     func receive(from other: Member, into nodes: [PeerAddress]) async throws -> GTIDPosition {
+        try await withWriter(into: nodes) { writer, _ in
+            try await download(from: other, step: "copying") {
+                writer.progress.isComplete ? nil : writer.progress.receivedBytes
+            } read: { reader, _ in
+                try writer.receive(from: reader)
+            }
+            guard let beginning = writer.progress.header else { throw AgentError("the copy has no header") }
+            return beginning.position.position
+        }
+    }
+
+    func resync(
+        from other: Member, into nodes: [PeerAddress], plan: SiteResyncPlan, didExport: @NodeLoop () throws -> Void
+    ) async throws -> GTIDPosition {
+        let domain: UInt32? = cluster.membership[identity.number]?.galera?.domain
+        let (directory, parent): (String, String) = (configuration.node.dataDirectory, orphanDirectory)
+        return try await withWriter(into: nodes) { writer, logins in
+            let attempt: SiteResync = try await run("connecting") { [distrusted] in
+                try SiteResync(
+                    logins, writer: writer, domain: domain, distrusted: distrusted, scratchDirectory: directory)
+            }
+            resync.running = attempt
+            defer { resync = (nil, attempt.progress) }
+            try await run("computing checksums") { try attempt.survey() }
+            try await download(from: other, step: "comparing", plan: plan) {
+                attempt.progress.hasAnswer ? nil : attempt.progress.receivedBytes
+            } read: { reader, channel in
+                if attempt.progress.receivedBytes == 0 {
+                    // A failed write closes the channel, which the reader notices.
+                    try attempt.sendSignature { try? channel.writeAndFlush(ByteBuffer(bytes: $0)).wait() }
+                }
+                try attempt.receive(from: reader)
+            }
+            let export: ReplacedRowsExport = try await run("exporting the rows that differ") { [date = clock.date] in
+                try attempt.export(to: parent, at: date)
+            }
+            report(export, plan)
+            try didExport()
+            let position: GTIDPosition = try await run("writing the rows that differ") { try attempt.write() }
+            let counts: SiteResyncProgress = attempt.progress.counts
+            logger.notice(
+                "this site is resynchronised",
+                metadata: [
+                    "removed_rows": "\(counts.removedRows)", "written_rows": "\(counts.writtenRows)",
+                    "copied_tables": "\(counts.copiedTables)",
+                ])
+            return position
+        }
+    }
+
+    private func report(_ export: ReplacedRowsExport, _ plan: SiteResyncPlan) {
+        exports = (export.orphans ?? exports.orphans, export.rest ?? exports.rest)
+        if let path = export.orphans {
+            logger.critical(
+                "this site holds rows that the primary site never received; they are exported",
+                metadata: ["path": "\(path)"])
+        }
+        if let path = export.rest {
+            logger.notice("the rows and definitions that will be replaced are saved", metadata: ["path": "\(path)"])
+            history.record("site.resync", "the replaced rows and definitions are saved in \(path)")
+            guard plan.mayHaveOwnWrites, !export.undecided.isEmpty else { return }
+            let tables: String = export.undecided.joined(separator: ", ").shortened(to: 500)
+            logger.warning("the log cannot show whether the replaced rows of \(tables) are orphans; review \(path)")
+            history.record("site.resync", "the replaced rows of \(tables) may include orphans; review \(path)")
+        }
+    }
+
+    private func run<Value: Sendable>(_ step: String, _ body: @escaping @Sendable () throws -> Value) async throws
+        -> Value
+    {
+        try Task.checkCancellation()
+        self.step = step
+        return try await BlockingThread.run("site-copy", body)
+    }
+
+    private func withWriter(
+        into nodes: [PeerAddress],
+        _ transfer: @NodeLoop (SiteCopyWriter, [SQLConfiguration]) async throws -> GTIDPosition
+    ) async throws -> GTIDPosition {
         let logins = nodes.map { login.configuration(at: $0) }
         let writer = try await BlockingThread.run("site-copy") { [accounts = configuration.galera.serviceAccounts] in
             try SiteCopyWriter(to: logins[0], of: logins, serviceAccounts: accounts)
@@ -67,34 +164,35 @@ final class LogicalCopyReceiver: SiteCopyReceiver, NodeComponent {
             writer.close()
             step = nil
         }
+        let position: GTIDPosition = try await transfer(writer, logins)
+        for account in writer.progress.serviceAccounts {
+            logger.notice("kept with this site's password and privileges: account \(account)")
+        }
+        return position
+    }
+
+    /// Calls `read` on a thread of its own for each connection.
+    ///
+    /// - Parameter offset: Where the stream resumes; nil once it is complete.
+    private func download(
+        from other: Member, step: String, plan: SiteResyncPlan? = nil, offset: () -> UInt64?,
+        read: @escaping @Sendable (BlockingChannelReader, any Channel) throws -> Void
+    ) async throws {
         let id = UUID().uuidString
-        step = "copying"
-        while !writer.progress.isComplete {
+        while let start = offset() {
             try Task.checkCancellation()
             let reader = BlockingChannelReader()
-            let request = try SiteCopyRequest(id: id, offset: writer.progress.receivedBytes).message()
+            let request = try SiteCopyRequest(id: id, offset: start, resync: plan).message()
             if let channel = await send(request, to: other, answeredTo: reader) {
                 defer { channel.close(promise: nil) }
-                step = "copying"
                 try await withTaskCancellationHandler {
-                    try await BlockingThread.run("site-copy") { try writer.receive(from: reader) }
+                    try await run(step) { try read(reader, channel) }
                 } onCancel: {
                     channel.close(promise: nil)
                 }
             }
-            if !writer.progress.isComplete { try await clock.sleep(for: Self.reconnectPause) }
+            if offset() != nil { try await clock.sleep(for: Self.reconnectPause) }
         }
-        guard let beginning = writer.progress.header else { throw AgentError("the copy has no header") }
-        for account in writer.progress.serviceAccounts {
-            logger.notice("kept with this site's password and privileges: account \(account)")
-        }
-        return beginning.position.position
-    }
-
-    func resync(
-        from other: Member, into nodes: [PeerAddress], plan: SiteResyncPlan, didExport: @NodeLoop () throws -> Void
-    ) async throws -> GTIDPosition {
-        throw AgentError("this agent cannot resynchronise a site; run `wolfscale bridge reload`")
     }
 
     /// Connects to the other site and sends the request; nil while the link is down.

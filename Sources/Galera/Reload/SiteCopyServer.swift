@@ -9,7 +9,8 @@ import ReplicatedLog
 import Replication
 import WANLink
 
-/// Serves copies of this site's data. Keeps one for each other site, so that it can resume after an outage.
+/// Serves copies of this site's data, whole or as a difference.
+/// Keeps one for each other site, so that it can resume after an outage.
 @NodeLoop
 final class SiteCopyServer: UsesBridgeActionExecutor {
     let bridge: BridgeActionExecutor
@@ -21,6 +22,7 @@ final class SiteCopyServer: UsesBridgeActionExecutor {
     private nonisolated static let chunkBytes = 256 << 10
     /// How much sent data may be lost in flight when the link fails. The spool keeps that much.
     private static let inFlightBytesMax: UInt64 = 256 << 20
+    private static let logStallMax: Duration = .seconds(30)
 
     /// Called before a copy begins.
     private let prepare: @NodeLoop () async throws -> Void
@@ -34,11 +36,13 @@ final class SiteCopyServer: UsesBridgeActionExecutor {
         let ends: (BlockingFileDescriptor, BlockingFileDescriptor)
         do { ends = try BlockingFileDescriptor.socketPair() } catch { return .refused("\(error)") }
         let socket = ends.0
-        Task { [weak self, logger] in
+        Task { [weak self, logger, directory = configuration.node.dataDirectory] in
             do {
                 let request = try await BlockingThread.run("site-copy") { try SiteCopyRequest.read(from: socket) }
                 do {
-                    guard let spool = try await self?.spool(for: request, id) else { return socket.close() }
+                    let difference: SiteDifferenceReader? = try await Self.readSignature(
+                        after: request, from: socket, in: directory)
+                    guard let spool = try await self?.spool(for: request, difference, id) else { return socket.close() }
                     try await BlockingThread.run("site-copy") {
                         if try spool.stream(from: request.offset, chunkBytes: Self.chunkBytes, socket.write) { return }
                         let reason = "the copy is no longer at the other site, and begins again"
@@ -55,7 +59,20 @@ final class SiteCopyServer: UsesBridgeActionExecutor {
 
     func stop() { for copy in copies.values { copy.spool.close() } }
 
-    private func spool(for request: SiteCopyRequest, _ id: String) async throws -> TransferSpoolFile {
+    private static func readSignature(
+        after request: SiteCopyRequest, from socket: BlockingFileDescriptor, in directory: String
+    ) async throws -> SiteDifferenceReader? {
+        guard request.resync != nil, request.offset == 0 else { return nil }
+        do {
+            return try await BlockingThread.run("site-copy") {
+                try SiteDifferenceReader(signatureFrom: socket, in: directory)
+            }
+        } catch { throw ServerControlError.wrongState("the primary site cannot store this site's checksums: \(error)") }
+    }
+
+    private func spool(for request: SiteCopyRequest, _ difference: SiteDifferenceReader?, _ id: String) async throws
+        -> TransferSpoolFile
+    {
         if let copy = copies[id], copy.id == request.id { return copy.spool }
         guard request.offset == 0 else {
             throw ServerControlError.wrongState("the agent was restarted during the copy, which begins again")
@@ -73,18 +90,55 @@ final class SiteCopyServer: UsesBridgeActionExecutor {
         let free = try DiskSpace(of: directory).availableBytes
         let spool = try TransferSpoolFile(in: directory, unsentBytesMax: free / 2, retainedBytes: Self.inFlightBytesMax)
         copies[id] = (request.id, spool)
-        OneShotThread("site-copy") { [logger, volatileTables, login = endpoint.login] in
+        // Closing the spool ends this task.
+        Task { [login = endpoint.login] in
             defer { spool.complete() }
             do {
-                try SiteCopyReader(login, volatile: volatileTables).run { try spool.append($0.encoded()) }
+                let reader: SiteCopyReader = try await BlockingThread.run("site-copy") { [volatileTables] in
+                    try SiteCopyReader(login, volatile: volatileTables)
+                }
+                if let difference, let plan = request.resync {
+                    try await answer(difference, plan, from: reader) { try spool.append($0.encoded()) }
+                } else {
+                    try await BlockingThread.run("site-copy") { try reader.run { try spool.append($0.encoded()) } }
+                }
                 logger.notice("all of this site's data is read", metadata: node)
             } catch {
                 logger.warning("cannot copy this site's data: \(error)", metadata: node)
                 // Send the reason to the receiver. If that fails too, it sees the connection end.
-                do { try spool.append(SiteCopyFrame.failed("\(error)").encoded()) } catch { spool.close() }
+                let failure: SiteCopyFrame = .failed("\(error)")
+                do { try await BlockingThread.run("site-copy") { try spool.append(failure.encoded()) } } catch {
+                    spool.close()
+                }
             }
         }
         return spool
+    }
+
+    /// Sends the rows that differ, and then the log by which the other site tells its orphans from outdated rows. That
+    /// site's own log may have been restarted.
+    private func answer(
+        _ difference: SiteDifferenceReader, _ plan: SiteResyncPlan, from reader: SiteCopyReader,
+        send: @escaping @Sendable (ResyncFrame) throws -> Void
+    ) async throws {
+        let differs: Bool = try await BlockingThread.run("site-copy") { try difference.run(reader, send) }
+        let hasHistory: Bool =
+            differs && plan.mayHaveOwnWrites ? try await awaitLog(from: plan.held, through: reader.position) : false
+        try await BlockingThread.run("site-copy") { [log = cluster.log, last = cluster.last] in
+            if hasHistory { try SiteDifferenceReader.sendHistory(of: log, after: plan.held, through: last, send) }
+            try send(.end)
+        }
+    }
+
+    /// Waits until the log has reached a snapshot. Returns false if it has a gap after `held`.
+    private func awaitLog(from held: GTIDPosition, through snapshot: GTIDPosition) async throws -> Bool {
+        let written: GTIDPosition = snapshot.restricted(to: [try site.requireDomain()])
+        while case let last = cluster.last, try await !site.position(through: last).covers(written) {
+            guard try await clock.wait(upTo: Self.logStallMax, until: { cluster.last != last }) else {
+                throw AgentError("the primary site's log does not reach \(written); see `wolfscale status` there")
+            }
+        }
+        return held.covers(cluster.membership.galeraBaseline.position)
     }
 
     /// The receiver drops its databases when the copy begins. So none is sent while that could reach this site. (I22)

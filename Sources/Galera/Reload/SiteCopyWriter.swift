@@ -71,7 +71,7 @@ final class SiteCopyWriter: Sendable {
     func write(_ frame: SiteCopyFrame) throws {
         switch frame {
         case .beginning(let header):
-            try findServiceAccounts(source: header.grantTables)
+            try begin(header)
             // The old databases are dropped only once the other site has started to send.
             for name in try administrator.applicationDatabases() {
                 try administrator.query("DROP DATABASE IF EXISTS \(identifier: name)")
@@ -96,13 +96,25 @@ final class SiteCopyWriter: Sendable {
         }
         state.withLock { state in
             switch frame {
-            case .beginning(let header): state.header = header
             case .rows(let statement), .localRows(let statement): state.writtenBytes += UInt64(statement.count)
             case .end: state.isComplete = true
-            case .objects, .failed: break
+            case .beginning, .objects, .failed: break
             }
         }
     }
+
+    /// Prepares for the frames after a copy's first one, and drops nothing.
+    func begin(_ header: SiteCopyHeader) throws {
+        if configuredAccounts != nil {
+            let filter: ServiceAccountFilter = try .begin(
+                keeping: findServiceAccounts(), from: header.grantTables, administrator)
+            state.withLock { $0.filter = filter }
+        }
+        state.withLock { $0.header = header }
+    }
+
+    /// Waits until all rows so far are committed.
+    func finishRows() throws { try rows.finish() }
 
     /// Aborts all writes. May be called from any thread.
     func close() {
@@ -144,13 +156,11 @@ final class SiteCopyWriter: Sendable {
     // MARK: Accounts
 
     /// Asks each node, because installers create some accounts without replicating them.
-    private func findServiceAccounts(source: GrantTables?) throws {
-        guard let configuredAccounts else { return }
+    func findServiceAccounts() throws -> [String] {
+        guard let configuredAccounts else { return [] }
         var found: [String] = []
         try nodes.forEach { found += try ServiceAccounts.find($0, configured: configuredAccounts) }
-        found.removeAll { GaleraAccountName($0).user == ownUser }
-        let filter: ServiceAccountFilter = try .begin(keeping: found, from: source, administrator)
-        state.withLock { $0.filter = filter }
+        return found.filter { GaleraAccountName($0).user != ownUser }
     }
 
     /// Statements also reach a node that is offline now and rejoins by IST. ``writeGrantTables()`` adds what they cannot express.
@@ -188,7 +198,7 @@ final class SiteCopyWriter: Sendable {
 }
 
 /// Reports a lost connection as the end of the stream, so that the copy resumes instead of failing.
-private struct EOFOnDisconnectSource<Source: BlockingByteReader>: BlockingByteReader {
+struct EOFOnDisconnectSource<Source: BlockingByteReader>: BlockingByteReader {
     let source: Source
 
     func read(exactly count: Int) throws -> [UInt8] {
@@ -261,8 +271,12 @@ enum AccountsKeptOnReload {
     /// Replaces the list of preserved accounts on all nodes of the cluster.
     static func record(_ names: Set<ExactText>, _ session: SQLSession) throws(SQLError) {
         try session.query(
-            "CREATE OR REPLACE TABLE \(table) (name VARCHAR(400) COLLATE utf8mb4_bin PRIMARY KEY) ENGINE=InnoDB ROW_FORMAT=DYNAMIC"
+            "CREATE TABLE IF NOT EXISTS \(table) (name VARCHAR(400) COLLATE utf8mb4_bin PRIMARY KEY) ENGINE=InnoDB ROW_FORMAT=DYNAMIC"
         )
+        // A name that stays is never missing, because a resynchronisation that resumes would drop its account.
+        for name in try read(session) where !names.contains(name.exact) {
+            try session.execute("DELETE FROM \(table) WHERE name = ?", [.string(name)])
+        }
         for name in names.sorted() {
             try session.execute("REPLACE INTO \(table) VALUES (?)", [.string(name.description)])
         }

@@ -38,6 +38,9 @@ package final class SQLite {
 
     deinit { sqlite3_close_v2(handle) }
 
+    /// How many rows the last statement has changed.
+    package var changedRows: Int { Int(sqlite3_changes(handle)) }
+
     /// Executes statements that return nothing.
     package func execute(_ script: String) throws(Failure) {
         let code = sqlite3_exec(handle, script, nil, nil, nil)

@@ -245,6 +245,8 @@ private struct FeatureTour {
         try column.command("bridge adopt", "--dry-run")
         try column.route("POST /bridge/adopt", #"{"dry_run": true}"#)
         try column.route("GET /bridge/adopt")
+        try column.command("bridge resync", "--dry-run")
+        try column.route("POST /bridge/resync", #"{"dry_run": true}"#)
         try column.command("bridge reload", "--dry-run")
         try column.route("POST /bridge/reload", #"{"dry_run": true}"#)
         for name in ["GET /bridge/reload", "GET /health/galera", "POST /bridge/retry"] { try column.route(name) }

@@ -182,8 +182,8 @@ public struct BridgeFaultInjector {
             let said = try Lab.run(Lab.agent, ["orphans", "apply", "--config", agent.configuration], expecting: nil)
                 .output
             Lab.tell("\(agent.id): " + said.split(separator: "\n").suffix(3).joined(separator: " "))
-            guard said.contains("wolfscale bridge reload") else { return }
-            try Self.command(agent, "bridge", "reload", "--yes")
+            guard said.contains("wolfscale bridge resync") else { return }
+            try Self.command(agent, "bridge", "resync", "--yes")
         }
     }
 

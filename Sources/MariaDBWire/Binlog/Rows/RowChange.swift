@@ -22,9 +22,11 @@ public final class BinlogTableDefinition: Sendable {
         }
         (name, self.columns, id, self.body) = (map.table, columns, map.id, body)
     }
+}
 
+extension [TableMapColumn] {
     /// Takes one row image off `rows`: a bitmap of its NULLs, then the other values.
-    fileprivate func readImage(
+    func readImage(
         from rows: inout ByteBuffer, columns present: [Int], field: (_ column: Int, _ bytes: ByteBuffer?) -> Void
     ) -> ByteBuffer? {
         var start = rows
@@ -34,7 +36,7 @@ public final class BinlogTableDefinition: Sendable {
                 field(column, nil)
                 continue
             }
-            guard let bytes = columns[column].readBytes(from: &rows) else { return nil }
+            guard let bytes = self[column].readBytes(from: &rows) else { return nil }
             field(column, bytes)
         }
         return start.readSlice(length: start.readableBytes - rows.readableBytes)
@@ -77,7 +79,7 @@ public struct RowChange: Sendable {
     private func values(_ image: RowImage) -> [BinlogColumnValue] {
         var values = [BinlogColumnValue](repeating: .omitted, count: table.columns.count)
         var bytes = image.bytes
-        _ = table.readImage(from: &bytes, columns: image.columns) { column, field in
+        _ = table.columns.readImage(from: &bytes, columns: image.columns) { column, field in
             values[column] = field.map(table.columns[column].value) ?? .null
         }
         return values
@@ -115,7 +117,7 @@ public struct RowChange: Sendable {
         while rows.readableBytes > 0 {
             var images: [RowImage] = []
             for columns in layouts {
-                guard let bytes = table.readImage(from: &rows, columns: columns, field: { _, _ in }) else {
+                guard let bytes = table.columns.readImage(from: &rows, columns: columns, field: { _, _ in }) else {
                     throw damaged
                 }
                 images.append(RowImage(columns: columns, bytes: bytes))

@@ -85,6 +85,23 @@ public struct RowImageColumnEncoder: Sendable {
         }
     }
 
+    /// An encoder that preserves the values of any column, although a server may not accept them for it.
+    public static func lossless(quotedName name: SQL, columnType: String, octets: Int) -> RowImageColumnEncoder {
+        let plain: String = columnType.hasSuffix("*/") ? String(columnType.prefix { $0 != "/" }) : columnType
+        return Self(quotedName: name, columnType: plain, octets: octets) ?? Self(asBlob: name)
+    }
+
+    private init(asBlob name: SQL) {
+        (selection, type, storage) = (name, 252, .string(lengthBytes: 4))
+        metadata = [4]
+    }
+
+    /// The column as a decoder sees it.
+    var logged: TableMapColumn? {
+        var bytes: ArraySlice<UInt8> = metadata.map { UInt8(truncatingIfNeeded: $0) }[...]
+        return try? TableMapColumn(type: type, metadata: &bytes)
+    }
+
     /// Counts the members in `enum('a','b''c')` by the commas outside quotes.
     private static func memberCount(_ columnType: String) -> Int {
         var (count, isQuoted) = (1, false)

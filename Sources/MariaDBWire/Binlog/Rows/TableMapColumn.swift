@@ -53,7 +53,7 @@ public struct TableMapColumn: Hashable, Sendable {
             throw BinlogDecodingError("a column of type \(type) has invalid metadata")
         }
         self.form = form
-        (precision, scale) = kind == .decimal ? (first, second) : (0, first)
+        (precision, scale) = kind == .decimal ? (first, second) : (0, (17...19).contains(type) ? first : 0)
     }
 
     /// Consumes one value's bytes from `row`; nil if it is truncated.

@@ -1,0 +1,142 @@
+import APIModel
+import ClusterCore
+import DataTransfer
+import Foundation
+import MariaDBClient
+import Synchronization
+
+/// The fenced site's half of one attempt to resynchronise. (docs/decisions/0059)
+///
+/// The steps block, and run in this order: ``survey()``, ``sendSignature(_:)``, ``receive(from:)``, ``export(to:at:)``
+/// and ``write()``. Only the last one changes the site. ``progress`` and ``close()`` may be used from any thread.
+final class SiteResync: @unchecked Sendable {
+    struct Progress {
+        var counts: SiteResyncProgress = SiteResyncProgress()
+        var comparedBytes: UInt64 = 0
+        var totalBytes: UInt64 = 0
+        /// The offset in the answer at which it resumes after an outage.
+        var receivedBytes: UInt64 = 0
+        var hasAnswer: Bool = false
+    }
+
+    private let writer: SiteCopyWriter
+    /// A session at each node for reading rows.
+    private let readers: [SQLSession]
+    /// A session at the first node for the catalog, and for removing objects and rows.
+    private let session: SQLSession
+    private let scratch: ResyncScratchFile
+    private let domain: UInt32?
+    private let distrusted: VolatileTables
+    private let state: Mutex<Progress> = Mutex(Progress())
+    private var site: FencedSiteSurvey?
+    private var difference: StagedSiteDifference?
+    private var schema: SchemaDifference?
+
+    /// - Parameters:
+    ///   - logins: All nodes of the site. `writer` must write through the first.
+    ///   - domain: The site's GTID domain.
+    ///   - distrusted: The tables that earlier attempts have failed to patch. They are copied whole.
+    init(
+        _ logins: [SQLConfiguration], writer: SiteCopyWriter, domain: UInt32?, distrusted: VolatileTables,
+        scratchDirectory: String
+    ) throws {
+        func connect(_ login: SQLConfiguration, _ settings: [SQL]) throws -> SQLSession {
+            var login: SQLConfiguration = login
+            // The node must have applied what the others have committed.
+            login.initStatements += settings + ["SET SESSION wsrep_sync_wait = 1, lock_wait_timeout = 60"]
+            return try SQLSession(login)
+        }
+        (self.writer, self.domain, self.distrusted) = (writer, domain, distrusted)
+        readers = try logins.map { try connect($0, TableRowDumper.settings) }
+        session = try connect(logins[0], [DataCopySessionSettings.statement, "SET SESSION foreign_key_checks = 0"])
+        scratch = try ResyncScratchFile(in: scratchDirectory)
+    }
+
+    var progress: Progress { state.withLock { $0 } }
+
+    func close() { for session in readers + [session] { session.interrupt() } }
+
+    func survey() throws {
+        let definitions: SiteDefinitions = try SiteDefinitions(session, toleratesDamage: true)
+        state.withLock { $0.totalBytes = definitions.bytes }
+        site = try FencedSiteSurvey(definitions, at: readers, distrusted: distrusted, scratch: scratch) { bytes in
+            state.withLock { $0.comparedBytes += bytes }
+        }
+    }
+
+    func sendSignature(_ send: ([UInt8]) throws -> Void) throws {
+        try site?.sendSignature { frame in
+            try send(frame)
+            state.withLock { $0.counts.sentBytes += UInt64(frame.count) }
+        }
+    }
+
+    /// Stages the frames from one connection. Returns when the answer is complete, or the connection has ended.
+    func receive(from source: some BlockingByteReader) throws {
+        guard let site else { preconditionFailure("the site was not surveyed") }
+        while !progress.hasAnswer,
+            let (frame, bytes) = try ResyncFrame.read(from: EOFOnDisconnectSource(source: source))
+        {
+            if case .failed(let reason) = frame { throw DataTransferError(reason) }
+            if let difference {
+                try difference.add(frame)
+            } else {
+                guard case .catalog(let catalog) = frame else { throw ResyncFrame.unreadable }
+                difference = try StagedSiteDifference(
+                    from: site, to: catalog, domain: domain, scratch: scratch, session)
+            }
+            let (removed, written): (Int, Int) = (difference?.rows.ownRows ?? 0, difference?.rows.primaryRows ?? 0)
+            state.withLock { state in
+                state.receivedBytes += UInt64(bytes)
+                state.hasAnswer = frame == .end
+                (state.counts.removedRows, state.counts.writtenRows) = (removed, written)
+                if case .table(let header) = frame, header.method != .patch { state.counts.copiedTables += 1 }
+            }
+        }
+    }
+
+    func export(to parent: String, at date: Date) throws -> ReplacedRowsExport {
+        guard let difference, progress.hasAnswer else { preconditionFailure("the answer is incomplete") }
+        let kept: [String] =
+            try AccountsKeptOnReload.read(session) + writer.findServiceAccounts().map { "account \($0)" }
+        let schema: SchemaDifference = difference.schema(keepingAccounts: Set(kept.map(\.exact)))
+        let export: ReplacedRowsExport = try ReplacedRowsExport(
+            difference.rows, definitions: schema.replaced, in: parent, at: date, session)
+        self.schema = schema
+        return export
+    }
+
+    /// - Returns: The position of the primary site's snapshot, which the site now equals.
+    func write() throws -> GTIDPosition {
+        guard let difference, let schema else { preconditionFailure("the replaced rows were not exported") }
+        try writer.begin(difference.catalog.header)
+        // Reading the definitions has selected a database, which may be dropped now.
+        try session.query("USE mysql")
+        for statement in schema.removals { try session.query(statement) }
+        for objects in schema.beforeRows { try writer.write(.objects(objects)) }
+        for table in difference.tables { try write(table, over: difference.site.copies[table.header.name]?.first) }
+        for objects in schema.afterRows { try writer.write(.objects(objects)) }
+        let lost: [String] = difference.site.unreadable.map { "the old rows of \($0) could not all be saved: \($1)" }
+        try writer.write(.end(notes: difference.catalog.notes + lost.sorted()))
+        return difference.catalog.header.position.position
+    }
+
+    private func write(_ table: StagedTable, over own: FencedSiteSurvey.TableCopy?) throws {
+        guard table.header.method == .patch, let own else { return try table.write(with: writer, session) }
+        var reason: String = "its checksums still differ"
+        do {
+            try table.write(with: writer, session)
+            if try table.isEqual(own.table, own.session) { return }
+        } catch let error as SQLError
+            where error.kind == .server && !error.isTransactionConflict && !Self.nodeFailures.contains(error.errno)
+        {
+            reason = SQLErrorRedactor.withoutLiterals(error.message)
+        }
+        distrusted.insert(own.table.name)
+        throw DataTransferError(
+            "cannot replace single rows of \(own.table.name), so it will be copied whole: \(reason)")
+    }
+
+    /// The errors of a node that leaves its cluster or shuts down.
+    private static let nodeFailures: Set<UInt32> = [1047, 1053, 1317, 1927]
+}
