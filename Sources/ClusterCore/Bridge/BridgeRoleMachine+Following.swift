@@ -129,6 +129,10 @@ extension BridgeRoleMachine {
 
     mutating func retry() {
         switch state {
+        case .needsCopy where leadership.isLeader:
+            // Only a promotion can recover what the site has lost of its own writes.
+            enter(.waiting)
+            assumeRole()
         case .following(.faulted), .following(.searching), .diverged, .needsCopy:
             if divergedAt != nil { return }
             isCompared = false

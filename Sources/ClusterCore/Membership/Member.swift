@@ -92,6 +92,8 @@ public struct GaleraClusterIdentity: Sendable, Hashable, Codable {
     /// Set for a cluster that joined with data or replica channels, until it is adopted or reloaded. Meanwhile its agent
     /// neither fences it nor applies anything there.
     public var awaitsAdoption: Bool?
+    /// Why the cluster's rows may differ from the log in ways that no binlog shows; nil if they cannot. (Decision 58)
+    public var unproven: String?
 
     public init(stateID: String, domain: UInt32, baseline: String, accepted: String? = nil) {
         self.stateID = stateID

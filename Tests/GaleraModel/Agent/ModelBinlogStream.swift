@@ -36,7 +36,10 @@ final class ModelBinlogStream: BinlogStream, ModelBinlogReader {
         deliverLater()
     }
 
-    func fail(_ message: String) { finalError = BinlogClientError(.serverError, message) }
+    func fail(_ message: String) {
+        finalError = BinlogClientError(.serverError, message)
+        deliverLater()
+    }
 
     func disconnect() {
         isDisconnected = true
@@ -44,7 +47,7 @@ final class ModelBinlogStream: BinlogStream, ModelBinlogReader {
     }
 
     private func deliverLater() {
-        guard !isClosed, delivery == nil, isDisconnected || !inFlight.isEmpty else { return }
+        guard !isClosed, delivery == nil, isDisconnected || finalError != nil || !inFlight.isEmpty else { return }
         delivery = agent.schedule(after: node.cluster.world.duration(upTo: node.dumpDelayMax)) { [self] in
             delivery = nil
             if isReading, !isClosed, !node.isCutOffFromAgent { deliver() }
@@ -58,7 +61,8 @@ final class ModelBinlogStream: BinlogStream, ModelBinlogReader {
             let events = transaction.events
             offset += UInt64(events.readableBytes)
             return CapturedTransaction(
-                gtid: transaction.gtid, part: .whole, file: "binlog.000001", endOffset: offset, ackWanted: false,
+                gtid: transaction.gtid, part: .whole, file: "binlog.\(transaction.file)", endOffset: offset,
+                ackWanted: false,
                 events: events, receivedAt: .uptimeNanoseconds(agent.now.nanoseconds))
         }
         inFlight.removeFirst(read.count)

@@ -82,7 +82,7 @@ package final class ModelSiteNode: SiteNode {
 
     private func observation(of server: ModelServer) -> GaleraObservation {
         let (cluster, engine, binlog) = (node.cluster, node.disk.engine, node.disk.binlog)
-        var seen = GaleraObservation(syncedIn: engine.stateID, domain: cluster.domain)
+        var seen = GaleraObservation(syncedIn: engine.stateID, domain: server.lacksGTIDSettings ? 0 : cluster.domain)
         (seen.nodeID, seen.nodeName, seen.clusterName) = (node.groupID, node.name, cluster.name)
         if node.isMember {
             seen.members = cluster.members.map { GaleraMember(id: $0.groupID, name: $0.name, address: "\($0.address)") }
@@ -209,8 +209,7 @@ package final class ModelSiteNode: SiteNode {
         let server = try await run(in: dumps, deadline: Self.deadline) { $0 }
         guard server === node.server else { throw BinlogClientError(.disconnected, "the server ended the stream") }
         let stream = ModelBinlogStream(from: node, to: receiver, in: agent)
-        server.attach(
-            stream, backlog: try node.disk.binlog.transactions(after: start, isStrict: true), of: node.disk.binlog)
+        server.attach(stream, backlog: try node.disk.binlog.dump(after: start))
         return stream
     }
 
@@ -218,10 +217,12 @@ package final class ModelSiteNode: SiteNode {
         async throws
     {
         let binlog = try await run(in: dumps, deadline: Self.deadline) { _ in self.node.disk.binlog }
-        let events = try binlog.transactions(after: start, isStrict: false).filter { !skipped.covers($0.gtid) }.map(
-            \.events)
-        if events.isEmpty { return }
-        try DurableFile.write(Array(buffer: BinlogFileBuilder.bytes(of: events)), to: directory + "/binlog.000001")
+        let dump = try binlog.dump(after: start)
+        let events = dump.transactions.filter { !skipped.covers($0.gtid) }.map(\.events)
+        if !events.isEmpty {
+            try DurableFile.write(Array(buffer: BinlogFileBuilder.bytes(of: events)), to: directory + "/binlog.000001")
+        }
+        if dump.endsAtTornEvent { throw BinlogClientError(.serverError, ModelDump.tornEvent) }
     }
 
     // MARK: Writing

@@ -14,6 +14,8 @@ package struct ModelWriteSet: Sendable {
     /// The names of the nodes on which the statement fails.
     var failsAt: Set<String> = []
     var origin: String = ""
+    /// The server id under which the origin logs.
+    var originID: UInt32 = 0
     var seqno: UInt64 = 0
 
     package init(_ changes: [ModelChange]) { self.changes = changes }
@@ -32,6 +34,7 @@ package final class ModelGaleraCluster {
     package private(set) var nodes: [ModelGaleraNode] = []
     /// Called before a write set commits, with the node that it comes from.
     package var willCommit: @NodeLoop (ModelWriteSet, ModelGaleraNode) -> Void = { _, _ in }
+    package var willBootstrap: @NodeLoop () -> Void = {}
 
     /// The members of the last primary component.
     private(set) var members: [ModelGaleraNode] = []
@@ -39,7 +42,7 @@ package final class ModelGaleraCluster {
     private(set) var stateID: String
     private(set) var confID: UInt64 = 0
     private(set) var seqno: UInt64 = 0
-    /// The write sets since the last bootstrap, from which a returning node catches up.
+    /// The write sets from which a returning node catches up.
     private var cache: [ModelWriteSet] = []
 
     /// `evs.suspect_timeout`: all commits wait this long for a member that has fallen silent.
@@ -89,18 +92,24 @@ package final class ModelGaleraCluster {
     /// - Parameter withNewUUID: Bootstraps without `grastate.dat`.
     package func bootstrap(withNewUUID: Bool = false) {
         for node in nodes { node.kill() }
+        willBootstrap()
         let first = furthest
         if withNewUUID { (first.disk.engine.stateID, first.disk.engine.seqno) = (stateID + "'", 0) }
         (stateID, seqno) = (first.disk.engine.stateID, first.disk.engine.seqno)
-        (members, cache, confID, hasQuorum) = ([], [], 0, true)
+        (members, cache, confID, hasQuorum) = ([], cache.filter { $0.seqno <= seqno }, 0, true)
+        first.startNewCluster()
         for node in [first] + nodes.filter({ $0 !== first }) {
             node.start()
             admit(node)
         }
     }
 
+    package func cutPower() { for node in nodes { node.cutPower() } }
+
     /// Stops all nodes, and brings the cluster back as it was on a copy of one node's disk.
     package func restore(_ backup: ModelDisk) {
+        var backup = backup
+        backup.binlog.endFile(.stopped)
         for node in nodes {
             node.kill()
             node.replaceDisk(by: backup)
@@ -117,8 +126,10 @@ package final class ModelGaleraCluster {
         if engine.stateID == stateID, (seqno - UInt64(cache.count)...seqno).contains(engine.seqno) {
             node.receive(cache.filter { $0.seqno > engine.seqno })
         } else if let donor = members.first, donor.catchUp() {
+            // The joiner's binlog begins at the GTID counter in InnoDB.
+            let start = GTIDState([donor.disk.engine.lastGTID].filter { $0.sequence > 0 })
             node.replaceDisk(
-                by: ModelDisk(engine: donor.disk.engine, binlog: ModelBinlog(after: donor.disk.binlog.state)))
+                by: ModelDisk(engine: donor.disk.engine, binlog: ModelBinlog(after: start)))
         } else {
             return
         }

@@ -17,6 +17,7 @@ package final class ModelGaleraNode {
         package var syncsBinlog: Bool = false
         /// `innodb_flush_log_at_trx_commit = 1`
         package var syncsEngine: Bool = true
+        package var lacksGTIDSettings: Bool = false
     }
 
     package let name: String
@@ -35,6 +36,7 @@ package final class ModelGaleraNode {
     private(set) var hasJoined: Bool = false
     /// The write sets that are certified, but not applied here yet.
     private(set) var receiveQueue: [ModelWriteSet] = []
+    private var hasLostCounter: Bool = false
     private var startCount: Int = 0
 
     /// `pc.weight`
@@ -80,6 +82,9 @@ package final class ModelGaleraNode {
         guard server == nil, !channels.contains(where: { $0.infoFile == .empty }) else { return }
         startCount += 1
         server = ModelServer(options, in: cluster.world)
+        server?.startPosition = (disk.engine.seqno, hasLostCounter ? 0 : disk.engine.lastGTID.sequence)
+        if exchange(&hasLostCounter, with: false) { disk.engine.lastGTID = counterFromBinlog }
+        disk.binlog.openFile(beginsRun: true)
         (syncedDisk, engineBeforeLastCommit) = (disk, nil)
         keepJoining()
     }
@@ -89,7 +94,21 @@ package final class ModelGaleraNode {
         catchUp()
         cluster.release(self)
         kill()
+        disk.binlog.endFile(.stopped)
         sync()
+    }
+
+    /// Starts the server with `--wsrep-new-cluster`. Only then does it log under the configured `server_id`, and it
+    /// continues after the last GTID that its binlog has under that id.
+    func startNewCluster() {
+        let counter = hasLostCounter ? 0 : disk.engine.lastGTID.sequence
+        start()
+        let logged = disk.binlog.state.gtids.last { $0.domain == cluster.domain && $0.server == options.serverID }
+        disk.engine.lastGTID = logged ?? GTID(domain: cluster.domain, server: options.serverID, sequence: counter)
+    }
+
+    private var counterFromBinlog: GTID {
+        disk.binlog.position[cluster.domain] ?? GTID(domain: cluster.domain, server: options.serverID, sequence: 0)
     }
 
     package func kill() {
@@ -139,6 +158,9 @@ package final class ModelGaleraNode {
         for channel in channels where channel.infoFile == .unsynced { channel.infoFile = .synced }
     }
 
+    /// Syncs the redo log, as InnoDB does every second.
+    package func syncEngine() { (syncedDisk.engine, engineBeforeLastCommit) = (disk.engine, nil) }
+
     package func cutPower() {
         kill()
         if !options.syncsBinlog {
@@ -146,32 +168,30 @@ package final class ModelGaleraNode {
         }
         if !options.syncsEngine { disk.engine = syncedDisk.engine }
         for channel in channels where channel.infoFile == .unsynced { channel.infoFile = .empty }
+        sync()
     }
 
     /// Leaves a part of an event at the end of a crashed node's binlog.
-    package func tearBinlog() {
-        if let last = disk.binlog.transactions.last { disk.binlog.tornAfter.insert(last.gtid) }
-    }
+    package func tearBinlog() { disk.binlog.endFile(.torn) }
 
     /// Has the effect of a crash recovery that commits a prepared transaction. That keeps the seqno but loses the GTID
-    /// counter, so the server continues after the last GTID that its binlog has under the configured `server_id`.
-    package func loseGTIDCounter() {
-        let own = disk.binlog.state.gtids.last { $0.domain == cluster.domain && $0.server == options.serverID }
-        disk.engine.lastGTID = own ?? GTID(domain: cluster.domain, server: options.serverID, sequence: 0)
-    }
+    /// counter, so the server takes it from its binlog.
+    package func loseGTIDCounter() { hasLostCounter = true }
 
     /// Deletes `grastate.dat` of a stopped node, so that it joins by a full state transfer.
     package func forgetState() { (disk.engine.stateID, disk.engine.seqno) = ("", 0) }
 
     /// Starts a new binlog file, and purges all others.
     package func purgeBinlogs() {
-        disk.binlog = ModelBinlog(after: disk.binlog.state)
-        syncedDisk.binlog = disk.binlog
+        disk.binlog.purge()
+        sync()
     }
 
     func replaceDisk(by copy: ModelDisk) {
         for channel in exchange(&channels, with: []) { channel.reset() }
-        (disk, syncedDisk, engineBeforeLastCommit) = (copy, copy, nil)
+        disk = copy
+        if server != nil { disk.binlog.openFile(beginsRun: true) }
+        sync()
     }
 
     // MARK: Transactions
@@ -191,7 +211,7 @@ package final class ModelGaleraNode {
         // Galera takes a transaction's rows from its binlog cache.
         guard server?.binlog == .open else { return disk.engine.apply(writeSet.changes) }
         var writeSet = writeSet
-        writeSet.origin = name
+        (writeSet.origin, writeSet.originID) = (name, disk.engine.lastGTID.server)
         cluster.willCommit(writeSet, self)
         cluster.replicate(writeSet)
         catchUp()
@@ -215,20 +235,33 @@ package final class ModelGaleraNode {
         engineBeforeLastCommit = writeSet.changes.isEmpty ? nil : disk.engine
         disk.engine.seqno = writeSet.seqno
         if writeSet.isMembershipChange { return }
-        if let gtid = writeSet.sourceGTID {
-            disk.engine.replicaPosition = disk.engine.replicaPosition.setting(gtid)
-        } else {
-            let chosen = writeSet.statement == nil || writeSet.origin == name ? writeSet.sequence : nil
-            disk.engine.lastGTID.sequence = chosen ?? disk.engine.lastGTID.sequence + 1
-        }
+        var gtid = assignGTID(to: writeSet)
         if writeSet.failsAt.contains(name) { return }
         disk.engine.apply(writeSet.changes)
         guard let server, server.binlog == .open else { return }
+        if server.lacksGTIDSettings {
+            gtid = GTID(domain: 0, server: 1, sequence: (disk.binlog.position[0]?.sequence ?? 0) + 1)
+        }
         let transaction = ModelTransaction(
-            gtid: writeSet.sourceGTID ?? disk.engine.lastGTID, changes: writeSet.changes, statement: writeSet.statement,
-            seqno: writeSet.statement == nil ? writeSet.seqno : nil)
+            gtid: gtid, changes: writeSet.changes, statement: writeSet.statement,
+            seqno: writeSet.statement == nil ? writeSet.seqno : nil, file: disk.binlog.currentFile)
         disk.binlog.append(transaction)
         for reader in server.binlogReaders { reader.send([transaction]) }
+    }
+
+    /// A write set can bring a GTID. That moves the counter only if it has this node's domain and server id.
+    private func assignGTID(to writeSet: ModelWriteSet) -> GTID {
+        let (counter, isLocal) = (disk.engine.lastGTID, writeSet.origin == name)
+        var sequence = counter.sequence + 1
+        let numbered = writeSet.sequence.map { GTID(domain: cluster.domain, server: writeSet.originID, sequence: $0) }
+        if let gtid = writeSet.sourceGTID ?? numbered {
+            let isReplicated = writeSet.sourceGTID != nil
+            if isReplicated || !isLocal { disk.engine.replicaPosition = disk.engine.replicaPosition.setting(gtid) }
+            if isReplicated && isLocal || gtid.domain != counter.domain || gtid.server != counter.server { return gtid }
+            if isLocal || writeSet.statement == nil { sequence = max(sequence, gtid.sequence) }
+        }
+        disk.engine.lastGTID.sequence = sequence
+        return disk.engine.lastGTID
     }
 }
 
@@ -236,8 +269,7 @@ extension ModelGaleraNode: ModelBinlogSource {
     func accept(_ replica: ModelReplicaSession, as login: MariaDBCredentials, at position: GTIDPosition) -> Bool {
         guard let server, server.acceptsConnections, isResponsive else { return false }
         do {
-            server.attach(
-                replica, backlog: try disk.binlog.transactions(after: position, isStrict: false), of: disk.binlog)
+            server.attach(replica, backlog: try disk.binlog.dump(after: position))
         } catch { replica.fail(error.message) }
         return true
     }

@@ -31,6 +31,10 @@ package final class ModelServer {
     /// A server opens its port only after it has first joined its cluster.
     var acceptsConnections: Bool = false
     private(set) var binlogReaders: [any ModelBinlogReader] = []
+    /// The seqno and the GTID counter in `wsrep_start_position`.
+    var startPosition: (seqno: UInt64, sequence: UInt64) = (0, 0)
+    /// Whether the server lacks the GTID settings, so that it logs its cluster's writes in domain 0.
+    package var lacksGTIDSettings: Bool
     private var timers: [LeaseTimer] = []
 
     init(_ options: ModelGaleraNode.Options, in world: ModelWorld) {
@@ -38,6 +42,7 @@ package final class ModelServer {
         isReadOnly = options.isReadOnly
         startedReadOnly = options.isReadOnly
         serverID = options.serverID
+        lacksGTIDSettings = options.lacksGTIDSettings
     }
 
     func exit() {
@@ -45,13 +50,10 @@ package final class ModelServer {
         killBinlogReaders()
     }
 
-    func attach(_ reader: any ModelBinlogReader, backlog: [ModelTransaction], of binlog: ModelBinlog) {
-        if let last = backlog.firstIndex(where: { binlog.tornAfter.contains($0.gtid) }) {
-            reader.send(Array(backlog[...last]))
-            return reader.fail("binlog truncated in the middle of event")
-        }
+    func attach(_ reader: any ModelBinlogReader, backlog: ModelDump) {
+        reader.send(backlog.transactions)
+        if backlog.endsAtTornEvent { return reader.fail(ModelDump.tornEvent) }
         binlogReaders = binlogReaders.filter { !$0.isClosed } + [reader]
-        reader.send(backlog)
     }
 
     package func killBinlogReaders() { for reader in exchange(&binlogReaders, with: []) { reader.disconnect() } }

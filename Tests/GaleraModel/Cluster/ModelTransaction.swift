@@ -33,6 +33,8 @@ package struct ModelTransaction: Sendable, Equatable {
     package var statement: String?
     /// The Galera seqno in the XID event; nil for a statement, which has no such event.
     package var seqno: UInt64?
+    /// The number of the binlog file that holds the transaction.
+    var file: Int = 1
 }
 
 extension ModelTransaction {

@@ -6,6 +6,7 @@ import Jobs
 import Platform
 import Reconciler
 import Replication
+import WANLink
 
 /// The applications of a simulated bridge. They write wherever a node lets them, and check the rows that result.
 ///
@@ -17,6 +18,8 @@ final class BridgeClients {
     private var lastID: Int = 0
     /// The confirmed rows that no check has found at every site or in an export yet.
     private var unsettled: Set<Int> = []
+    /// The GTID domain of the site at which each row was written.
+    private var origins: [Int: UInt32] = [:]
     /// The rows that no fault may take from the primary site.
     private var durable: Set<Int> = []
     /// The rows that may end in an export, and those that may not even be there.
@@ -36,7 +39,10 @@ final class BridgeClients {
 
     init(_ bridge: ModelBridge) {
         self.bridge = bridge
-        for site in bridge.sites { site.galera.willCommit = { [weak self] in self?.check($0, at: $1) } }
+        for galera in bridge.sites.map(\.galera) {
+            galera.willCommit = { [weak self] in self?.check($0, at: $1) }
+            galera.willBootstrap = { [weak self, unowned galera] in self?.excuseRows(lostBy: galera) }
+        }
     }
 
     /// Writes until the task is cancelled. Changes of role are short, so the clients write faster during them.
@@ -68,7 +74,10 @@ final class BridgeClients {
             insert(at: node) {
                 try node.write([ModelChange(id: 0, before: node.rows[0], after: $0), ModelChange(id: $0, after: 1)])
             }
-            if site.isResponsive, world.happens(percent: 10) {
+            if site.isResponsive,
+                site.backend.writableAddress == .tcp(host: node.address.host, port: node.address.port),
+                world.happens(percent: 50)
+            {
                 awaitRemoteSite(lastID, node.disk.binlog.position, at: site)
             }
         }
@@ -88,13 +97,17 @@ final class BridgeClients {
         mayBeOrphans.insert(lastID)
     }
 
-    /// Excuses the rows that an administrator's restore of a site destroys, unless they are durable.
-    func willRestore(_ site: ModelSite) { mayBeLost.formUnion(unsettled.filter { site.galera.rows[$0] != nil }) }
+    /// Excuses the rows that a power cut or a restore has taken from all nodes of their site, unless they are durable.
+    private func excuseRows(lostBy galera: ModelGaleraCluster) {
+        let rows = galera.rows
+        mayBeLost.formUnion(unsettled.filter { origins[$0] == galera.domain && rows[$0] == nil })
+    }
 
     private func insert(at node: ModelGaleraNode, _ commit: (Int) throws -> Void) {
         lastID += 1
         do { try commit(lastID) } catch { report("\(node.name) refuses row \(lastID): \(error)") }
         unsettled.insert(lastID)
+        origins[lastID] = node.cluster.domain
     }
 
     /// Waits as the proxy does for a write with `remote` durability.

@@ -12,10 +12,14 @@ enum BridgeFault: CaseIterable {
     case nodeLags, diskHangs, applierSlow, channelStopped, captureKilled, binlogsPurged, siteKilled
     case agentKilled, agentRestarted, agentFrozen, agentLosesPower, agentIsolated, linkCutOneWay
     case switchover, forcedFailover, strayWrite, maintenance, failedDDL, reload
+    case nodeLosesPower, nodesLosePower, siteLosesPower, allSitesLosePower
 
     /// Switchovers are frequent, because most invariants are at stake during one.
     static let weighted: [BridgeFault] =
         allCases + [.switchover, .switchover, .switchover, .nodeCutOffFromAgent, .applierSlow]
+    static let powerCuts: [BridgeFault] = [
+        .nodeLosesPower, .nodesLosePower, .agentLosesPower, .siteLosesPower, .allSitesLosePower,
+    ]
 }
 
 /// Causes one ``BridgeFault`` at a place that the seed picks, and ends it after a while.
@@ -55,6 +59,10 @@ struct BridgeFaultInjector {
         case .siteKilled:
             try await hold(
                 fault, at: site.id, { for node in site.nodes { node.kill() } }, until: { site.galera.bootstrap() })
+        case .nodeLosesPower: try await hold(fault, at: node.name, { cutPower(of: node) }, until: node.start)
+        case .nodesLosePower: try await cutPower(fault, of: [site], withAgents: false)
+        case .siteLosesPower: try await cutPower(fault, of: [site], withAgents: true)
+        case .allSitesLosePower: try await cutPower(fault, of: bridge.sites, withAgents: true)
         case .agentKilled: try await hold(fault, at: agent.id, agent.kill, until: agent.start)
         case .agentLosesPower: try await hold(fault, at: agent.id, agent.cutPower, until: agent.start)
         case .agentRestarted: try await hold(fault, at: agent.id, agent.shutDown, until: agent.start)
@@ -86,6 +94,7 @@ struct BridgeFaultInjector {
     private func isPossible(_ fault: BridgeFault) -> Bool {
         switch fault {
         case .nodeKilled, .nodeRestarted, .nodeFrozen, .captureKilled, .siteKilled: node.server != nil
+        case .nodeLosesPower, .nodesLosePower, .siteLosesPower, .allSitesLosePower: node.server != nil
         case .nodePartitioned: !node.isPartitioned && site.nodes.count > 1
         case .nodeCutOffFromAgent: !node.isCutOffFromAgent
         case .diskHangs: !node.isDiskHung
@@ -102,6 +111,30 @@ struct BridgeFaultInjector {
         case .switchover: site.isResponsive
         case .reload: site.isResponsive && site.state == .replica
         case .forcedFailover: site.isResponsive && site.state == .replica && !clients.expectsTwoWriters
+        }
+    }
+
+    private func cutPower(of node: ModelGaleraNode) {
+        let wasRunning = node.server != nil
+        node.cutPower()
+        if wasRunning, bridge.world.happens(percent: 30) { node.tearBinlog() }
+        if wasRunning, bridge.world.happens(percent: 30) { node.loseGTIDCounter() }
+    }
+
+    /// The agents return before their clusters are bootstrapped, or afterwards.
+    private func cutPower(_ fault: BridgeFault, of sites: [ModelSite], withAgents: Bool) async throws {
+        var steps: [@NodeLoop () throws -> Void] = []
+        for site in sites {
+            for node in site.nodes { cutPower(of: node) }
+            steps.append { if !site.nodes.contains(where: \.isMember) { site.galera.bootstrap() } }
+            guard withAgents, site.isRunning else { continue }
+            site.cutPower()
+            steps.append(site.start)
+        }
+        try await hold(fault, at: sites.map(\.id).joined(separator: " and "), until: {})
+        while !steps.isEmpty {
+            try steps.remove(at: bridge.world.pick(Array(steps.indices)))()
+            try await bridge.clock.sleep(for: bridge.world.duration(upTo: .seconds(1)))
         }
     }
 

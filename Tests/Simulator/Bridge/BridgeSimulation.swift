@@ -14,6 +14,8 @@ import Replication
 final class BridgeSimulation {
     struct Counts: Equatable {
         var faults: Int = 0
+        /// The faults that were power cuts.
+        var powerCuts: Int = 0
         var writes: Int = 0
         /// The rounds after which another site was the primary.
         var moves: Int = 0
@@ -49,7 +51,10 @@ final class BridgeSimulation {
 
     private func run(rounds: Int) async throws -> Counts {
         bridge.network.latency = world.duration(upTo: .milliseconds(100))
+        for site in bridge.sites { pickOptions(of: site) }
         try await bridge.start()
+        let syncing = Task { try await syncDisks() }
+        defer { syncing.cancel() }
         let writing = Task { try await clients.run() }
         defer { writing.cancel() }
         for round in 1...rounds {
@@ -69,6 +74,26 @@ final class BridgeSimulation {
         return counts
     }
 
+    /// Another server id in the option file leads to mixed ids at the next bootstrap.
+    private func pickOptions(of site: ModelSite) {
+        let (syncsBinlog, syncsEngine) = (world.happens(percent: 50), world.happens(percent: 50))
+        let changesID = world.happens(percent: 30)
+        for node in site.nodes {
+            node.sync()
+            (node.options.syncsBinlog, node.options.syncsEngine) = (syncsBinlog, syncsEngine)
+            if changesID { node.options.serverID += 100 }
+        }
+    }
+
+    private func syncDisks() async throws {
+        while true {
+            try await bridge.clock.sleep(for: .milliseconds(500))
+            for node in bridge.sites.flatMap(\.nodes) where world.happens(percent: 40) {
+                if world.happens(percent: 10) { node.sync() } else { node.syncEngine() }
+            }
+        }
+    }
+
     /// Sleeps, and throws if the clients have seen a violation.
     private func advance(by duration: Duration) async throws {
         try await bridge.clock.sleep(for: duration)
@@ -80,6 +105,8 @@ final class BridgeSimulation {
     private func injectFaults() async throws {
         var faults: [Task<Void, any Error>] = []
         var inProgress = 0
+        let share = world.pick([0, 2, 20])
+        let choices = BridgeFault.weighted + repeatElement(BridgeFault.powerCuts, count: share).joined()
         defer { for fault in faults { fault.cancel() } }
         for _ in 0...world.chance.below(Self.faultsPerRoundMax) {
             try await advance(by: world.duration(upTo: world.pick([.milliseconds(100), .seconds(1), .seconds(5)])))
@@ -87,7 +114,11 @@ final class BridgeSimulation {
             faults.append(
                 Task {
                     defer { inProgress -= 1 }
-                    while try await !BridgeFaultInjector(bridge, clients).inject(world.pick(BridgeFault.weighted)) {}
+                    var fault: BridgeFault
+                    repeat {
+                        fault = world.pick(choices)
+                    } while try await !BridgeFaultInjector(bridge, clients).inject(fault)
+                    if BridgeFault.powerCuts.contains(fault) { counts.powerCuts += 1 }
                 })
         }
         let limit = bridge.clock.now + Self.recoveryTimeMax
@@ -103,7 +134,6 @@ final class BridgeSimulation {
         let backup = site.nodes[0].disk
         try await advance(by: world.duration(upTo: .seconds(3)))
         world.transcript.record("FAULT", "the site of \(site.id) is restored from a backup")
-        clients.willRestore(site)
         for node in site.nodes { node.kill() }
         try await advance(by: .seconds(2) + world.duration(upTo: .seconds(5)))
         site.galera.restore(backup)

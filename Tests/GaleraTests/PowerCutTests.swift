@@ -1,0 +1,211 @@
+import APIModel
+import ClusterCore
+import ControlPlaneSupport
+import Galera
+import GaleraModel
+import Platform
+import Replication
+import Testing
+
+/// What a bridge does when Galera nodes lose what they have not synced. (Decision 58)
+@NodeLoop
+struct PowerCutTests {
+    @Test(arguments: [1, 3])
+    func writesAreShippedAlthoughGTIDsStartAgain(size: Int) async throws {
+        try await ModelBridge.with(.init(sizes: [size, 1])) { bridge, a, _ in
+            a.sync(binlog: true, engine: true)
+            for id in 1...5 { try await bridge.commit(id, at: a) }
+            for node in a.nodes {
+                node.options.serverID = 7
+                node.loseGTIDCounter()
+            }
+            try await bridge.cyclePower(of: a)
+            try await bridge.insertWhenWritable(6, at: a)
+            try await bridge.expectRows(Array(1...6))
+            #expect(a.hasAlignedGTIDs && !bridge.hasResynchronised)
+        }
+    }
+
+    @Test(arguments: [false, true], [false, true])
+    func aPrimaryGetsItsLastCommitsBackWhileTheStandbyIsDown(syncsBinlog: Bool, syncsEngine: Bool) async throws {
+        try await ModelBridge.with { bridge, a, b in
+            try await bridge.commit(1, at: a)
+            a.sync(binlog: syncsBinlog, engine: syncsEngine)
+            for id in 2...5 { try await bridge.commit(id, at: a) }
+            b.kill()
+            try await bridge.cyclePower(of: a)
+            try await bridge.insertWhenWritable(6, at: a)
+            #expect(a.galera.rows.count == 7)
+            try b.start()
+            try await bridge.expectRows(Array(1...6))
+            #expect(!bridge.hasResynchronised)
+        }
+    }
+
+    @Test func commitsThatOnlyABinlogHasComeBack() async throws {
+        try await ModelBridge.with { bridge, a, _ in
+            try await bridge.commit(1, at: a)
+            a.sync(binlog: true, engine: false)
+            a.kill()
+            for id in 2...4 { try a.insert(id) }
+            for node in a.nodes {
+                node.catchUp()
+                node.tearBinlog()
+            }
+            try await bridge.cyclePower(of: a)
+            try await bridge.expectRows(Array(1...4))
+            #expect(!bridge.hasResynchronised)
+        }
+    }
+
+    @Test func commitsThatOnlyInnoDBHasReachTheStandby() async throws {
+        try await ModelBridge.with { bridge, a, _ in
+            try await bridge.commit(1, at: a)
+            a.sync(binlog: false, engine: true)
+            a.kill()
+            for id in 2...4 { try a.insert(id) }
+            for node in a.nodes where node.catchUp() { node.syncEngine() }
+            try await bridge.cyclePower(of: a)
+            try await bridge.wait("the bridge is healthy") { bridge.isHealthy }
+            #expect(bridge.hasEqualRows && bridge.hasResynchronised)
+            try a.insert(5)
+            try await bridge.expectRows(Array(1...5))
+        }
+    }
+
+    @Test func aSecondBootstrapDoesNotHideLostCommits() async throws {
+        try await ModelBridge.with { bridge, a, _ in
+            try await bridge.commit(1, at: a)
+            a.sync(binlog: true, engine: false)
+            for id in 2...3 { try await bridge.commit(id, at: a) }
+            a.kill()
+            a.galera.cutPower()
+            a.galera.bootstrap()
+            for node in a.nodes { node.shutDown() }
+            try await bridge.cyclePower(of: a)
+            try await bridge.expectRows(Array(1...3))
+        }
+    }
+
+    @Test func aStandbyResumesWhereInnoDBIs() async throws {
+        try await ModelBridge.with { bridge, a, b in
+            try a.insert(1)
+            try await bridge.settle()
+            b.sync(binlog: true, engine: false)
+            for id in 2...5 { try a.insert(id) }
+            try await bridge.settle()
+            try await bridge.cyclePower(of: b)
+            try await bridge.expectRows(Array(1...5))
+            #expect(!bridge.hasResynchronised)
+        }
+    }
+
+    @Test(arguments: [false, true])
+    func aHoleIsReadFromAnotherNode(losesCounter: Bool) async throws {
+        try await ModelBridge.with { bridge, a, _ in
+            try await bridge.commit(1, at: a)
+            let node = try #require(a.nodeInUse)
+            a.sync(binlog: false, engine: true)
+            a.kill()
+            for id in 2...5 { try a.insert(id) }
+            node.catchUp()
+            node.cutPower()
+            if losesCounter { node.loseGTIDCounter() }
+            node.start()
+            try await bridge.wait("the node is back") { node.canCommit }
+            try a.start()
+            try await bridge.expectRows(Array(1...5))
+            try await bridge.wait("the GTIDs are aligned") { a.hasAlignedGTIDs }
+            #expect(!bridge.hasResynchronised)
+        }
+    }
+
+    @Test func aFormerPrimaryExportsRowsThatItsBinlogLacks() async throws {
+        try await ModelBridge.with(.init(hasWitness: true)) { bridge, a, b in
+            try await bridge.commit(1, at: a)
+            a.sync(binlog: false, engine: true)
+            a.kill()
+            for id in 2...4 { try a.insert(id) }
+            for node in a.nodes where node.catchUp() { node.syncEngine() }
+            a.galera.cutPower()
+            try await bridge.insertWhenWritable(5, at: b)
+            try await bridge.cyclePower(of: a)
+            try await bridge.expectRows([1, 5])
+            #expect(try a.exportedRows() == [2, 3, 4])
+        }
+    }
+
+    @Test(arguments: [false, true])
+    func aShiftedNodeIsRealigned(hasOtherID: Bool) async throws {
+        try await ModelBridge.with { bridge, a, _ in
+            for id in 1...5 { try await bridge.commit(id, at: a) }
+            for node in a.nodes.dropFirst() {
+                node.disk.engine.lastGTID.sequence -= 3
+                if hasOtherID { node.disk.engine.lastGTID.server = 7 }
+            }
+            try await bridge.wait("the GTIDs are aligned") { a.hasAlignedGTIDs && bridge.isHealthy }
+            a.nodes[0].shutDown()
+            for id in 6...9 { try a.insert(id) }
+            a.nodes[0].start()
+            try await bridge.expectRows(Array(1...9))
+            #expect(!bridge.hasResynchronised)
+        }
+    }
+
+    @Test func aReloadKeepsNodesWithMixedIDsAligned() async throws {
+        try await ModelBridge.with { bridge, _, b in
+            b.nodes[1].disk.engine.lastGTID.server = 7
+            _ = try await b.backend.reloadSite(SiteReloadRequest())
+            try await bridge.wait("the reload has ended") { b.backend.reloadStatus.state == .finished }
+            try await bridge.settle()
+            #expect(b.hasAlignedGTIDs)
+        }
+    }
+
+    @Test func writesOfNodesWithoutTheirSettingsReachTheStandby() async throws {
+        try await ModelBridge.with { bridge, a, _ in
+            try await bridge.commit(1, at: a)
+            for node in a.nodes {
+                (node.options.lacksGTIDSettings, node.options.isReadOnly) = (true, false)
+                node.shutDown()
+                node.start()
+                try await bridge.wait("the node is back") { node.canCommit }
+            }
+            for id in 2...4 { try a.insert(id) }
+            for node in a.nodes where node.catchUp() { node.server?.lacksGTIDSettings = false }
+            try a.insert(5)
+            try await bridge.expectRows(Array(1...5))
+        }
+    }
+}
+
+extension ModelBridge {
+    fileprivate var hasResynchronised: Bool { hasLogged("is unproven") }
+
+    /// Cuts the power of a site's nodes and its agent, and starts them as the runbook says.
+    fileprivate func cyclePower(of site: ModelSite) async throws {
+        site.galera.cutPower()
+        site.cutPower()
+        try await clock.sleep(for: .seconds(6))
+        site.galera.bootstrap()
+        try site.start()
+    }
+
+    fileprivate func insertWhenWritable(_ id: Int, at site: ModelSite) async throws {
+        try await wait("\(site.id) takes writes") { site.nodes.allSatisfy(\.takesClientWrites) }
+        try site.insert(id)
+    }
+}
+
+extension ModelSite {
+    fileprivate var hasAlignedGTIDs: Bool { Set(nodes.map(\.disk.engine.lastGTID.sequence)).count == 1 }
+
+    /// Syncs the nodes' disks, and sets what they sync from now on.
+    fileprivate func sync(binlog: Bool, engine: Bool) {
+        for node in nodes {
+            node.catchUp()
+            node.sync()
+            (node.options.syncsBinlog, node.options.syncsEngine) = (binlog, engine)
+        }
+    }
+}
