@@ -34,6 +34,7 @@ public struct ProblemCode: RawRepresentable, Sendable, Hashable, Codable {
     public static let applierStopped: Self = Self(rawValue: "applier_stopped")
     public static let diverged: Self = Self(rawValue: "diverged")
     public static let needsCopy: Self = Self(rawValue: "needs_copy")
+    public static let needsResync: Self = Self(rawValue: "needs_resync")
 
     // MARK: A server
 
@@ -73,6 +74,7 @@ public struct ProblemCode: RawRepresentable, Sendable, Hashable, Codable {
     public static let standbyWrite: Self = Self(rawValue: "standby_write")
     public static let nodeLocalWrites: Self = Self(rawValue: "node_local_writes")
     public static let unshippedWrites: Self = Self(rawValue: "unshipped_writes")
+    public static let gtidsShifted: Self = Self(rawValue: "gtids_shifted")
     public static let siteTopology: Self = Self(rawValue: "site_topology")
     public static let scheduledEvents: Self = Self(rawValue: "scheduled_events")
     public static let siteReload: Self = Self(rawValue: "site_reload")

@@ -141,6 +141,8 @@ extension OrphanBinlogDumper: BinlogClientDelegate {
     }
 
     package func binlogSourceClosed(_ source: BinlogClient, error: BinlogClientError?) {
+        // What precedes a torn event is worth keeping.
+        do { try writer.flush() } catch { ended.fail(error) }
         ended.fail(error ?? ServerControlError.wrongState("the connection for the export was closed"))
     }
 }

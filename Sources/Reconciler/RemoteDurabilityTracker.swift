@@ -81,6 +81,9 @@ package final class RemoteDurabilityTracker: NodeComponent, RemoteDurabilityWait
 
     private var endAtStandbySite: LSN? {
         guard let leader = cluster.leaderMember, leader.galera != nil else { return nil }
+        // Until the primary site is checked after a restart, a write there may get a GTID that the log has already.
+        let state = cluster.isLeader ? backend.state : cluster.reports[leader.number]?.content.database
+        guard leader.galera?.unproven == nil, state == .primary || state == .draining else { return nil }
         guard cluster.isLeader else { return Self.hasData(backend.state) ? cluster.durable : nil }
         return cluster.otherSites.filter { Self.hasData(cluster.reports[$0.number]?.content.database ?? .absent) }
             .compactMap { cluster.progress(of: $0.number)?.match }.max()

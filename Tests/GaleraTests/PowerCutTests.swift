@@ -38,7 +38,7 @@ struct PowerCutTests {
             #expect(a.galera.rows.count == 7)
             try b.start()
             try await bridge.expectRows(Array(1...6))
-            #expect(!bridge.hasResynchronised)
+            #expect(bridge.hasResynchronised == (!syncsBinlog && !syncsEngine))
         }
     }
 

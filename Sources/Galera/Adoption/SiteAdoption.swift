@@ -226,7 +226,7 @@ final class SiteAdoption: UsesBridgeActionExecutor {
         let counter = try await node.connection.lastSequence()
         let highest = GTIDPosition(plan.primary.position.gtids + plan.standby.position.gtids)[galera.domain]
         if site.awaitsAdoption, let known = highest, counter < known.sequence || !plan.standby.position.covers(known) {
-            try await node.alignSequence(above: known.sequence)
+            try await continuity.alignCounters(above: known.sequence)
             galera.accepted = try await site.summary().logged.restricted(to: [galera.domain]).description
         }
         galera.awaitsAdoption = nil

@@ -56,7 +56,9 @@ struct SiteSetupResponder {
             throw AgentError("its site is \(site.state.name), and ships no writes; see `wolfscale status` there")
         }
         let node = site[id]
-        if try await node.connection.lastSequence() < floor { return try await node.alignSequence(above: floor) }
+        if try await node.connection.lastSequence() < floor {
+            return try await verification.bridge.auditor.realign(above: floor)
+        }
         try await node.connection.commit(.createMarkerTable)
         try await node.connection.commit(.marker)
     }

@@ -9,6 +9,7 @@ import Probes
 import Reconciler
 import ReplicatedLog
 import Replication
+import WANLink
 
 /// The administrator's commands for a site that cannot recover automatically.
 extension GaleraBackend: SiteRepairOperations {
@@ -55,18 +56,15 @@ extension GaleraBackend: SiteRepairOperations {
                 guard acceptingOrphans else { throw AgentError(Self.unrelatedHistory) }
                 try await reload.exportOwnWrites(of: found)
             }
+            try await found.alignCounters(above: logged.sequence(in: found.domain))
             try await reload.setGalera(found.identity(accepting: nil))
-            let seen = try await found.endpoint.observe(inSync: true)
-            try await site.advanceSequence(at: found.endpoint, seen, after: logged)
-            // Advancing the GTID sequence logged transactions, which must be accepted too.
-            try await reload.setGalera(found.identity(accepting: nil))
+            continuity.record.marks = [:]
         } catch { throw .refused(reason: "\(error)") }
     }
 
     /// A standby cluster without a history may have been rebuilt. No channel would bring back what it once wrote.
     private func requireOwnWrites(in target: SiteDataReloadTarget) async throws {
-        var shipped = try await cluster.position(through: cluster.last)
-        shipped.advance(to: cluster.membership.galeraBaseline.position)
+        let shipped = try await site.requiredPosition(through: cluster.last)
         guard !cluster.isLeader, let last = shipped[target.domain], try await !site.summary().position.covers(last)
         else { return }
         throw AgentError(
@@ -80,7 +78,12 @@ extension GaleraBackend: SiteRepairOperations {
         + "`wolfscale switchover --force` at the other one. To export them and keep them at this site only, add --accept-orphans"
 
     package func reloadSite(_ request: SiteReloadRequest) async throws(AdministrationError) -> SiteDataReloadStatus {
-        try await replaceData(request, byDifference: false)
+        // A full reload would erase writes that no binlog shows. A resynchronisation exports them. (I19)
+        if site.chosen != nil, !site.state.isRunning, !cluster.isLeader, reload.status.state != .running {
+            _ = try await administer { try await continuity.checkFencedSite(through: cluster.committed) }
+        }
+        return try await replaceData(
+            request, byDifference: continuity.doubt?.mayHaveOwnWrites == true && request.replace == nil)
     }
 
     package func resyncSite(_ request: SiteReloadRequest) async throws(AdministrationError) -> SiteDataReloadStatus {
@@ -121,30 +124,13 @@ extension GaleraBackend: SiteRepairOperations {
         do { return try await adoption.begin(request) } catch { throw .refused(reason: "\(error)") }
     }
 
-    /// Resumes the capture at the current position if no node has the binlogs that continue the log. The gap is in the
-    /// copy that the other site is about to load. It becomes part of the baseline, which every standby site must hold.
-    package func skipLostBinlogs() async throws {
-        guard !bridge.capture.isAttached, var galera = site.galeraIdentity else { return }
-        switch site.state {
-        case .sourcing, .promoting(.connecting, _): break
-        default: return
-        }
-        let need = site.need(after: try await site.position(through: cluster.last))
-        var baseline = galera.baselineState
-        for endpoint in site.endpoints where !site.isOutside(endpoint) {
-            // This throws for a node that is down, because it may still have the binlogs.
-            let seen = try await endpoint.observe(inSync: true)
-            guard need.missing(whenLogsBeginAfter: seen.binlogStart) != nil else { return }
-            baseline.advance(to: seen.binlogState.restricted(to: [galera.domain]))
-        }
-        guard baseline != galera.baselineState else { return }
-        galera.baseline = baseline.description
-        try await reload.setGalera(galera)
-        logger.warning(
-            "the binary logs that the bridge needs are gone; it resumes at the current position, and other sites and the backups need a new copy",
-            metadata: ["position": "\(baseline)"])
-        history.record(
-            "site.reload", "the log continues after \(baseline), because the nodes no longer have what comes before")
+    /// Call this before a snapshot for another site. It lets the log continue after a gap, which the snapshot covers.
+    func skipLostBinlogs() async throws { try await bridge.starter.skipGap() }
+
+    /// Prepares a snapshot for another site, and returns the node at which it is taken.
+    package func copySource() async throws -> PeerAddress {
+        try await skipLostBinlogs()
+        return try await leastBusyNode().address
     }
 }
 
@@ -229,6 +215,7 @@ extension GaleraBackend {
         if cluster.divergedAt != nil, exporter.lastSharedEntry == nil { return SiteOrphanExporter.noSharedHistory }
         if let obstacle = try await exporter.undoOrphans(of: folder, isDryRun: isDryRun) { return obstacle }
         if isDryRun { return nil }
+        try await site.syncUsableNodes()
         // The undo is a transaction too, so the export's GTID range must be extended.
         let export = try await exporter.currentExport()
         guard export.folder.name == folder.name else { throw Self.newerOrphans(export.folder) }

@@ -23,6 +23,7 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
     let reload: SiteDataReload
     let adoption: SiteAdoption
     private lazy var setup: SiteSetupResponder = SiteSetupResponder(verification: verification)
+    private lazy var resync: AutomaticResync = AutomaticResync(reload)
     private let rebuiltSite: RebuiltSiteLoader
     private lazy var backups: SiteBackupSource = SiteBackupSource(bridge)
     /// Sends this site's data to a site that reloads.
@@ -62,10 +63,11 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
         verification.reconcile()
         adoption.runIfNeeded()
         if !adoption.isRunning { reload.runIfNeeded() }
+        resync.reconcile()
         rebuiltSite.reconcile()
         bridge.switchover.reconcileVotes()
         // No other site needs the lost transactions, and the next base backup has them.
-        if cluster.isOnlyDatabase, site.chosen?.candidate(for: bridge.neededBinlogs).missing != nil {
+        if cluster.isOnlyDatabase, bridge.starter.isStuck || continuity.doubt != nil && site.state.isRunning {
             skipping.startIfDue { try await self.skipLostBinlogs() }
         }
     }
@@ -159,7 +161,7 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
     package func openCopy(for id: String) -> DatabaseCopyResponse { copies.open(for: id) }
 
     package var tunnelTarget: TunnelTarget {
-        site.chosen.map { .database($0.address) }
+        provenNode.map { .database($0.address) }
             ?? .refused("\(identity.nodeID) has no healthy Galera node at the moment")
     }
 
@@ -181,7 +183,18 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
     }
 
     /// All sessions write at one node, so that they wait for each other's locks instead of failing certification.
-    private var writableNode: PeerAddress? { site.isSource && site.policy.takesWrites ? site.chosen?.address : nil }
+    private var writableNode: PeerAddress? { site.isSource && site.policy.takesWrites ? provenNode?.address : nil }
+
+    /// The chosen node, unless it may give a write a GTID that was used before. Such a write would count as shipped.
+    private var provenNode: MonitoredGaleraNode? {
+        guard let node = site.chosen, case .sourcing(let step, _) = site.state, step != .running(node.id) else {
+            return site.chosen
+        }
+        let isPastLog = node.observation.map {
+            $0.counter.sequence >= bridge.capture.resumePosition?.sequence(in: $0.domain) ?? 0
+        }
+        return continuity.isInStep(node) && node.isWritable || bridge.starter.isStuck && isPastLog == true ? node : nil
+    }
 
     /// The standby site reads at the node with the replica channel, since only it knows the replicated position.
     private var readableNode: MonitoredGaleraNode? {
@@ -225,7 +238,7 @@ extension GaleraBackend {
     package var status: NodeStatus.Database {
         NodeStatus.Database(
             mode: "galera", state: site.state.name, endpoint: (bridge.inUse ?? site.choice.id).map { site[$0].name },
-            gtid: site.chosen?.observation?.position.description, writable: site.isWritable)
+            gtid: site.chosen?.observation?.position.description, writable: bridge.monitor.isWritable)
     }
 
     package var health: NodeRoleHealth {
@@ -241,6 +254,7 @@ extension GaleraBackend {
         warnings.add(.nodeUnreachable, site.unreachableMembers)
         warnings.add(.fencingIncomplete, bridge.monitor.fencingWarnings)
         warnings.add(.nodeLocalWrites, bridge.monitor.errantWarnings)
+        warnings.add(.gtidsShifted, bridge.auditor.warnings)
         warnings.add(.siteTopology, bridge.monitor.topologyWarnings)
         warnings.add(.scheduledEvents, bridge.events.warnings)
         warnings.add(.nodeSetting, site.settingFindings.map(\.message))
@@ -252,6 +266,7 @@ extension GaleraBackend {
 
     package var problem: Problem? {
         if let fault = environment.logDisk.fault { return Problem(stall: fault, leads: false) }
+        if let problem = resync.problem { return problem }
         guard let problem = bridge.monitor.problem else { return nil }
         if reload.status.state == .running {
             return Problem(problem.code, reason: problem.reason, action: "loading the other site's data")
@@ -284,10 +299,11 @@ extension GaleraBackend {
         return BridgeSiteStatus(
             member: cluster.membership[identity.number]?.id ?? "", site: configuration.node.site,
             state: site.state.name,
-            trouble: bridge.monitor.problem?.reason ?? site.state.trouble.map(site.named), domain: site.ownDomain,
+            trouble: (resync.problem ?? bridge.monitor.problem)?.reason ?? site.state.trouble.map(site.named),
+            domain: site.ownDomain,
             clusterID: site.galeraIdentity?.stateID, nodes: site.endpoints.map(nodeStatus), channel: channelStatus,
             capture: captureStatus, choice: bridge.inUse.map { GaleraNodeChoice.explain($0, among: candidates) },
-            writable: site.isWritable)
+            writable: bridge.monitor.isWritable)
     }
 
     private func nodeStatus(_ endpoint: MonitoredGaleraNode) -> GaleraNodeStatus {

@@ -34,7 +34,8 @@ final class SiteOrphanExporter: GaleraSiteComponent {
         if site.reconciler.machine.divergedAt != nil { try await awaitLeaderReport() }
         var common = try await sharedPosition()
         if wasSetBack { common = common.excluding(site.ownDomain) }
-        let endpoint = await node(withBinlogs: site.need(after: common)) ?? endpoint
+        var endpoint = await node(withBinlogs: site.need(after: common)) ?? endpoint
+        if !wasSetBack { endpoint = try await trustedNode(preferring: endpoint) }
         let seen = try await wasSetBack ? endpoint.observe(inSync: true) : site.observe(endpoint, inSync: true)
         let held = seen.binlogState.restricted(to: site.domains)
         var start = Self.exportStart(common, held: seen.binlogState.position)
@@ -50,7 +51,7 @@ final class SiteOrphanExporter: GaleraSiteComponent {
             try await read(endpoint, seen, after: start, to: draft)
             if !others.isEmpty {
                 let aside = OrphanExportFolder(directory: draft.directory + "/other-domains")
-                try await read(endpoint, seen, after: held.position, to: aside)
+                try await read(endpoint, seen, after: held.position, to: aside, holdsOrphans: false)
                 try await threads.runIfActive { [clock] in
                     try OrphanExport.describe(aside)
                     try aside.seal(shared: GTIDState(), at: clock.date)
@@ -74,6 +75,29 @@ final class SiteOrphanExporter: GaleraSiteComponent {
             try? FileManager.default.removeItem(atPath: draft.directory)
             throw error
         }
+    }
+
+    /// A node whose binlog shows the site's orphans under the right GTIDs. Without one, the site is unproven.
+    private func trustedNode(preferring preferred: MonitoredGaleraNode) async throws -> MonitoredGaleraNode {
+        if let shared = lastSharedEntry?.membership.membership[identity.number]?.galera, let own = site.galeraIdentity,
+            shared.baseline != own.baseline || shared.accepted != own.accepted
+        {
+            continuity.raiseDoubt("its GTIDs were repaired after the other site had last heard from it")
+        }
+        let readings = try await continuity.checkFencedSite(through: sharedLSN)
+        let best = readings.first { $1.defect?.kind != .purged }
+        guard let (node, route) = best, route.showsAllWrites || readings.contains(where: { $0.node === preferred })
+        else { return preferred }
+        let isShifted =
+            Set(readings.map(\.route.seen.counter.sequence)).count > 1
+            && !(route.isInMarkedRun && continuity.record.standby == nil)
+        if !route.showsAllWrites && !route.crashes.isEmpty && (route.mark != nil || continuity.record.hasLed)
+            || isShifted && route.crashes.isEmpty
+        {
+            continuity.raiseDoubt("no node's binary log is known to show all its orphans")
+        }
+        try await continuity.save()
+        return node
     }
 
     /// The best node to export from. One that has the binlogs is preferred, even if it has returned too recently to count
@@ -140,7 +164,7 @@ final class SiteOrphanExporter: GaleraSiteComponent {
     func exportDivergedLog(unlessIn held: GTIDPosition) throws {
         guard let shared = lastSharedLSN.map({ max($0, cluster.log.first.previous) }) else { return }
         var safe = try cluster.log.state(through: shared).position
-        safe.advance(to: held)
+        if continuity.doubt == nil { safe.advance(to: held) }
         if try safe.covers(cluster.log.state(through: cluster.log.last).position) { return }
         try consensus.exportAbandoned(from: shared.next)
     }
@@ -159,8 +183,10 @@ final class SiteOrphanExporter: GaleraSiteComponent {
 
     /// The GTID position that this site shares with the leader's log. Later transactions are orphans.
     private func sharedPosition() async throws -> GTIDPosition {
-        try await site.position(through: max(lastSharedLSN ?? cluster.committed, cluster.log.first.previous))
+        try await site.position(through: sharedLSN)
     }
+
+    private var sharedLSN: LSN { max(lastSharedLSN ?? cluster.committed, cluster.log.first.previous) }
 
     private nonisolated static let ambiguous =
         "the cluster was restored or replaced, so its GTIDs do not tell which of these transactions the primary has"
@@ -180,7 +206,7 @@ final class SiteOrphanExporter: GaleraSiteComponent {
     /// Writes what the node has logged after `start` to the draft's binlog files.
     func read(
         _ endpoint: MonitoredGaleraNode, _ seen: GaleraObservation, after start: GTIDPosition,
-        to draft: OrphanExportFolder
+        to draft: OrphanExportFolder, holdsOrphans: Bool = true
     ) async throws {
         func read(from position: GTIDPosition) async throws {
             try await threads.runIfActive {
@@ -188,7 +214,14 @@ final class SiteOrphanExporter: GaleraSiteComponent {
                 try DurableFile.makeDirectory(draft.directory)
             }
             let named = GTIDPosition(position.gtids.compactMap(seen.binlogState.name(of:)))
-            try await endpoint.connection.exportBinlog(after: named, skipping: start, to: draft.directory)
+            do {
+                try await endpoint.connection.exportBinlog(after: named, skipping: start, to: draft.directory)
+            } catch let error as BinlogClientError where error.isDamagedEvent {
+                if holdsOrphans {
+                    continuity.raiseDoubt("the binary log of \(endpoint.name) is damaged, and may hide orphans")
+                }
+                try await continuity.save()
+            }
         }
         let oldest = seen.binlogStart ?? GTIDPosition()
         var first = start

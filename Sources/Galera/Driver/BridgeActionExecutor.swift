@@ -18,6 +18,8 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
     let capture: BridgeBinlogCapture
     let channel: BridgeReplicaChannel
     private let leadership: LeadershipCoordinator
+    private(set) lazy var starter: CaptureStarter = CaptureStarter(capture, channel)
+    private(set) lazy var auditor: GTIDAuditor = GTIDAuditor(capture, starter)
     private(set) lazy var exporter = SiteOrphanExporter(site)
     private(set) lazy var monitor = SiteMonitor(capture, channel)
     private(set) lazy var unshipped: UnshippedWriteMonitor = UnshippedWriteMonitor(capture)
@@ -50,6 +52,13 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
     func reconcile() {
         replacement.reconcile()
         capture.applyBackpressure()
+        auditor.reconcile()
+        if case .following(.running) = site.state {
+            continuity.watchStandby(hasStrayWrites: strayWrites.strayWrite != nil)
+        }
+        continuity.saveIfChanged()
+        // After a forced takeover, there is no primary site to compare with.
+        if cluster.isLeader, site.state.awaitsComparison, cluster.membership.voters.count == 1 { retry() }
         unshipped.update()
         monitor.update(lastFailure: attempts.lastReason, strayWrite: strayWrites.strayWrite)
         events.reconcile()
@@ -112,7 +121,7 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
         case .startChannel(let id): return try await channel.start(at: site[id])
         case .awaitApplied(let id, let lsn): try await channel.awaitApplied(at: site[id], through: lsn)
         case .startCapture(let id, _):
-            if let comparison = try await capture.start(at: site[id]) { return .compared(comparison) }
+            if let comparison = try await starter.start(at: site[id]) { return .compared(comparison) }
         case .settle: try await capture.settle()
         case .pause: try await clock.sleep(for: attempts.pause(in: site.state))
         }
@@ -227,6 +236,11 @@ struct BridgeRetryPolicy {
         defer { lastReason = reason }
         return reason != lastReason
     }
+}
+
+extension BridgeRoleState {
+    /// Whether the site's data is whole, and only a doubt keeps it from following.
+    var awaitsComparison: Bool { self == .needsCopy(reason: SiteGTIDHistoryCheck.unproven) }
 }
 
 extension BridgeNotice {

@@ -129,6 +129,8 @@ final class SiteSwitchover: GaleraSiteComponent {
         if cluster.resumingPrimary != nil { return .busy(state: "changing its agent") }
         switch state {
         case .needsCopy: return .closed
+        case .sourcing where continuity.doubt != nil:
+            return .troubled(reason: "the other site has yet to be resynchronised with it")
         case .sourcing(.running, _) where monitor.problem == nil:
             return fencingObstacle.map { .troubled(reason: $0) } ?? .running
         case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .diverged, .stopped:
@@ -139,6 +141,7 @@ final class SiteSwitchover: GaleraSiteComponent {
     /// This site's condition as the target of a takeover while no leader answers.
     private var asTarget: SiteSwitchoverPolicy.TargetSiteCondition {
         switch state {
+        case .needsCopy where state.awaitsComparison: .ready(behind: 0)
         case .needsCopy(let reason): .troubled(reason: site.named(reason))
         case .stopped: .troubled(reason: "its agent is stopping")
         // A faulted or diverged site can be repaired only under a leader, so it must be allowed to take over.

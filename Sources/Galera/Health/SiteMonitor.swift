@@ -123,7 +123,7 @@ final class SiteMonitor: GaleraSiteComponent {
     private func stall(_ now: ClusterCore.Instant) -> SiteProblem.ReplicationStall? {
         switch site.state {
         case .sourcing(.running, _):
-            let isBehind = !capture.captured.covers(written)
+            let isBehind = continuity.doubt == nil && !capture.captured.covers(written)
             let progress = isBehind ? "\(capture.captured) \(capture.intake.bytes)" : nil
             guard stallTimer.observe(progress, now: now) >= Self.captureStallMax else { return nil }
             return capture.isPaused ? .fullLog : .capture
@@ -152,7 +152,9 @@ final class SiteMonitor: GaleraSiteComponent {
     private var written: GTIDPosition {
         guard let domain = site.ownDomain else { return GTIDPosition() }
         return GTIDPosition(
-            site.managedNodes.filter(\.isReachable).compactMap { $0.observation?.binlogPosition[domain] })
+            site.managedNodes.filter { $0.isReachable && $0.defect == nil }.compactMap {
+                $0.observation?.binlogPosition[domain]
+            })
     }
 
     // MARK: Warnings

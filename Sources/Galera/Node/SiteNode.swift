@@ -44,6 +44,8 @@ package protocol NodeObserving: AnyObject, Sendable {
     /// - Parameter inSync: First waits until the node has applied everything that its cluster has certified.
     func observe(inSync: Bool, deadline: Duration) async throws(SQLError) -> GaleraObservation
     func contents(withSizes: Bool) async throws(SQLError) -> SiteContents
+    /// Whether the rows that binlog transactions change are as at that moment; nil if they cannot be compared.
+    func hasRows(_ moment: RowMoment, _ transactions: [ByteBuffer]) async throws(SQLError) -> Bool?
     /// Whether the site holds only a part of a copy.
     func hasReloadMarker() async throws(SQLError) -> Bool
     /// The node's scheduled events; nil if it is read-only.
@@ -91,9 +93,12 @@ package protocol NodeChannelControl: AnyObject, Sendable {
 package protocol NodeBinlogReading: AnyObject, Sendable {
     /// The node's `gtid_binlog_pos`.
     func binlogPosition() async throws(SQLError) -> GTIDPosition
+    /// The first transaction of `domain` after `start` that has a seqno; nil if none follows closely.
+    func sample(after start: BinlogCoordinates, in domain: UInt32) async throws(SQLError) -> NumberedSeqno?
     /// Delivers the transactions after `start`, and each new one, until the stream is closed.
     func streamBinlog(after start: GTIDPosition, to receiver: BinlogDumpReceiver) async throws -> any BinlogStream
     /// Writes the transactions after `start` to binlog files in `directory`, except those through `skipped`.
+    /// If the binlog has a torn event, this writes what precedes it, and throws.
     func exportBinlog(after start: GTIDPosition, skipping skipped: GTIDPosition, to directory: String) async throws
 }
 
@@ -109,6 +114,8 @@ package protocol NodeWriting: AnyObject, Sendable {
     func commit(_ write: BookkeepingWrite, as sequence: UInt64) async throws(SQLError) -> UInt64
     /// The node's GTID counter, once it has applied everything certified.
     func lastSequence() async throws(SQLError) -> UInt64
+    /// Returns when this node has all its commits on disk, in InnoDB and in its binlog. It starts a new binlog file.
+    func syncToDisk() async throws(SQLError)
     /// Enables the events, given as `schema.name`, on this node only. Returns a message for each failure.
     func enableEvents(_ names: Set<ExactText>) async throws(SQLError) -> [String]
     /// Reverses binlog transactions, all of them or none. Returns why that is impossible; nil on success.

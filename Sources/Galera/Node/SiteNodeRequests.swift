@@ -42,12 +42,14 @@ package struct ChannelSource: Sendable {
     }
 }
 
+/// The moment before a run of transactions, or the one after it.
+package enum RowMoment: Sendable { case before, after }
+
 /// A transaction of the agent that changes no application's data.
 ///
-/// Galera replicates a chosen GTID sequence number with a row write. With DDL or FLUSH, only the one node takes it.
+/// Galera replicates a chosen GTID sequence number with a row write. Only nodes that log under the
+/// writer's server id continue from there.
 package enum BookkeepingWrite: Sendable {
-    /// A FLUSH statement, which needs no table privilege.
-    case flush
     case createMarkerTable
     /// A row write that leaves its table as it was, so that every site can apply it.
     case marker

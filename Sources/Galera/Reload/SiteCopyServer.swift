@@ -155,17 +155,30 @@ final class SiteCopyServer: UsesBridgeActionExecutor {
 }
 
 extension UsesBridgeActionExecutor {
+    /// Whether a snapshot of the node would get the right position from its binlog.
+    private func knowsPosition(_ node: MonitoredGaleraNode) -> Bool {
+        if cluster.isLeader { return continuity.isInStep(node) || bridge.capture.isAttached && node.id == bridge.inUse }
+        guard let seen = node.observation, let crash = seen.restarts.last(where: { $0.cause == .crash }) else {
+            return true
+        }
+        return site.otherDomains.allSatisfy { domain in
+            seen.logged(since: crash).contains { $0.domain == domain }
+                || seen.binlogPosition[domain] == seen.position[domain]
+        }
+    }
+
     /// The node with the fewest clients. In a tie, prefers one that the bridge does not use.
     func leastBusyNode() async throws -> MonitoredGaleraNode {
         var best: (endpoint: MonitoredGaleraNode, clients: Int)?
-        for endpoint in site.endpoints where endpoint.verdict.isSynced {
+        for endpoint in site.endpoints where endpoint.verdict.isSynced && knowsPosition(endpoint) {
             let clients = try await endpoint.connection.clientCount()
             let isBusy = endpoint.id == bridge.inUse
             let weight = clients * 2 + (isBusy ? 1 : 0)
             if best.map({ weight < $0.clients }) ?? true { best = (endpoint, weight) }
         }
         guard let best else {
-            throw ServerControlError.wrongState("no Galera node of \(identity.nodeID) is synced, so none can be copied")
+            throw ServerControlError.wrongState(
+                "no Galera node of \(identity.nodeID) is synced and has proven GTIDs, so none can be copied")
         }
         return best.endpoint
     }

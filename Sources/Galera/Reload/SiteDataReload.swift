@@ -117,10 +117,18 @@ final class SiteDataReload: UsesBridgeActionExecutor {
         if try await endpoint.connection.hasReloadMarker() {
             return journal.latest ?? SiteResyncPlan(held: GTIDPosition(), mayHaveOwnWrites: false)
         }
-        var mayHaveOwnWrites: Bool = true
+        let seen: GaleraObservation = continuity.complete(try await endpoint.observe(inSync: true))
+        var held: GTIDPosition = seen.position.restricted(to: site.domains)
+        let known: GTIDPosition = try await site.position(through: cluster.committed)
+        var mayHaveOwnWrites: Bool =
+            continuity.record.standby == nil || seen.lastLogged > known.sequence(in: seen.domain)
         if let export = try await awaitExport() { mayHaveOwnWrites = try await bridge.exporter.isIncomplete(export) }
-        let held: GTIDPosition = try await endpoint.observe(inSync: true).position.restricted(to: site.domains)
-        return SiteResyncPlan(held: held, mayHaveOwnWrites: mayHaveOwnWrites)
+        if let least = continuity.record.leastOwnSequence {
+            held = held.excluding(seen.domain)
+            held.advance(to: GTID(domain: seen.domain, server: seen.counter.server, sequence: least))
+        }
+        return SiteResyncPlan(
+            held: held, mayHaveOwnWrites: mayHaveOwnWrites || continuity.doubt?.mayHaveOwnWrites == true)
     }
 
     /// Why an empty site is not being loaded; nil if nothing prevents that.
@@ -180,6 +188,7 @@ final class SiteDataReload: UsesBridgeActionExecutor {
         let target = try await awaitCluster()
         let clearance = try await SiteReloadClearance(for: site, mayErase: mayErase)
         if plan != nil { try clearance.requireResync() }
+        peers.sendReport()
         try await target.fence()
         try journal.begin(plan)
         job.step = "looking for writes that only this site has"
@@ -201,6 +210,7 @@ final class SiteDataReload: UsesBridgeActionExecutor {
         try await advanceSequences(of: target, clearance)
         try await setGalera(target.identity(accepting: nil), waits: true)
         job.step = "copying"
+        let accepted: String? = cluster.membership[other.number]?.galera?.accepted
         let position: GTIDPosition =
             if let plan {
                 try await copies.resync(from: other, into: target.addresses, plan: plan) { try journal.markExported() }
@@ -214,6 +224,15 @@ final class SiteDataReload: UsesBridgeActionExecutor {
         let last = try await target.lastWrite()
         try await setGalera(target.identity(accepting: last), waits: true)
         try await target.finish(at: position, domains: site.domains, with: last)
+        try await clock.wait(upTo: timeouts.leader, pollingEvery: timeouts.poll) { site.chosen != nil }
+        continuity.forgetSeqnos()
+        try await continuity.becomeStandby(holding: position)
+        (continuity.record.doubt, continuity.record.leastOwnSequence) = (nil, nil)
+        if cluster.membership[other.number]?.galera?.accepted != accepted {
+            continuity.raiseDoubt(
+                "the primary site was repaired while its data was being read", mayHaveOwnWrites: false)
+        }
+        try await continuity.save()
         try journal.finish()
         // The reload has replaced whatever external sources had written to this site.
         site.memory.foreignBaseline = nil
@@ -330,6 +349,10 @@ final class SiteDataReload: UsesBridgeActionExecutor {
         if let taken {
             throw AgentError(
                 "\(taken.id) stands beside the same Galera cluster (\(galera.stateID)); correct [[galera.endpoint]]")
+        }
+        if galera.stateID != site.galeraIdentity?.stateID {
+            continuity.forgetSeqnos()
+            try await continuity.save()
         }
         let step = job.step
         while let obstacle = try await announce(galera) {

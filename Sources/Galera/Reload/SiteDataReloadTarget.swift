@@ -16,6 +16,8 @@ struct SiteDataReloadTarget {
     private let endpoints: [MonitoredGaleraNode]
     let stateID: String
     let domain: UInt32
+    /// Identifies the run of the server at ``endpoint``.
+    private let nodeID: String
 
     /// Whether the cluster's UUID differs from the one in the membership.
     var isNew: Bool { bridge.site.galeraIdentity.map { $0.stateID != stateID } ?? false }
@@ -63,7 +65,7 @@ struct SiteDataReloadTarget {
         return SiteDataReloadTarget(
             bridge: bridge, endpoint: best.endpoint,
             endpoints: [best.endpoint] + members.map(\.endpoint).filter { $0 !== best.endpoint },
-            stateID: best.observation.stateID, domain: best.observation.domain)
+            stateID: best.observation.stateID, domain: best.observation.domain, nodeID: best.observation.nodeID)
     }
 
     /// What a cluster with a new UUID holds in its own GTID domain, compared with the log.
@@ -86,6 +88,11 @@ struct SiteDataReloadTarget {
             // Galera counts from 0 under a new UUID. If the GTIDs restarted too, they have not overtaken that count.
             let keptCounting = last == 0 || own > seen.lastCommitted
             if keptCounting, start <= last, last <= own { return .continuesLog }
+            // The recovery from a crash finds out what a cluster has whose binlog is too short.
+            if own > 0, let crash = seen.restarts.last(where: { $0.cause == .crash }), seen.logged(since: crash).isEmpty
+            {
+                return .continuesLog
+            }
             if own > start { result = .unrelated }
         }
         return result
@@ -102,10 +109,19 @@ struct SiteDataReloadTarget {
         bridge.channel.holder = nil
     }
 
-    /// Writes the reload marker with a GTID above `sequence`, the log's last one in this cluster's domain.
+    /// Writes the reload marker, and continues with GTIDs above `sequence`, the log's last one in this cluster's domain.
     func begin(above sequence: UInt64) async throws {
         try await endpoint.connection.commit(.createReloadTable)
-        try await setMarker(above: sequence)
+        try await endpoint.connection.commit(.setReloadMarker)
+        try await alignCounters(above: sequence)
+    }
+
+    /// Gives all nodes the same GTID counter, above `sequence`. That is on their disks before the membership accepts it.
+    func alignCounters(above sequence: UInt64) async throws {
+        var nodes: [(node: MonitoredGaleraNode, seen: GaleraObservation)] = []
+        for node in endpoints { nodes.append((node, try await node.observe(inSync: true))) }
+        try await SiteContinuity.alignCounters(of: nodes, above: sequence)
+        try bridge.site.requireNone(await bridge.site.failures(at: endpoints) { try await $0.connection.syncToDisk() })
     }
 
     /// The identity to record in the membership. It accepts the cluster's own writes through `last`, or all present
@@ -126,10 +142,10 @@ struct SiteDataReloadTarget {
 
     /// The GTID that the removal of the reload marker will get: the next one, because the site is fenced.
     func lastWrite() async throws -> GTID {
-        let number = try await setMarker(above: 0)
         let seen = try await endpoint.observe(inSync: true)
-        let server = seen.binlogState.position[domain]?.server ?? seen.serverID
-        return GTID(domain: domain, server: server, sequence: number + 1)
+        // A crash may have taken back a part of the copy, although every statement succeeded.
+        guard seen.nodeID == nodeID else { throw ServerControlError.wrongState("\(endpoint.name) has restarted") }
+        return GTID(domain: domain, server: seen.counter.server, sequence: seen.counter.sequence + 1)
     }
 
     /// Sets `gtid_slave_pos` to the copy's position on every node, and removes the reload marker.
@@ -148,18 +164,10 @@ struct SiteDataReloadTarget {
             }
             try await endpoint.connection.setReplicaPosition(target)
         }
-        // The marker's table stays, because dropping it would take another GTID.
-        let number = try await endpoint.connection.commit(.clearReloadMarker, as: last.sequence)
-        guard number == last.sequence else {
+        guard try await lastWrite() == last else {
             throw ServerControlError.wrongState("somebody has written at \(endpoint.name)")
         }
-    }
-
-    /// Writes the marker row with a GTID above `sequence`. DDL would not carry that number to the other nodes, whose GTIDs would
-    /// then diverge.
-    @discardableResult
-    private func setMarker(above sequence: UInt64) async throws -> UInt64 {
-        let own = try await endpoint.observe(inSync: true).binlogState.position[domain]?.sequence ?? 0
-        return try await endpoint.connection.commit(.setReloadMarker, as: max(own, sequence) + 1)
+        // The marker's table stays, because dropping it would take another GTID.
+        try await endpoint.connection.commit(.clearReloadMarker)
     }
 }

@@ -16,7 +16,6 @@ extension SQLSession {
     func commit(_ write: BookkeepingWrite) throws(SQLError) {
         let reloadTable = IncompleteReloadMarker.table
         switch write {
-        case .flush: try query("FLUSH TABLES mysql.gtid_slave_pos")
         case .createMarkerTable: try query(MarkerTransactionTable.definition)
         case .marker: try MarkerTransactionTable.write(self)
         case .createReloadTable:

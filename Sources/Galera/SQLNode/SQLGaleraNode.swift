@@ -21,7 +21,10 @@ package final class SQLGaleraNode: SiteNode {
     private let probes: SQLRunner
     /// The session for everything that must happen in order.
     private let control: SQLRunner
+    /// The session that samples the binlog, which must delay neither a probe nor a fence.
+    private let samples: SQLRunner
     private let timers: SQLLeaseTimers
+    private let history: BinlogHistoryReader = BinlogHistoryReader()
 
     private static let fenceDeadline: Duration = .seconds(8)
     private static let channelDeadline: Duration = .seconds(30)
@@ -40,6 +43,7 @@ package final class SQLGaleraNode: SiteNode {
             deadline: .milliseconds(max(400, site.configuration.galera.probeIntervalMs * 3 / 2)),
             name: "probe-\(address)")
         control = SQLRunner(site.login.configuration(at: address), deadline: .seconds(5), name: "control-\(address)")
+        samples = SQLRunner(site.login.configuration(at: address), deadline: .seconds(5), name: "sample-\(address)")
         timers = SQLLeaseTimers(site.login, at: address, clock: site.clock, logger: site.logger)
     }
 
@@ -48,8 +52,7 @@ package final class SQLGaleraNode: SiteNode {
 
     package func close() {
         timers.close()
-        probes.close()
-        control.close()
+        for runner in [probes, control, samples] { runner.close() }
     }
 
     /// Runs `body` in a session of its own. A long statement in the control session would delay a fence.
@@ -74,7 +77,7 @@ package final class SQLGaleraNode: SiteNode {
 
     package func probe() async throws(SQLError) -> GaleraObservation {
         try await withProbeSession { session throws(SQLError) in
-            try GaleraProbe.observe(session, channel: ChannelSource.bridgeChannel)
+            try self.observe(session)
         }
     }
 
@@ -85,7 +88,25 @@ package final class SQLGaleraNode: SiteNode {
     package func observe(inSync: Bool, deadline: Duration) async throws(SQLError) -> GaleraObservation {
         try await control.run(deadline: deadline) { session throws(SQLError) in
             if inSync { try GaleraProbe.awaitCertified(session) }
-            return try GaleraProbe.observe(session, channel: ChannelSource.bridgeChannel)
+            return try self.observe(session)
+        }
+    }
+
+    private nonisolated func observe(_ session: SQLSession) throws(SQLError) -> GaleraObservation {
+        var seen = try GaleraProbe.observe(session, channel: ChannelSource.bridgeChannel)
+        seen.restarts = try history.restarts(of: seen, session)
+        return seen
+    }
+
+    package func hasRows(_ moment: RowMoment, _ transactions: [ByteBuffer]) async throws(SQLError) -> Bool? {
+        do throws(SQLError) {
+            return try await withNewSession(deadline: Self.channelDeadline) { session throws(SQLError) in
+                try CheckedRowChangeApplier.couldApply(transactions, inReverse: moment == .after, session)
+            }
+        } catch {
+            // Finding rows in a large table without a key can take any time.
+            guard error.kind == .timeout || error.kind == .server else { throw error }
+            return nil
         }
     }
 
@@ -250,6 +271,17 @@ package final class SQLGaleraNode: SiteNode {
         throw SQLError(kind: .client, message: "the server gives '\(text)' for gtid_binlog_pos")
     }
 
+    package func sample(after start: BinlogCoordinates, in domain: UInt32) async throws(SQLError) -> NumberedSeqno? {
+        do throws(SQLError) {
+            return try await samples.run { session throws(SQLError) in
+                try BinlogHistoryReader.sample(after: start, in: domain, session)
+            }
+        } catch {
+            samples.abandon()
+            throw error
+        }
+    }
+
     package func streamBinlog(after start: GTIDPosition, to receiver: BinlogDumpReceiver) async throws
         -> any BinlogStream
     {
@@ -259,9 +291,7 @@ package final class SQLGaleraNode: SiteNode {
     package func exportBinlog(after start: GTIDPosition, skipping skipped: GTIDPosition, to directory: String)
         async throws
     {
-        var source = binlogSource(after: start)
-        source.gtidStrictMode = false
-        _ = try await OrphanBinlogDumper.read(source, skipping: skipped, to: directory)
+        _ = try await OrphanBinlogDumper.read(binlogSource(after: start), skipping: skipped, to: directory)
     }
 
     private func binlogSource(after start: GTIDPosition) -> BinlogClient.Configuration {
@@ -269,7 +299,8 @@ package final class SQLGaleraNode: SiteNode {
             address: .tcp(host: address.host, port: address.port),
             credentials: MariaDBCredentials(user: site.login.user, password: site.login.password ?? ""),
             serverID: CaptureServerID.of(site.member), start: start, semiSync: false,
-            fragmentBytesMax: site.configuration.wal.maxFragmentKB << 10, heartbeat: .milliseconds(500),
+            fragmentBytesMax: site.configuration.wal.maxFragmentKB << 10, gtidStrictMode: false,
+            heartbeat: .milliseconds(500),
             // The silence limit detects a connection that a firewall dropped. It is long, because the server needs a
             // while to find the start position in a large binlog.
             silenceMax: .seconds(60), connectTimeout: .seconds(3), logger: site.logger)
@@ -291,6 +322,14 @@ package final class SQLGaleraNode: SiteNode {
 
     package func lastSequence() async throws(SQLError) -> UInt64 {
         try await control.run(deadline: Self.writeDeadline, MarkerTransactionTable.lastSequence)
+    }
+
+    package func syncToDisk() async throws(SQLError) {
+        try await withNewSession(deadline: Self.writeDeadline) { session throws(SQLError) in
+            try GaleraProbe.awaitCertified(session)
+            try session.query("FLUSH LOCAL BINARY LOGS")
+            try RedoLogProbe.awaitSync(session)
+        }
     }
 
     package func enableEvents(_ names: Set<ExactText>) async throws(SQLError) -> [String] {

@@ -36,6 +36,17 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
     /// The last probe that found all of the cluster's writes in the log.
     private(set) var watermark: CaptureWatermark?
 
+    /// The node that is read, or was read last.
+    private var node: MonitoredGaleraNode?
+    private var check: BinlogStreamCheck?
+    /// Why the latest stream has ended.
+    private var failure: (any Error)?
+    /// Set while the stream is expected to break off, which would drop the batch that is being gathered.
+    private var proposesAtOnce: Bool = false
+
+    /// The server may have to search a large binlog for the anchor, which may be a large transaction.
+    private static let anchorTimeout: Duration = .seconds(120)
+    private static let pollInterval: Duration = .milliseconds(2)
     private static let drainTimeout = Duration.seconds(15)
 
     init(_ site: GaleraSite) {
@@ -48,7 +59,10 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
         recency = CommitRecencyTracker(probeInterval: site.probeInterval, flushInterval: flushInterval)
         intake.isRecent = { [weak self] in self?.recency.isRecent($0, now: site.clock.now) ?? false }
         intake.onTransactions = { [weak self] in try self?.take($0) }
-        intake.onEnd = { site.reconciler.handle(.captureLost(reason: $0)) }
+        intake.onEnd = { [weak self] in
+            self?.noteEnd($0, self?.intake.lastError)
+            site.reconciler.handle(.captureLost(reason: $0))
+        }
     }
 
     var isAttached: Bool { intake.source != nil }
@@ -57,6 +71,9 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
     /// Whether every transaction that was read is committed in the log.
     private var isSettled: Bool { intake.gate.isIdle }
     var isPaused: Bool { isAttached && intake.gate.isHeld }
+    private var isLogFull: Bool { cluster.log.sizeBytes > logBytesMax }
+    /// Whether the node has restarted since the last transaction that was read.
+    var hasRestartAhead: Bool { check?.restarts.isEmpty == false }
     var recent: GTIDToLSNCache { intake.recent }
     /// The count omits what a native channel has brought from another site of the bridge: that site has it.
     var errantCount: UInt64 { errant.filter { !site.otherDomains.contains($0.key) }.values.reduce(0, +) }
@@ -67,59 +84,67 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
 
     // MARK: Starting and stopping
 
-    /// Starts reading a node's binlog where the log ends.
+    /// Starts reading a node's binlog where the log ends, and waits until the stream has proved to begin there.
     ///
-    /// - Returns: Nil if the capture runs. Otherwise the cluster is behind the log, as after a restore, and the result
-    ///   says what it needs.
-    func start(at endpoint: MonitoredGaleraNode) async throws -> SiteToLogComparison? {
-        let domain = try site.requireDomain()
+    /// - Returns: False if the binlog does not continue the log. The node then has a ``MonitoredGaleraNode/defect``.
+    func attach(to node: MonitoredGaleraNode, along route: BinlogRoute) async throws -> Bool {
         detach()
-        let logged = try await site.position(through: cluster.last)
-        resumePosition = logged
-        // If only another node has the needed binlogs, choosing it cancels this action.
-        site.choose()
-        try Task.checkCancellation()
-        var seen = try await site.observe(endpoint, inSync: false)
-        if !seen.position.covers(logged) {
-            // The node may merely lag. After a sync wait, its position is that of the whole cluster.
-            seen = try await site.observe(endpoint, inSync: true)
-            if let reason = SiteGTIDHistoryCheck.reloadReason(seen.position, GTIDPosition(), logged, own: domain) {
-                return .needsCopy(reason: reason)
+        (shippedDomain, self.node, check, failure) = (route.end.domain, node, BinlogStreamCheck(route), nil)
+        let start = route.startPosition
+        do {
+            // The stream check decides what is a duplicate, so the gate is told only of the log.
+            try await intake.attach(at: route.end.position, logged: route.end.position, acknowledging: nil) {
+                try await node.connection.streamBinlog(after: start, to: $0)
             }
-            let baseline = cluster.membership.galeraBaseline.position
-            let inLog = try await cluster.position(through: cluster.last)
-            if !seen.position.covers(SiteGTIDHistoryCheck.required(logged, inLog, baseline)) {
-                return .contained(complete: false)
-            }
-        }
-        if let missing = site.need(after: logged).missing(whenLogsBeginAfter: seen.binlogStart) {
-            throw ServerControlError.wrongState("\(endpoint.name): \(missing). \(Self.missingBinlogsAdvice)")
-        }
-        // Only this site's domain is shipped, so other domains are read from their current end. The log's position in
-        // them may be unknown to this node, because it includes other sites' accepted orphans.
-        var start = seen.binlogState.position.excluding(domain)
-        if let own = logged[domain].flatMap(seen.binlogState.name) { start.advance(to: own) }
-        try await site.advanceSequence(at: endpoint, seen, after: logged)
-        detach()
-        shippedDomain = domain
-        try await intake.attach(at: start, logged: logged, acknowledging: nil) { [start] in
-            try await endpoint.connection.streamBinlog(after: start, to: $0)
+        } catch {
+            noteEnd("\(error)", error as? BinlogClientError)
         }
         applyBackpressure()
-        if let partial = site.memory.partialTransaction {
-            logger.error("this site becomes the primary with an incomplete transaction: \(partial)")
+        let isDecided = try await clock.wait(upTo: Self.anchorTimeout, pollingEvery: Self.pollInterval) {
+            check?.anchor == nil || !isAttached
         }
-        (site.memory.isApplierStopped, site.memory.partialTransaction) = (nil, nil)
-        return nil
+        if !isDecided { end(with: BinlogDefect(.otherHistory, "its binary log lacks the log's last transaction")) }
+        if let failure, !(failure is BinlogDefect) { throw failure }
+        return isAttached
     }
 
-    private static let missingBinlogsAdvice =
-        "If another node of this site is down, start it: it may still have them. If none has, run `wolfscale bridge reload` at the other "
-        + "site"
+    /// Ships a node's transactions through a GTID sequence number, and detaches.
+    ///
+    /// - Returns: False if the binlog does not lead there, or if the log is full.
+    func ship(from node: MonitoredGaleraNode, along route: BinlogRoute, through last: UInt64) async throws -> Bool {
+        guard last > route.end.sequence else { return true }
+        defer { detach() }
+        var isShipped: Bool { captured.sequence(in: shippedDomain) >= last }
+        proposesAtOnce = true
+        defer { proposesAtOnce = false }
+        _ = try await attach(to: node, along: route)
+        while isAttached, !isShipped, !isLogFull { try await clock.sleep(for: Self.pollInterval) }
+        if !isShipped, let failure, !(failure is BinlogDefect) { throw failure }
+        return isShipped
+    }
+
+    /// Stops at a transaction that does not continue the log, so that the capture moves to another node.
+    private func end(with defect: BinlogDefect) {
+        blame(defect)
+        intake.end("\(node?.name ?? ""): \(defect)")
+    }
+
+    private func noteEnd(_ reason: String, _ error: BinlogClientError?) {
+        guard failure == nil else { return }
+        if let defect = error.flatMap(BinlogDefect.init) { blame(defect) } else { failure = AgentError(reason) }
+    }
+
+    private func blame(_ defect: BinlogDefect) {
+        failure = defect
+        node?.defect = (defect, captured.sequence(in: shippedDomain))
+    }
 
     /// Waits until the log has committed every write of the fenced cluster. (B5)
     func settle() async throws {
         let domain = try site.requireDomain()
+        guard let node, isAttached, node.isReachable, !site.isOutside(node) else {
+            throw ServerControlError.wrongState("the capture has ended")
+        }
         let deadline = clock.now + Self.drainTimeout
         var reached = GTIDPosition()
         var fenced: Set<String> = []
@@ -127,7 +152,9 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
         for endpoint in site.endpoints where endpoint.isReachable && !site.isOutside(endpoint) {
             let seen = try await site.observe(endpoint, inSync: true)
             guard seen.isReadOnly else { throw ServerControlError.wrongState("\(endpoint.name) takes writes again") }
-            reached.advance(to: seen.binlogPosition.restricted(to: [domain]))
+            if endpoint === node || continuity.isInStep(endpoint) {
+                reached.advance(to: seen.binlogPosition.restricted(to: [domain]))
+            }
             fenced.insert(seen.nodeID)
             members += seen.members ?? []
         }
@@ -157,7 +184,7 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
     func applyBackpressure() {
         guard isAttached else { return }
         let wasPaused = isPaused
-        let isFull = cluster.log.sizeBytes > logBytesMax
+        let isFull = isLogFull && check?.anchor == nil
         intake.hold(.disk, isFull)
         intake.applyBackpressure()
         if isFull, !wasPaused {
@@ -179,7 +206,8 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
     /// The cluster's last transaction, according to the latest probes of `nodes`.
     func lastWrite(on nodes: [MonitoredGaleraNode]) -> GTIDPosition {
         guard let domain = site.ownDomain else { return GTIDPosition() }
-        let written = nodes.compactMap(\.observation).compactMap { seen in
+        let written = nodes.filter { $0.defect?.cause.kind != .misnumbered }.compactMap(\.observation).compactMap {
+            seen in
             // After a state transfer, a node's binlog may begin at a GTID that nobody wrote.
             seen.binlogPosition[domain].flatMap { seen.binlogStart?.covers($0) == true ? nil : $0 }
         }
@@ -191,7 +219,12 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
         lastCapturedAt = clock.now
         for transaction in transactions {
             if transaction.gtid.domain == shippedDomain {
-                _ = try intake.take(transaction)
+                do {
+                    if try check?.admit(transaction) == true { _ = try intake.take(transaction) }
+                } catch let defect as BinlogDefect {
+                    try intake.propose()
+                    return end(with: defect)
+                }
             } else if !captured.covers(transaction.gtid) {
                 noteErrant(transaction)
             }
@@ -202,6 +235,7 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
             lastEventTime = Date(timeIntervalSince1970: TimeInterval(header.timestamp))
         }
         applyBackpressure()
+        if proposesAtOnce { return try intake.propose() }
         if isSettled || flush != nil { return }
         // While no other member is reachable, latency does not matter, and larger batches save space in the log.
         let delay = hasReceiver ? pacer.delay(now: clock.now) : flushInterval

@@ -37,6 +37,7 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
         self.relayServer = relayServer
         relayAddress = try Self.relayAddress(comparator.configuration, port: relayServer.localPort)
         lagTracker = ReplicationLagTracker(now: comparator.clock.now)
+        comparator.onCrash = { [weak self] in self?.applied = .zero }
     }
 
     var site: GaleraSite { comparator.site }
@@ -100,8 +101,10 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
         guard case .contained = try await comparator.compare(endpoint, through: .zero) else {
             throw ServerControlError.wrongState("the site's history has changed since it was compared with the log")
         }
-        let seen = try await site.observe(endpoint, inSync: true)
+        var seen = try await site.observe(endpoint, inSync: true)
         if site.overstatesPosition(seen) { throw ServerControlError.wrongState(Self.overstated) }
+        try await continuity.becomeStandby(holding: seen.position)
+        seen = try await site.observe(endpoint, inSync: true)
         let expected = comparator.highWaterMark
         comparator.remember(seen)
         if try await comparator.isBehind(seen.position, expected) {
@@ -114,7 +117,8 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
             _ = try log.start(for: start)
             return try log.state(through: committed)
         }
-        try await avoidServerIDCollision(at: endpoint, seen, writers: writers)
+        try await avoidServerIDCollision(
+            at: endpoint, seen, writers: writers.gtids.filter { $0.domain != site.ownDomain })
         if let partial = site.memory.partialTransaction {
             site.memory.isApplierStopped = true
             return .applierStopped(reason: partial)
@@ -130,12 +134,22 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
         return .done
     }
 
+    /// Starts a channel that gives the fenced primary site what it has lost, including its own transactions.
+    func replay(at endpoint: MonitoredGaleraNode, _ seen: GaleraObservation, after held: GTIDPosition) async throws {
+        let writers = try await readLog { [last = cluster.last] in try $0.state(through: last) }
+        try await avoidServerIDCollision(at: endpoint, seen, writers: writers.gtids)
+        try Task.checkCancellation()
+        precondition(site.policy != .open, "a channel must not feed a writable site (B2): \(site.state)")
+        (holder, startedAt, consensus.relay.batcher) = (endpoint.id, nil, nil)
+        try await changeMaster(at: endpoint, from: held, slavePosition: seen.slavePosition)
+    }
+
     /// A replica silently skips events with its own `server_id`, and still advances its position. So a node that has the
     /// id of another site's server, or the default that any new server has, gets a free one before its channel starts.
-    private func avoidServerIDCollision(at endpoint: MonitoredGaleraNode, _ seen: GaleraObservation, writers: GTIDState)
+    private func avoidServerIDCollision(at endpoint: MonitoredGaleraNode, _ seen: GaleraObservation, writers: [GTID])
         async throws
     {
-        let gtids = (writers.gtids + cluster.membership.galeraKnown.gtids).filter { $0.domain != site.ownDomain }
+        let gtids = writers + cluster.membership.galeraKnown.gtids.filter { $0.domain != site.ownDomain }
         let colliding = Set(gtids.map(\.server) + site.otherTopologies.flatMap(\.serverIDs) + [1])
         guard colliding.contains(seen.serverID) else { return }
         let sites = site.otherTopologies + [site.topology].compactMap(\.self)
@@ -144,7 +158,7 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
         while taken.contains(id) { id += 1 }
         try await endpoint.connection.setServerID(id)
         let text =
-            "changed the server_id of \(endpoint.name) from \(seen.serverID) to \(id), so that it skips no write of the other site"
+            "changed the server_id of \(endpoint.name) from \(seen.serverID) to \(id), so that it skips no transaction of the log"
         logger.notice("\(text)")
         history.record("galera", text)
     }
@@ -173,8 +187,7 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
     }
 
     func awaitApplied(at endpoint: MonitoredGaleraNode, through lsn: LSN) async throws {
-        var target = cluster.membership.galeraBaseline.position
-        target.advance(to: try await cluster.position(through: lsn))
+        let target = try await site.requiredPosition(through: lsn)
         while !Task.isCancelled {
             let seen = try await site.observe(endpoint, inSync: false)
             comparator.remember(seen)
@@ -236,6 +249,7 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
             return site.reconciler.handle(.channelLost(endpoint.id, reason: stop.reason))
         }
         site.memory.isApplierStopped = true
+        continuity.applierStopped(after: applied)
         site.reconciler.handle(.applierStopped(endpoint.id, reason: stop.reason))
     }
 }

@@ -15,6 +15,10 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
     /// An upper bound of what was sent to this site's replica channels before this agent started.
     private(set) var sentAtMost = GTIDPosition()
 
+    /// Called when all nodes have crashed, so that the site may have less than it had.
+    var onCrash: (@NodeLoop () -> Void)?
+
+    nonisolated static let unproven: String = "this site must be compared with the primary site before it follows"
     private static let partlyLoaded: String =
         "this site holds only a part of the other site's data. Run `wolfscale bridge reload` here if loading does not resume automatically"
     private static let notAdopted: String =
@@ -47,7 +51,10 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
                 (seen, highWaterMark) = (try await site.observe(endpoint, inSync: true), GTIDPosition())
             }
         }
-        remember(seen)
+        let (end, readings) = try await checkAfterRestart(endpoint, seen)
+        let isStandby = continuity.isStandby(at: end)
+        // The site's own transactions are judged by the node with the best binlog.
+        let writer = readings.first?.route.seen ?? seen
         let membership = cluster.membership
         let (baseline, known) = (membership.galeraBaseline.position, membership.galeraKnown.position)
         let committed = cluster.committed
@@ -57,14 +64,29 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
             site.lease.isRecorded
             || Self.wasLastPrimary(identity.number, membership, cluster.term, promotedInEra: site.memory.promotedInEra)
         let wanted = try await site.position(through: lsn == .zero ? committed : lsn)
+        let wroteLast =
+            try await readLog { try Self.lastDomain($0.state(through: committed).position, $0) ?? domain } == domain
+        let needsRecovery = !isStandby && (continuity.doubt != nil || readings.haveAllCrashed)
+        if needsRecovery, lsn > .zero, wasLastPrimary || wroteLast, seen.position.covers(baseline.excluding(domain)) {
+            // The start of the capture finds out what the site has.
+            return .contained(complete: true)
+        }
+        if needsRecovery { try await continuity.checkFormerPrimary(readings) }
+        let isUnproven = !isStandby && continuity.doubt != nil
+        let leadsAlone = lsn > .zero && membership.voters.map(\.number) == [identity.number]
+        let own = (isUnproven ? end.position : writer.position).restricted(to: [domain])
+        seen.provenPosition.advance(to: own)
+        remember(seen)
         let from = try await site.channelStart(after: seen.position)
+        let written = (writer.binlogState.gtids + writer.slavePosition.gtids).filter { $0.domain == domain }
+        let received = (seen.binlogState.gtids + seen.slavePosition.gtids).filter { $0.domain != domain }
         return try await readLog { [seen] log in
             let logged = try log.state(through: committed).position
             if let reason = Self.reloadReason(seen.position, baseline, logged, own: domain) {
                 return .needsCopy(reason: reason)
             }
             var orphans = Set<GTID>()
-            for gtid in seen.binlogState.gtids + seen.slavePosition.gtids
+            for gtid in written + received.filter(seen.position.covers)
             where domains.contains(gtid.domain) && !known.covers(gtid) {
                 if let at = try log.locate(gtid) {
                     if at > committed {
@@ -78,14 +100,32 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
             // Nor does it lose its role over what a native channel has brought from a standby site. (I22)
             if lsn > .zero, wasLastPrimary {
                 orphans = []
-            } else if lsn > .zero, try Self.lastDomain(logged, log).map({ $0 == domain }) ?? true {
+            } else if lsn > .zero, wroteLast {
                 orphans = orphans.filter { $0.domain != domain }
             }
             if !orphans.isEmpty { return .orphans(orphans.sorted { $0.sequence < $1.sequence }) }
+            if isUnproven { return leadsAlone ? .contained(complete: true) : .needsCopy(reason: Self.unproven) }
             if case .failure(let error) = try log.retainedStart(for: from) { return .needsCopy(reason: "\(error)") }
             // This site is complete without the orphans that another site has accepted.
             return .contained(complete: seen.position.covers(Self.required(wanted, logged, baseline)))
         }
+    }
+
+    /// Surveys the site, unless the node has run without a break since it was compared with the log.
+    ///
+    /// - Returns: The end of the committed log, and the surveyed nodes, starting with the best.
+    private func checkAfterRestart(_ endpoint: MonitoredGaleraNode, _ seen: GaleraObservation)
+        async throws -> (LogEnd, [SiteContinuity.Reading])
+    {
+        let end = try await continuity.logEnd(through: cluster.committed)
+        if continuity.doubt == nil, continuity.route(of: endpoint, seen, to: end).isInMarkedRun { return (end, []) }
+        let readings = try await continuity.survey(to: end)
+        if readings.haveAllCrashed {
+            highWaterMark = GTIDPosition()
+            onCrash?()
+        }
+        if continuity.isStandby(at: end) { try await continuity.checkStandby(readings) }
+        return (end, readings.bestFirst)
     }
 
     /// Whether this site has taken writes since the last switchover, even if none is in the log yet. That is so if it
@@ -122,8 +162,8 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
         }
         if let gtid = logged[own], !held.covers(gtid) {
             return
-                "this cluster lacks transactions that it wrote itself (through \(gtid)): it was restored from an older backup, or "
-                + "lost its last commits in a crash of all its hosts. It takes no writes; what it took since then is in its binlogs "
+                "this cluster lacks transactions that it wrote itself (through \(gtid)): it was restored from an older backup. "
+                + "It takes no writes; what it took since then is in its binlogs "
                 + "alone. Let another site lead (`wolfscale switchover --to NODE`), then run `wolfscale bridge reload` here"
         }
         return nil

@@ -41,7 +41,8 @@ extension GaleraSite {
             switch lease.status {
             case .heldBy: return true
             case .missing: return nil
-            case .held, .notRequired: return isInCapturedCluster(endpoint) && !sharesVotesWithoutLease ? false : nil
+            case .held, .notRequired:
+                return isInCapturedCluster(endpoint) && !sharesVotesWithoutLease && !continuity.isBusy ? false : nil
             }
         }
     }
@@ -113,6 +114,13 @@ extension GaleraSite {
         let failed = await failures(at: nodes) { try await $0.fence() }
         let silent = endpoints.filter { !$0.isReachable }.map { (endpoint: $0, reason: $0.tracker.assessment.reason) }
         try requireNone((failed + silent).filter { !isOutside($0.endpoint) })
+    }
+
+    /// Fences the primary site for a repair. Its policy makes it writable again when the capture has started.
+    func fenceUsableNodes() async throws { try requireNone(await failures(at: usableNodes) { try await $0.fence() }) }
+
+    func syncUsableNodes() async throws {
+        try requireNone(await failures(at: usableNodes) { try await $0.connection.syncToDisk() })
     }
 
     /// Makes every reachable node writable. The others are repaired when they return.

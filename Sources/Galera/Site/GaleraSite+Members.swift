@@ -42,6 +42,15 @@ extension GaleraSite {
     /// The endpoints that the agent may change. (I22)
     var managedNodes: [MonitoredGaleraNode] { endpoints.filter { $0.observation.map(isForeign) != true } }
 
+    var usableNodes: [MonitoredGaleraNode] { endpoints.filter(\.verdict.isUsable) }
+
+    /// Throws while a member of the cluster does not answer or is joining, since it may know more than the others.
+    func requireAllMembers() throws {
+        guard let name = unreachedMembers.first?.name ?? endpoints.first(where: { $0.verdict == .joining })?.name
+        else { return }
+        throw ServerControlError.wrongState("waiting for the Galera node \(name), whose binary log may be needed")
+    }
+
     /// Whether a node belongs to another cluster, as after a stretched cluster was split. A new UUID alone does not
     /// show that: this site's own nodes get one from a bootstrap without `grastate.dat`.
     func isForeign(_ seen: GaleraObservation) -> Bool {

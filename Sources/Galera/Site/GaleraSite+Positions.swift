@@ -26,12 +26,19 @@ extension GaleraSite {
         if assessment.verdict == .nonPrimary || assessment.verdict == .mismatched {
             throw ServerControlError.wrongState("\(endpoint.name): \(assessment.reason)")
         }
-        return seen
+        return continuity.complete(seen)
     }
 
     /// The log's GTID position at `lsn`, including the transactions that predate the bridge and accepted orphans.
     func position(through lsn: LSN) async throws -> GTIDPosition {
         var position = cluster.membership.galeraKnown.position
+        position.advance(to: try await cluster.position(through: lsn))
+        return position
+    }
+
+    /// What a site must have to be complete through `lsn`. Other sites' accepted orphans are not a part of it.
+    func requiredPosition(through lsn: LSN) async throws -> GTIDPosition {
+        var position = cluster.membership.galeraBaseline.position
         position.advance(to: try await cluster.position(through: lsn))
         return position
     }
@@ -49,27 +56,6 @@ extension GaleraSite {
     /// The binary logs that a reader needs to resume after `position`.
     func need(after position: GTIDPosition) -> BinlogRangeNeededByReader {
         BinlogRangeNeededByReader(after: position, domains: domains.union(position.gtids.map(\.domain)))
-    }
-
-    /// Moves the cluster's GTID sequence past the log's. A cluster that was created from a copy starts at the donor's
-    /// number, so its new transactions would be mistaken for logged ones.
-    ///
-    /// FLUSH needs no table privilege, but does not replicate its sequence number. So it runs on each node in turn.
-    func advanceSequence(at endpoint: MonitoredGaleraNode, _ seen: GaleraObservation, after logged: GTIDPosition)
-        async throws
-    {
-        guard let domain = ownDomain, let last = logged[domain]?.sequence,
-            seen.binlogState.position[domain]?.sequence ?? 0 < last
-        else { return }
-        let nodes = endpoints.filter { !isOutside($0) }
-        if let missing = nodes.first(where: { !$0.isReachable }) {
-            throw ServerControlError.wrongState(
-                "this cluster must continue its GTID sequence after transaction \(last), which needs all its nodes: start \(missing.name)"
-            )
-        }
-        for (index, node) in nodes.enumerated() {
-            try await node.connection.commit(.flush, as: last + 1 + UInt64(index))
-        }
     }
 }
 

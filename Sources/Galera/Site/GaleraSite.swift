@@ -31,6 +31,7 @@ protocol GaleraSiteComponent: NodeComponent {
 extension GaleraSiteComponent {
     var environment: NodeEnvironment { site.environment }
     var consensus: Consensus { site.consensus }
+    var continuity: SiteContinuity { site.continuity }
 }
 
 /// The Galera cluster that this agent serves. Polls each node, and reports the best one to the ``BridgeRoleMachine``.
@@ -42,6 +43,7 @@ final class GaleraSite: NodeComponent {
     let login: SQLLogin
     weak var delegate: (any GaleraSiteDelegate)?
     private(set) lazy var lease = SiteWriteLeaseKeeper(self)
+    private(set) lazy var continuity: SiteContinuity = SiteContinuity(self)
     /// Every node ever polled, indexed by ``GaleraNodeID``. Removed nodes keep their slots.
     private(set) var allEndpoints: [MonitoredGaleraNode] = []
     private(set) var choice = GaleraNodeChoice(id: nil, reason: "no endpoint has been probed yet")
@@ -138,13 +140,17 @@ final class GaleraSite: NodeComponent {
         let begun = clock.now
         let sample: GaleraProbeResult
         do {
-            let seen = try await endpoint.connection.probe()
+            let seen = continuity.complete(try await endpoint.connection.probe())
             // The initial `read_only` is read once per start of the node, before the agent changes it.
             let hasRestarted = seen.nodeID != endpoint.observation?.nodeID
             let startedReadOnly = hasRestarted ? try await endpoint.connection.startedReadOnly() : nil
             if startedReadOnly == true { memory.startedWritable.remove(endpoint.name) }
             if startedReadOnly == false { memory.startedWritable.insert(endpoint.name) }
-            endpoint.observation = seen
+            if hasRestarted { endpoint.defect = nil }
+            endpoint.isIdle =
+                !hasRestarted && seen.lastCommitted == endpoint.observation?.lastCommitted
+                && seen.counter == endpoint.observation?.counter
+            (endpoint.observation, endpoint.observedAt) = (seen, begun)
             endpoint.roundTripMS = (clock.now - begun) / .milliseconds(1)
             rememberReplication(of: endpoint, seen)
             trackProvenPosition(seen)
@@ -156,7 +162,7 @@ final class GaleraSite: NodeComponent {
             }
             sample = .seen(assessment)
         } catch {
-            sample = Self.sample(error)
+            (sample, endpoint.isIdle) = (Self.sample(error), false)
         }
         if Task.isCancelled { return }
         let before = endpoint.verdict

@@ -37,9 +37,17 @@ final class MonitoredGaleraNode {
     var tracker: GaleraHealthDebouncer
     /// The result of the last successful probe. It is kept while the node is unreachable.
     var observation: GaleraObservation?
+    /// When that probe began.
+    var observedAt: ClusterCore.Instant = .zero
     /// When the last finished probe began; nil before the first.
     var probedAt: ClusterCore.Instant?
     var roundTripMS: Double?
+    /// Whether the node committed nothing between its last two probes.
+    var isIdle: Bool = false
+    /// When the node last got a ``BinlogMark``.
+    var markedAt: ClusterCore.Instant?
+    /// Why the node's binlog does not continue the log, and the log's GTID sequence number when that was found.
+    var defect: (cause: BinlogDefect, logEnd: UInt64)?
 
     nonisolated static let controlDeadline = Duration.seconds(8)
 
@@ -60,13 +68,20 @@ final class MonitoredGaleraNode {
     nonisolated var name: String { address.description }
     var verdict: GaleraNodeVerdict { tracker.assessment.verdict }
     var isReachable: Bool { verdict != .unreachable }
+    /// The last observation, unless the node's mark is based on a newer one.
+    var observationSinceMark: GaleraObservation? {
+        guard let markedAt else { return observation }
+        return observedAt > markedAt ? observation : nil
+    }
     var isWritable: Bool { verdict.isUsable && observation?.isReadOnly == false }
 
     /// - Parameter need: The transactions that must be in the node's binary logs; nil if none are read.
     func candidate(for need: BinlogRangeNeededByReader?) -> GaleraNodeCandidate {
         GaleraNodeCandidate(
             id: id, weight: weight, assessment: tracker.assessment, since: tracker.since,
-            missing: need?.missing(whenLogsBeginAfter: observation?.binlogStart))
+            missing: need.flatMap {
+                $0.missing(whenLogsBeginAfter: observation?.binlogStart) ?? defect?.cause.description
+            })
     }
 
     /// Reads the node's state, whichever cluster it belongs to.
@@ -92,13 +107,6 @@ final class MonitoredGaleraNode {
         let seen = hasFailed ? try await observe(inSync: false, deadline: deadline) : nil
         try await connection.deleteChannel(name, deadline: deadline)
         return seen
-    }
-
-    /// Makes all nodes continue with the same GTID sequence number, above `floor` and above their present ones.
-    func alignSequence(above floor: UInt64) async throws(SQLError) {
-        try await connection.commit(.createMarkerTable)
-        let last = max(floor, try await connection.lastSequence())
-        try await connection.commit(.marker, as: last + MarkerTransactionTable.sequenceGap)
     }
 
     /// Throws a ``MissingPrivilegesError`` unless the agent's account can use the feature on this node.

@@ -57,6 +57,29 @@ public struct GaleraObservation: Sendable, Hashable {
     /// `wsrep_cluster_name`
     public var clusterName: String = ""
     public var native: NativeReplication = NativeReplication()
+    /// The node's GTID counter, and the server id under which it logs its cluster's writes.
+    public var counter: GTID = GTID(domain: 0, server: 0, sequence: 0)
+    /// `wsrep_start_position`: what InnoDB recovered. Its sequence number is 0 if the recovery lost the GTID counter.
+    public var startPosition: NumberedSeqno?
+    public var binlogEnd: BinlogCoordinates = BinlogCoordinates(name: "", offset: 0)
+    public var syncing: Syncing = Syncing()
+    /// The starts of the server, oldest first. ``BinlogHistoryReader`` reads them.
+    public var restarts: [BinlogRestart] = []
+    /// What the agent knows the node to have, even if the node does not report it.
+    public var provenPosition: GTIDPosition = GTIDPosition()
+
+    /// The domains that the node is known to get through a replica channel, even if it has applied nothing yet.
+    public var replicatedDomains: Set<UInt32> = []
+
+    /// What a node syncs at each commit.
+    public struct Syncing: Sendable, Hashable, Codable {
+        /// `sync_binlog = 1`
+        public var binlog: Bool
+        /// `innodb_flush_log_at_trx_commit = 1`
+        public var engine: Bool
+
+        public init(binlog: Bool = false, engine: Bool = false) { (self.binlog, self.engine) = (binlog, engine) }
+    }
 
     public enum BinlogStatus: Sendable, Hashable {
         case open
@@ -67,11 +90,14 @@ public struct GaleraObservation: Sendable, Hashable {
     }
 
     /// The node's GTID position: everything that it has logged or applied as a replica.
+    ///
+    /// What a replica logged before a crash may be lost in InnoDB. There, `gtid_slave_pos` alone counts. (I23)
     public var position: GTIDPosition {
-        var position = slavePosition
-        position.advance(to: binlogPosition)
-        position.advance(to: binlogState.position)
-        return position
+        let unproven = restarts.filter { $0.cause == .crash }.flatMap(\.state.gtids).filter {
+            $0.domain != domain && (slavePosition[$0.domain] != nil || replicatedDomains.contains($0.domain))
+        }
+        let logged = (binlogPosition.gtids + binlogState.gtids).filter { !unproven.contains($0) }
+        return GTIDPosition(slavePosition.gtids + logged + provenPosition.gtids)
     }
 }
 

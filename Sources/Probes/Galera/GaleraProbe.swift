@@ -19,7 +19,9 @@ public enum GaleraProbe {
         @@wsrep_max_ws_size AS wsrep_max_ws_size, @@wsrep_max_ws_rows AS wsrep_max_ws_rows, \
         @@log_bin_basename IS NOT NULL AS has_binlog, @@binlog_expire_logs_seconds AS binlog_retention, \
         @@wsrep_cluster_name AS cluster_name, @@hostname AS hostname, @@port AS port, \
-        @@wsrep_node_address AS node_address, @@wsrep_node_incoming_address AS incoming_address
+        @@wsrep_node_address AS node_address, @@wsrep_node_incoming_address AS incoming_address, \
+        @@wsrep_start_position AS start_position, @@sync_binlog = 1 AS syncs_binlog, \
+        @@innodb_flush_log_at_trx_commit IN (1, 3) AS syncs_engine
         """
 
     /// Reads the node's variables and wsrep status. This blocks, so call it on an `SQLRunner`'s thread.
@@ -32,7 +34,8 @@ public enum GaleraProbe {
         }
         var channels = try session.queryChannels("SHOW ALL SLAVES STATUS").dictionaries
         let channel = channels.firstIndex { $0["Connection_name"] == channel }.map { channels.remove(at: $0) }
-        return GaleraObservation(
+        let counter = try session.queryIfAllowed("SELECT WSREP_LAST_SEEN_GTID()")?.scalar.flatMap { GTID($0) }
+        var seen = GaleraObservation(
             isPrimaryComponent: status.text("wsrep_cluster_status") == "Primary",
             clusterStatus: status.text("wsrep_cluster_status"), localState: status.number("wsrep_local_state"),
             localStateComment: status.text("wsrep_local_state_comment"), isReady: status.flag("wsrep_ready"),
@@ -60,7 +63,13 @@ public enum GaleraProbe {
             binlogRetentionSeconds: variables.number("binlog_retention"),
             resultSettings: try ResultAffectingVariables.read(session), clusterName: variables.text("cluster_name"),
             native: try NativeReplication.read(
-                session, serverID: variables.number("server_id"), aliases: aliases(variables), channels: channels))
+                session, serverID: variables.number("server_id"), lastWrite: counter, aliases: aliases(variables),
+                channels: channels))
+        if let counter { seen.counter = counter }
+        if let end = try session.queryIfAllowed("SHOW MASTER STATUS")?.rows.first { seen.binlogEnd = .init(row: end) }
+        seen.startPosition = NumberedSeqno(startPosition: variables.text("start_position"), in: seen.stateID)
+        seen.syncing = .init(binlog: variables.flag("syncs_binlog"), engine: variables.flag("syncs_engine"))
+        return seen
     }
 
     /// The addresses under which a node knows itself.
@@ -94,7 +103,7 @@ public enum GaleraProbe {
 
     /// Reads the `Gtid_list` event of the oldest binary log, which gives the position before that file.
     private static func binlogStart(_ session: SQLSession) throws(SQLError) -> GTIDPosition? {
-        let events = try session.queryIfAllowed("SHOW BINLOG EVENTS LIMIT 4")?.dictionaries
+        let events = try session.queryIfAllowed("SHOW BINLOG EVENTS LIMIT 3")?.dictionaries
         guard let list = events?.first(where: { $0["Event_type"] == "Gtid_list" })?["Info"] else { return nil }
         return GTIDPosition(list.trimmingCharacters(in: CharacterSet(charactersIn: "[] ")))
     }

@@ -95,10 +95,11 @@ public struct NativeReplication: Sendable, Hashable, Codable {
     public static let agentServerIDs: Range<UInt32> = 3_905_000_000..<3_905_001_024
 
     /// - Parameter channels: The rows of `SHOW ALL SLAVES STATUS`, without the bridge's channel.
-    static func read(_ session: SQLSession, serverID: UInt32, aliases: [String], channels: [[String: String]])
+    static func read(
+        _ session: SQLSession, serverID: UInt32, lastWrite: GTID?, aliases: [String], channels: [[String: String]]
+    )
         throws(SQLError) -> NativeReplication
     {
-        let lastWrite = try session.queryIfAllowed("SELECT WSREP_LAST_SEEN_GTID()")?.scalar.flatMap { GTID($0) }
         let hosts = try session.queryIfAllowed("SHOW SLAVE HOSTS")?.dictionaries ?? []
         let replicas = hosts.compactMap { row -> AttachedReplica? in
             guard let id = row["Server_id"].flatMap({ UInt32($0) }), !agentServerIDs.contains(id) else { return nil }

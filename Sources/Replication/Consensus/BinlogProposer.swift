@@ -18,6 +18,8 @@ package final class BinlogProposer {
     package var onTransactions: (@NodeLoop ([CapturedTransaction]) throws -> Void)?
     /// Called when the dump connection is lost.
     package var onEnd: (@NodeLoop (_ reason: String) -> Void)?
+    /// The error with which the server ended the latest dump connection.
+    package private(set) var lastError: BinlogClientError?
     /// Called for each DDL statement that enters the log.
     package var onDefinition: (@NodeLoop (BinlogDDLStatement) -> Void)?
 
@@ -56,9 +58,10 @@ package final class BinlogProposer {
         let attachment = BinlogDumpReceiver { [weak self] in
             self?.take($0)
         } onClose: { [weak self] error in
+            self?.lastError = error
             self?.end(error.map { "\($0)" } ?? "the server closed the dump connection")
         }
-        self.attachment = attachment
+        (self.attachment, lastError) = (attachment, nil)
         let source = try await connect(attachment)
         // The connection may have closed or been replaced during the await.
         guard self.attachment === attachment, !source.isClosed else {

@@ -37,7 +37,7 @@ final class ModelBinlogStream: BinlogStream, ModelBinlogReader {
     }
 
     func fail(_ message: String) {
-        finalError = BinlogClientError(.serverError, message)
+        finalError = .fatal(message)
         deliverLater()
     }
 

@@ -94,11 +94,10 @@ final class ModelCopyReceiver: SiteCopyReceiver {
     }
 
     private func snapshot(of other: Member) async throws -> (rows: [Int: Int], position: GTIDPosition) {
-        guard let source = bridge.sites.first(where: { $0.id == other.id }), source.isResponsive,
-            let donor = source.galera.nodes.first(where: \.canCommit)
+        guard let source = bridge.sites.first(where: { $0.id == other.id }), source.isResponsive
         else { throw AgentError("\(other.id) sends no copy") }
-        try await source.backend.skipLostBinlogs()
-        donor.catchUp()
+        let donor = try await source.galera.node(at: source.backend.copySource())
+        guard donor.canCommit, donor.catchUp() else { throw AgentError("\(donor.name) sends no copy") }
         return (donor.rows, donor.disk.binlog.state.position)
     }
 

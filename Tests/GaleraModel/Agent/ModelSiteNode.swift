@@ -19,6 +19,7 @@ package final class ModelSiteNode: SiteNode {
     private let control: ModelSQLSession
     private let timers: ModelSQLSession
     private let dumps: ModelSQLSession
+    private let samples: ModelSQLSession
 
     private static let probeDeadline: Duration = .milliseconds(750)
     private static let timerDeadline: Duration = .seconds(2)
@@ -30,12 +31,13 @@ package final class ModelSiteNode: SiteNode {
         probes = ModelSQLSession(to: node, from: agent)
         control = ModelSQLSession(to: node, from: agent)
         timers = ModelSQLSession(to: node, from: agent)
+        samples = ModelSQLSession(to: node, from: agent)
         dumps = ModelSQLSession(to: node, from: agent)
     }
 
     package var runner: SQLRunner? { nil }
     package func reconnect() { control.reconnect() }
-    package func close() { for session in [probes, control, timers, dumps] { session.close() } }
+    package func close() { for session in [probes, control, timers, dumps, samples] { session.close() } }
 
     /// Runs `body` in a session that is replaced after each failure.
     private func run<Value: Sendable>(
@@ -101,7 +103,18 @@ package final class ModelSiteNode: SiteNode {
             NativeChannel($0.status)
         }
         (seen.native.serverID, seen.native.loggedServerID) = (server.serverID, engine.lastGTID.server)
+        (seen.counter, seen.restarts) = (engine.lastGTID, binlog.restarts)
+        seen.startPosition = server.startPosition
+        seen.binlogEnd = BinlogCoordinates(name: "binlog.\(binlog.currentFile)", offset: engine.seqno)
+        seen.syncing = .init(binlog: node.options.syncsBinlog, engine: node.options.syncsEngine)
         return seen
+    }
+
+    package func hasRows(_ moment: RowMoment, _ transactions: [ByteBuffer]) async throws(SQLError) -> Bool? {
+        let changes = transactions.flatMap { ModelTransaction($0).changes }
+        return try await run { [node] _ in
+            node.disk.engine.firstConflict(in: moment == .before ? changes : changes.reversed().map(\.inverse)) == nil
+        }
     }
 
     package func contents(withSizes: Bool) async throws(SQLError) -> SiteContents {
@@ -203,6 +216,16 @@ package final class ModelSiteNode: SiteNode {
         try await run { _ in self.node.disk.binlog.position }
     }
 
+    /// The model's binlog offsets are seqnos.
+    package func sample(after start: BinlogCoordinates, in domain: UInt32) async throws(SQLError) -> NumberedSeqno? {
+        try await run(in: samples, deadline: Self.deadline) { [node, file = start.file] _ in
+            node.disk.binlog.transactions.first {
+                $0.file == file && $0.gtid.domain == domain && $0.seqno ?? 0 > start.offset
+            }
+            .map { NumberedSeqno(seqno: $0.seqno ?? 0, sequence: $0.gtid.sequence) }
+        }
+    }
+
     package func streamBinlog(after start: GTIDPosition, to receiver: BinlogDumpReceiver) async throws
         -> any BinlogStream
     {
@@ -222,7 +245,7 @@ package final class ModelSiteNode: SiteNode {
         if !events.isEmpty {
             try DurableFile.write(Array(buffer: BinlogFileBuilder.bytes(of: events)), to: directory + "/binlog.000001")
         }
-        if dump.endsAtTornEvent { throw BinlogClientError(.serverError, ModelDump.tornEvent) }
+        if dump.endsAtTornEvent { throw BinlogClientError.fatal(ModelDump.tornEvent) }
     }
 
     // MARK: Writing
@@ -243,7 +266,6 @@ package final class ModelSiteNode: SiteNode {
     private func writeSet(for write: BookkeepingWrite) -> ModelWriteSet {
         let mark = ModelChange(.marks, id: 127, after: 1)
         return switch write {
-        case .flush: ModelWriteSet(statement: "FLUSH TABLES mysql.gtid_slave_pos")
         case .createMarkerTable: ModelWriteSet(statement: "CREATE OR REPLACE TABLE \(ModelTable.marks.rawValue)")
         case .marker: ModelWriteSet([mark, mark.inverse])
         case .createReloadTable:
@@ -256,6 +278,13 @@ package final class ModelSiteNode: SiteNode {
 
     package func lastSequence() async throws(SQLError) -> UInt64 {
         try await runInSync { _ in self.node.disk.engine.lastGTID.sequence }
+    }
+
+    package func syncToDisk() async throws(SQLError) {
+        try await runInSync { [node] _ in
+            node.disk.binlog.openFile(beginsRun: false)
+            node.sync()
+        }
     }
 
     package func enableEvents(_ names: Set<ExactText>) async throws(SQLError) -> [String] { try await run { _ in [] } }

@@ -1,5 +1,6 @@
 import ClusterCore
 import MariaDBWire
+import Probes
 
 /// All binary log files of a node.
 package struct ModelBinlog: Sendable {
@@ -28,6 +29,14 @@ package struct ModelBinlog: Sendable {
     /// `gtid_binlog_pos`: the GTID that was logged last in each domain, which need not be the highest.
     package var position: GTIDPosition {
         GTIDPosition(latest.filter { gtid in gtid == latest.last { $0.domain == gtid.domain } })
+    }
+
+    var restarts: [BinlogRestart] {
+        files.enumerated().filter(\.element.beginsRun).map { index, file in
+            let cause: BinlogRestart.Cause =
+                index == 0 ? .unknown : files[index - 1].ending == .stopped ? .cleanStop : .crash
+            return BinlogRestart(file: file.number, state: GTIDState(file.before), cause: cause)
+        }
     }
 
     mutating func openFile(beginsRun: Bool) {
@@ -96,4 +105,11 @@ extension ModelBinlog.File {
 
 extension GTID {
     fileprivate func hasSameWriter(as other: GTID) -> Bool { domain == other.domain && server == other.server }
+}
+
+extension BinlogClientError {
+    /// Error 1236, with which a server ends a stream that it cannot continue.
+    static func fatal(_ message: String) -> Self {
+        Self(.serverError, "the dump failed", server: MySQLErrorPacket(code: 1236, sqlState: "HY000", message: message))
+    }
 }

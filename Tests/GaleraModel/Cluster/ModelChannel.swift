@@ -11,11 +11,7 @@ import WANLink
 /// A replica channel on a ``ModelGaleraNode``: an IO thread that fills the relay log, and one applier.
 @NodeLoop
 package final class ModelChannel {
-    /// The state of `master-NAME.info`, which `CHANGE MASTER` does not sync.
-    enum InfoFile { case unsynced, synced, empty }
-
     let name: String
-    var infoFile: InfoFile = .unsynced
     private unowned let node: ModelGaleraNode
     private let source: ChannelSource
     private var session: ModelReplicaSession?

@@ -98,6 +98,7 @@ package final class ModelGaleraCluster {
         (stateID, seqno) = (first.disk.engine.stateID, first.disk.engine.seqno)
         (members, cache, confID, hasQuorum) = ([], cache.filter { $0.seqno <= seqno }, 0, true)
         first.startNewCluster()
+        if withNewUUID { first.server?.startPosition = nil }
         for node in [first] + nodes.filter({ $0 !== first }) {
             node.start()
             admit(node)

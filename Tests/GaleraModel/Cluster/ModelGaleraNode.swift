@@ -77,12 +77,13 @@ package final class ModelGaleraNode {
 
     // MARK: Starting and stopping
 
-    /// Starts the server, which then tries to join its cluster. It refuses to start with an empty `master-NAME.info`.
+    /// Starts the server, which then tries to join its cluster.
     package func start() {
-        guard server == nil, !channels.contains(where: { $0.infoFile == .empty }) else { return }
+        guard server == nil else { return }
         startCount += 1
         server = ModelServer(options, in: cluster.world)
-        server?.startPosition = (disk.engine.seqno, hasLostCounter ? 0 : disk.engine.lastGTID.sequence)
+        server?.startPosition = NumberedSeqno(
+            seqno: disk.engine.seqno, sequence: hasLostCounter ? 0 : disk.engine.lastGTID.sequence)
         if exchange(&hasLostCounter, with: false) { disk.engine.lastGTID = counterFromBinlog }
         disk.binlog.openFile(beginsRun: true)
         (syncedDisk, engineBeforeLastCommit) = (disk, nil)
@@ -155,7 +156,6 @@ package final class ModelGaleraNode {
     /// Makes everything durable, as the kernel does about twice a minute.
     package func sync() {
         (syncedDisk, engineBeforeLastCommit) = (disk, nil)
-        for channel in channels where channel.infoFile == .unsynced { channel.infoFile = .synced }
     }
 
     /// Syncs the redo log, as InnoDB does every second.
@@ -167,7 +167,6 @@ package final class ModelGaleraNode {
             (disk.binlog, disk.engine) = (syncedDisk.binlog, engineBeforeLastCommit ?? disk.engine)
         }
         if !options.syncsEngine { disk.engine = syncedDisk.engine }
-        for channel in channels where channel.infoFile == .unsynced { channel.infoFile = .empty }
         sync()
     }
 

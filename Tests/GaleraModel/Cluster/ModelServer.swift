@@ -32,7 +32,7 @@ package final class ModelServer {
     var acceptsConnections: Bool = false
     private(set) var binlogReaders: [any ModelBinlogReader] = []
     /// The seqno and the GTID counter in `wsrep_start_position`.
-    var startPosition: (seqno: UInt64, sequence: UInt64) = (0, 0)
+    var startPosition: NumberedSeqno?
     /// Whether the server lacks the GTID settings, so that it logs its cluster's writes in domain 0.
     package var lacksGTIDSettings: Bool
     private var timers: [LeaseTimer] = []

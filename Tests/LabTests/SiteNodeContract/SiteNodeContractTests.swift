@@ -144,7 +144,7 @@ private struct SiteNodeContract {
 
     private func eachNodeComputesItsOwnGTIDs() async throws {
         let before = try await state(a2).binlogPosition
-        #expect(try await a1.commit(.flush, as: 100) == 100)
+        #expect(try await a1.commit(.createMarkerTable, as: 100) == 100)
         try await pair.cause(.insert(4), at: 0)
         let first = try #require(try await read(a1, after: before, through: 4).last)
         let second = try #require(try await read(a2, after: before, through: 4).last)

@@ -172,21 +172,26 @@ final class BridgeSimulation {
         }
         guard let problem = site.backend.problem, site.backend.reloadStatus.state != .running else { return }
         switch site.state {
+        case _ where problem.code == .needsResync && problem.advice == nil: break
         case .diverged:
             note("orphans discard")
             guard try await site.discardOrphans().reloadReason != nil else { return }
             fallthrough
         case .provisioning:
-            note(site.cluster.isLeader ? "switchover" : "bridge reload")
+            note(site.cluster.isLeader ? "switchover" : "bridge resync")
             if site.cluster.isLeader {
                 try await bridge.switchOver(SwitchoverRequest(), at: site)
             } else {
-                _ = try await site.backend.reloadSite(SiteReloadRequest())
+                _ = try await site.backend.resyncSite(SiteReloadRequest())
             }
         case .faulted: throw Violation("I10: the applier of \(site.id) has stopped: \(problem.reason)")
         case .replica where problem.code == .standbyWrite:
             note("bridge retry")
             _ = try await site.backend.retryBridge(acceptingOrphans: false)
+        case .primary, .promoting:
+            guard problem.reason.contains("bridge resync` at the other") else { return }
+            note("bridge resync")
+            _ = try await bridge.sites.first { $0 !== site }?.backend.resyncSite(SiteReloadRequest())
         default: break
         }
     }

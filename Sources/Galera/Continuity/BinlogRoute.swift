@@ -1,0 +1,117 @@
+import ClusterCore
+import MariaDBWire
+import Probes
+
+/// Why a node's binlog does not continue the log.
+struct BinlogDefect: Error, Equatable, CustomStringConvertible {
+    enum Kind {
+        case purged
+        /// The node has crashed since the end of the log.
+        case crash
+        /// The node has not logged the log's last transaction.
+        case behind
+        /// The node has another transaction under the GTID of the log's last one.
+        case otherHistory
+        /// The node is in step with its cluster, but its GTIDs repeat, jump or are shifted.
+        case misnumbered
+    }
+
+    let kind: Kind
+    let description: String
+
+    init(_ kind: Kind, _ description: String) { (self.kind, self.description) = (kind, description) }
+
+    /// Nil if the error does not concern the contents of the binlog.
+    init?(_ error: BinlogClientError) {
+        if error.isDamagedEvent {
+            self.init(.crash, "its binary log is damaged: \(error)")
+        } else if [.positionPurged, .positionUnknown, .positionDiverged].contains(error.code) {
+            self.init(error.code == .positionPurged ? .purged : .otherHistory, "\(error)")
+        } else {
+            return nil
+        }
+    }
+
+    static let crash: BinlogDefect = BinlogDefect(.crash, "it did not stop cleanly, so its binary log may have a hole")
+}
+
+/// Where one node's binlog meets the end of the log, and how far it can be read from there. (Decision 58)
+struct BinlogRoute {
+    let seen: GaleraObservation
+    let end: LogEnd
+    /// The node's mark, if that precedes the end of the log.
+    let mark: BinlogMark?
+    /// The transaction with which the stream must begin; nil if it begins after the end of the log.
+    let anchor: LoggedTransaction?
+    /// The sequence number after which the stream begins.
+    private let start: UInt64
+
+    init(_ seen: GaleraObservation, mark: BinlogMark?, to end: LogEnd) {
+        let mark = mark.flatMap { $0.sequence <= end.sequence && $0.describes(seen) ? $0 : nil }
+        let oldest = seen.binlogStart?.sequence(in: end.domain) ?? 0
+        (self.seen, self.end, self.mark) = (seen, end, mark)
+        anchor = end.anchor.flatMap { $0.gtid.sequence > max(oldest, mark?.sequence ?? 0) ? $0 : nil }
+        if let anchor {
+            start = anchor.gtid.sequence - 1
+        } else if let mark, mark.sequence == end.sequence {
+            start = mark.nodeSequence
+        } else {
+            start = end.sequence
+        }
+    }
+
+    /// Whether there is more evidence than a GTID that the binlog meets the log.
+    var hasEvidence: Bool { anchor != nil || mark != nil }
+
+    var isInMarkedRun: Bool { mark?.isCurrent(seen) == true }
+
+    /// Whether a node whose counter has gone back has logged anything under it.
+    func hasWrittenSinceEnd(_ now: GaleraObservation) -> Bool {
+        if let mark, mark.sequence == end.sequence { return now.lastLogged != mark.nodeSequence }
+        return now.restarts.last.map(now.logged(since:))?.contains { $0.domain == end.domain } == true
+    }
+
+    private var restartsSinceMark: [BinlogRestart] { seen.restarts.filter { $0.file > mark?.file ?? 0 } }
+    /// The node's crashes since it was last compared with the log.
+    var crashes: [BinlogRestart] { restartsSinceMark.filter { $0.cause == .crash } }
+
+    /// The restarts that the stream would cross.
+    var restartsAhead: [BinlogRestart] {
+        if anchor == nil, mark != nil { return restartsSinceMark }
+        return restartsSinceMark.filter {
+            $0.cause != .unknown && $0.state.position.sequence(in: end.domain) >= anchor?.gtid.sequence ?? end.sequence
+        }
+    }
+
+    var crashAhead: BinlogRestart? { restartsAhead.first { $0.cause == .crash } }
+    /// The last sequence number that the node logged before ``crashAhead``.
+    var lastBeforeCrash: UInt64? { crashAhead?.state.position.sequence(in: end.domain) }
+
+    /// What is known to be wrong before the stream is read. ``BinlogStreamCheck`` finds the rest.
+    var defect: BinlogDefect? {
+        let need = BinlogRangeNeededByReader(after: end.position, domains: [end.domain])
+        if let missing = need.missing(whenLogsBeginAfter: seen.binlogStart) { return BinlogDefect(.purged, missing) }
+        if crashAhead != nil { return .crash }
+        // A cluster that was created from a copy has the log's last transaction without having logged it.
+        let held = crashes.isEmpty ? seen.position : seen.binlogState.position
+        guard held.sequence(in: end.domain) < (anchor == nil ? start : end.sequence) else { return nil }
+        return crashes.isEmpty ? BinlogDefect(.behind, "its binary log ends before the agent's log") : .crash
+    }
+
+    /// The position at which the stream is opened. Other domains are not shipped, and are read from their end.
+    var startPosition: GTIDPosition {
+        var position = seen.binlogPosition.excluding(end.domain)
+        guard var own = anchor?.gtid ?? end.position[end.domain], start > 0 else { return position }
+        own.sequence = min(start, seen.binlogState.position.sequence(in: end.domain))
+        // After a renumbering with mixed server ids, several GTIDs have one sequence number. The newest is meant.
+        let last = seen.binlogPosition[end.domain]
+        if own.sequence == last?.sequence, let last { own = last }
+        if let named = seen.binlogState.name(of: own) { position.advance(to: named) }
+        return position
+    }
+}
+
+extension BinlogClientError {
+    /// Whether the server cannot read its own binlog any further, as where a power cut has torn an event.
+    var isDamagedEvent: Bool { server?.code == 1236 && [.serverError, .eventTooLarge, .corruptEvent].contains(code) }
+}

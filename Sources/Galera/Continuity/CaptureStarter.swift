@@ -1,0 +1,236 @@
+import ClusterCore
+import Logging
+import MariaDBClient
+import Platform
+import Probes
+import Reconciler
+import Replication
+
+/// Starts the capture on a node whose binlog provably continues the log. If there is none, it repairs the site as far as
+/// it can, so that the site may take writes. (Decision 58)
+@NodeLoop
+final class CaptureStarter: GaleraSiteComponent {
+    private let capture: BridgeBinlogCapture
+    private let recovery: PrimaryCrashRecovery
+    /// Makes the next start fence the site for a moment, and renumber it above this sequence number.
+    var renumberingFloor: UInt64?
+    /// Whether no node continues the log, and only an administrator may give up what lies between.
+    private(set) var isStuck: Bool = false
+
+    private static let stuckAdvice: String =
+        "If another node of this site is down, start it: it may continue the log. Otherwise run `wolfscale bridge resync` "
+        + "at the other site"
+
+    init(_ capture: BridgeBinlogCapture, _ channel: BridgeReplicaChannel) {
+        self.capture = capture
+        recovery = PrimaryCrashRecovery(channel)
+    }
+
+    var site: GaleraSite { capture.site }
+
+    private enum Progress {
+        /// The site may take writes. The capture runs, unless the site is unproven.
+        case ready
+        /// The cluster is behind the log, as after a restore.
+        case behind(SiteToLogComparison)
+        /// Something was learned or repaired, so the start begins again.
+        case again
+    }
+
+    /// - Returns: Nil if the site may take writes. Otherwise it is behind the log, and the result says what it needs.
+    func start(at node: MonitoredGaleraNode) async throws -> SiteToLogComparison? {
+        while true {
+            switch try await continuity.exclusively({ try await step(at: node) }) {
+            case .again: continue
+            case .behind(let comparison): return comparison
+            case .ready:
+                if let partial = site.memory.partialTransaction {
+                    logger.error("this site becomes the primary with an incomplete transaction: \(partial)")
+                }
+                (site.memory.isApplierStopped, site.memory.partialTransaction, isStuck) = (nil, nil, false)
+                return nil
+            }
+        }
+    }
+
+    private func step(at node: MonitoredGaleraNode) async throws -> Progress {
+        try Task.checkCancellation()
+        capture.detach()
+        let end = try await continuity.logEnd()
+        capture.resumePosition = end.position
+        for other in site.endpoints where other.defect?.logEnd != end.sequence { other.defect = nil }
+        try chooseAgain()
+        if continuity.record.replayStart != nil {
+            try await recovery.resume(at: node)
+            return .again
+        }
+        if continuity.isStandby(at: end) { return try await leaveStandby(at: node, end) }
+        (continuity.record.standby, continuity.record.hasLed) = (nil, true)
+        try await continuity.save()
+        // A change of node must not wait for the cluster, which may be stalled by the node that was lost.
+        let route = continuity.route(of: node, try await site.observe(node, inSync: false), to: end)
+        if continuity.doubt == nil, node.defect == nil, route.defect == nil, route.isInMarkedRun,
+            route.seen.position.covers(end.position), route.seen.counter.sequence >= end.sequence,
+            renumberingFloor == nil
+        {
+            return try await capture.attach(to: node, along: route) ? .ready : .again
+        }
+        return try await investigate(from: node, try await continuity.survey(to: end))
+    }
+
+    /// If another node is better now, choosing it cancels this action.
+    private func chooseAgain() throws {
+        site.choose()
+        try Task.checkCancellation()
+    }
+
+    /// A standby site has no unshipped writes in its old binlogs, so its earlier crashes do not matter.
+    private func leaveStandby(at node: MonitoredGaleraNode, _ end: LogEnd) async throws -> Progress {
+        let readings = try await continuity.survey(to: end)
+        try await continuity.checkStandby(readings)
+        if let lack = try await lack(of: site.observe(node, inSync: true).position, end) { return .behind(lack) }
+        continuity.record.marks = [:]
+        for (node, route) in readings { continuity.mark(node, route.seen, at: end.sequence) }
+        if readings.allSatisfy({ $0.route.seen.lastLogged <= end.sequence }) {
+            continuity.record.idle = NumberedSeqno(seqno: readings[0].route.seen.lastCommitted, sequence: end.sequence)
+        }
+        continuity.record.standby = nil
+        renumberingFloor = readings.haveAlignedCounters ? nil : end.sequence
+        return .again
+    }
+
+    private func investigate(from node: MonitoredGaleraNode, _ readings: [SiteContinuity.Reading]) async throws
+        -> Progress
+    {
+        guard let route = readings.first(where: { $0.node === node })?.route else {
+            throw ServerControlError.wrongState("\(node.name) is no longer usable")
+        }
+        let crashed = noteDefects(readings)
+        if readings.contains(where: { $0.node.defect == nil }) {
+            try chooseAgain()
+            if let defect = node.defect { throw ServerControlError.wrongState("\(node.name): \(defect.cause)") }
+            return try await proceed(at: node, route)
+        }
+        if crashed.isEmpty { return try await giveUp(at: node, route, readings) }
+        isStuck = false
+        if continuity.doubt == nil, try await shipUpToCrash(crashed) { return .again }
+        if let reason = try await recovery.run(crashed, of: readings) { return .behind(.needsCopy(reason: reason)) }
+        return .again
+    }
+
+    /// - Returns: The nodes that do not continue the log because of a crash.
+    private func noteDefects(_ readings: [SiteContinuity.Reading]) -> [SiteContinuity.Reading] {
+        for (node, route) in readings where node.defect == nil {
+            node.defect = route.defect.map { ($0, route.end.sequence) }
+        }
+        let crashed = readings.filter { node, route in
+            !route.crashes.isEmpty
+                && (route.crashAhead != nil || [.crash, .otherHistory].contains(node.defect?.cause.kind))
+        }
+        // A state transfer passes on the donor's GTID counter, even if the donor has just taken it from a short binlog.
+        for (node, route) in readings where !crashed.isEmpty && node.defect == nil && !route.hasEvidence {
+            node.defect = (BinlogDefect(.behind, "its binary log began after another node's crash"), route.end.sequence)
+        }
+        return crashed
+    }
+
+    /// Continues at a node against which nothing is known.
+    private func proceed(at node: MonitoredGaleraNode, _ route: BinlogRoute) async throws -> Progress {
+        let (seen, end) = (route.seen, route.end)
+        let held = GTIDPosition(seen.position.gtids + end.position.restricted(to: [end.domain]).gtids)
+        if let lack = try await lack(of: held, end) { return .behind(lack) }
+        if continuity.doubt != nil { return try await openUnproven(route) }
+        guard let floor = renumberingFloor.take() ?? (seen.counter.sequence < end.sequence ? end.sequence : nil) else {
+            return try await capture.attach(to: node, along: route) ? .ready : .again
+        }
+        logger.notice("fencing this site for a moment, to make its nodes agree on the next GTID")
+        try await site.fenceUsableNodes()
+        let fenced = try await site.observe(node, inSync: true)
+        let isShipped = try await capture.ship(from: node, along: route, through: fenced.lastLogged)
+        if node.defect != nil { return .again }
+        try await continuity.renumber(.accepted, above: floor) {
+            let now = try await site.observe(node, inSync: true)
+            if fenced.counter.sequence < end.sequence, route.hasWrittenSinceEnd(fenced) {
+                return "it has given used GTIDs to new writes"
+            }
+            return isShipped && now.counter == fenced.counter ? nil : "its GTIDs were repaired before all was shipped"
+        }
+        return .again
+    }
+
+    /// Ships what the crashed nodes logged before they crashed. Returns whether the log has grown.
+    private func shipUpToCrash(_ crashed: [SiteContinuity.Reading]) async throws -> Bool {
+        for (node, route) in crashed where node.defect?.cause.kind == .crash {
+            guard let last = route.lastBeforeCrash, last > route.end.sequence else { continue }
+            _ = try await capture.ship(from: node, along: route, through: last)
+            if capture.captured.sequence(in: route.end.domain) > route.end.sequence { return true }
+        }
+        return false
+    }
+
+    /// Handles a site of which no node continues the log, although none has crashed.
+    private func giveUp(at node: MonitoredGaleraNode, _ route: BinlogRoute, _ readings: [SiteContinuity.Reading])
+        async throws -> Progress
+    {
+        // A node that is still in the run in which it was marked cannot have been restored from a backup.
+        let misnumbered = readings.first { node, route in
+            node.defect?.cause.kind == .misnumbered || node.defect?.cause.kind != .purged && route.isInMarkedRun
+        }
+        if let node = misnumbered?.node, let defect = node.defect {
+            try site.requireAllMembers()
+            continuity.raiseDoubt("no node's binary log continues the agent's log; \(node.name): \(defect.cause)")
+        } else if let lack = try await lack(of: GTIDPosition(readings.flatMap(\.route.seen.position.gtids)), route.end)
+        {
+            return .behind(lack)
+        } else if readings.allSatisfy({ $0.node.defect?.cause.kind == .behind }) {
+            continuity.raiseDoubt("its nodes have lost the GTIDs of the agent's own last writes")
+        }
+        if continuity.doubt != nil { return try await openUnproven(route) }
+        isStuck = true
+        throw ServerControlError.wrongState(
+            "\(node.name): \(node.defect?.cause.description ?? ""). \(Self.stuckAdvice)")
+    }
+
+    /// An unproven site takes writes without a capture. Its GTIDs must still be new, because clients wait for them.
+    private func openUnproven(_ route: BinlogRoute) async throws -> Progress {
+        if site.galeraIdentity?.unproven == nil || route.seen.counter.sequence < route.end.sequence {
+            try await continuity.renumber(.accepted)
+        }
+        return .ready
+    }
+
+    /// What a cluster at `held` needs before it may take writes; nil if it has the whole log.
+    private func lack(of held: GTIDPosition, _ end: LogEnd) async throws -> SiteToLogComparison? {
+        if held.covers(end.position) { return nil }
+        if let reason = SiteGTIDHistoryCheck.reloadReason(held, GTIDPosition(), end.position, own: end.domain) {
+            return .needsCopy(reason: reason)
+        }
+        return try await held.covers(site.requiredPosition(through: cluster.last)) ? nil : .contained(complete: false)
+    }
+
+    /// Resumes the capture at the present position, if the site is unproven or no node continues the log. The gap is in
+    /// the snapshot that the other site is about to get. It becomes part of the baseline, which every site must hold.
+    func skipGap() async throws {
+        try await clock.wait(upTo: .seconds(15)) { isStuck || site.state.isRunning || capture.isAttached }
+        try await continuity.exclusively {
+            if capture.isAttached { return }
+            let isOpen = if case .sourcing(.running, _) = site.state { true } else { false }
+            guard isOpen ? continuity.doubt != nil : isStuck else {
+                throw ServerControlError.wrongState("the primary site is still checking its nodes' binary logs")
+            }
+            // A node that does not answer may still have the binlogs.
+            if !isOpen { try site.requireAllMembers() }
+            let readings = try await continuity.survey(to: continuity.logEnd())
+            defer { site.reconciler.handle(.captureLost(reason: "it restarts for a resynchronisation")) }
+            if isOpen, readings.haveAllCrashed {
+                throw ServerControlError.wrongState("the primary site has restarted")
+            }
+            try await continuity.renumber(.inBaseline, above: renumberingFloor.take() ?? 0)
+            isStuck = false
+            let text =
+                "the log continues after a gap, so other sites must be resynchronised, and backups need a new base"
+            logger.warning("\(text)")
+            history.record("site.reload", text)
+        }
+    }
+}

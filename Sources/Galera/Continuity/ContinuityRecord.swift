@@ -1,0 +1,89 @@
+import ClusterCore
+import Probes
+
+/// What an agent has proved about its site, and needs after a power cut. (Decision 58)
+struct ContinuityRecord: Codable, Sendable, Equatable {
+    /// The state of a site when it began to follow. All of it was on disk then.
+    struct Standby: Codable, Sendable, Equatable {
+        /// The site's last own transaction.
+        var own: GTIDState
+        /// The bridge's baseline. If that moves, the log has a gap.
+        var baseline: GTIDState
+        /// Whether an administrator has written at the site since.
+        var hasStrayWrites: Bool = false
+        /// The end of the log when the site last returned from a crash.
+        var logEndAtCrash: LSN?
+    }
+
+    /// Why the site's rows may differ from the log in ways that no binlog shows.
+    struct Doubt: Codable, Sendable, Equatable {
+        var reason: String
+        /// Whether the site may hold confirmed writes that no other site has.
+        var mayHaveOwnWrites: Bool
+    }
+
+    /// Nil from a site's promotion until it follows again.
+    var standby: Standby?
+    /// Whether this agent has ever made the site the primary.
+    var hasLed: Bool = false
+    /// By `host:port`.
+    var marks: [String: BinlogMark] = [:]
+    /// A moment at which the log had all of the site's writes. It accounts for seqnos that no transaction has.
+    var idle: NumberedSeqno?
+    /// A seqno that was on the disks of all running nodes. A site below it was restored, and has not just crashed.
+    var syncedSeqno: UInt64 = 0
+    /// What the site had of the other sites' writes when it last began to follow. It precedes ``syncedSeqno``.
+    var syncedPosition: GTIDState?
+    var doubt: Doubt?
+    /// Of its own transactions in the log, an unproven site has at least those through this sequence number.
+    var leastOwnSequence: UInt64?
+    /// Set during a replay: the site's last own transaction before it.
+    var replayStart: GTIDState?
+}
+
+/// A point at which a node's binlog was in step with the log.
+struct BinlogMark: Codable, Sendable, Equatable {
+    var file: Int
+    /// The start of the server that wrote ``file``; nil if that is purged.
+    var run: BinlogRestart?
+    /// The log's GTID sequence number at that point.
+    var sequence: UInt64
+    /// The node's last one. It is lower if the node has not logged the log's last transaction.
+    var nodeSequence: UInt64
+    var syncing: GaleraObservation.Syncing
+
+    init(_ seen: GaleraObservation, at sequence: UInt64) {
+        (file, run, syncing) = (seen.binlogEnd.file, seen.restarts.last, seen.syncing)
+        (self.sequence, nodeSequence) = (sequence, min(sequence, seen.lastLogged))
+    }
+
+    /// Whether the node still has the marked binlogs. A state transfer or a restore replaces them.
+    func describes(_ seen: GaleraObservation) -> Bool {
+        guard file <= seen.binlogEnd.file, !seen.restarts.contains(where: { $0.file > file && $0.cause == .unknown })
+        else { return false }
+        guard let start = seen.restarts.last(where: { $0.file <= file }) else { return true }
+        return start.file == run?.file && start.state == run?.state
+    }
+
+    /// Whether the node is still in the run that was marked.
+    func isCurrent(_ seen: GaleraObservation) -> Bool {
+        describes(seen) && seen.restarts.allSatisfy { $0.file <= file }
+    }
+}
+
+extension GaleraObservation {
+    /// The GTID sequence number that the node logged last in its cluster's domain.
+    var lastLogged: UInt64 { binlogPosition.sequence(in: domain) }
+
+    /// What the node has logged since a restart, without its local transactions.
+    func logged(since restart: BinlogRestart) -> [GTID] {
+        Set(binlogState.gtids).subtracting(restart.state.gtids).filter {
+            !RequiredGaleraSetting.isLocalDomain($0.domain, ofAny: [domain])
+        }
+    }
+}
+
+extension GTIDPosition {
+    /// 0 if the position lacks the domain.
+    func sequence(in domain: UInt32) -> UInt64 { self[domain]?.sequence ?? 0 }
+}

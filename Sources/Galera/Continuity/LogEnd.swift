@@ -1,0 +1,106 @@
+import ClusterCore
+import MariaDBWire
+import NIOCore
+import ReplicatedLog
+
+/// Where a site's own transactions end in the log.
+struct LogEnd: Sendable {
+    let domain: UInt32
+    /// The log's position, including baselines and accepted transactions.
+    let position: GTIDPosition
+    /// The site's last transaction that the log itself holds.
+    let last: GTID?
+    /// The site's transactions through this sequence number are in a baseline or accepted, or precede such a one.
+    let floor: UInt64
+    /// The site's last transaction after ``floor`` that has a seqno.
+    private(set) var anchor: LoggedTransaction?
+
+    var sequence: UInt64 { position.sequence(in: domain) }
+
+    /// Reads the log, and so blocks.
+    init(of log: Log, through lsn: LSN, domain: UInt32, known: GTIDPosition) throws {
+        let logged = try log.state(through: lsn).position
+        (self.domain, last, floor) = (domain, logged[domain], known.sequence(in: domain))
+        position = GTIDPosition(known.gtids + logged.gtids)
+        var tail = try tail(of: log)
+        repeat { anchor = try tail.next() } while anchor != nil && anchor?.seqno == nil
+    }
+
+    /// The site's transactions after ``floor``, back to its last promotion.
+    func tail(of log: Log) throws -> ReverseLogReader { try ReverseLogReader(log, from: last, above: floor) }
+}
+
+/// A complete transaction in the log.
+struct LoggedTransaction: Sendable {
+    let gtid: GTID
+    /// Nil for DDL, and for other writes that are no commit of InnoDB.
+    let seqno: UInt64?
+    /// Nil for a transaction that is stored in fragments.
+    let events: ByteBuffer?
+
+    init(_ gtid: GTID, endingWith events: ByteBuffer, isWhole: Bool) {
+        let isStatement = isWhole && GTIDEvent(events)?.flags.contains(.standalone) == true
+        (self.gtid, seqno, self.events) = (gtid, isStatement ? nil : events.closingXID, isWhole ? events : nil)
+    }
+
+    /// Whether this is DDL or a change of accounts. The server does not commit those together with its position.
+    var isStatement: Bool { events.flatMap { GTIDEvent($0) }?.flags.isDisjoint(with: [.standalone, .ddl]) == false }
+}
+
+/// Reads the transactions of one GTID domain backwards, until one of another domain comes. It blocks.
+struct ReverseLogReader {
+    private let log: Log
+    private let newest: GTID?
+    private let floor: UInt64
+    private var lsn: LSN
+    private var entries: [RaftLogEntry] = []
+
+    init(_ log: Log, from newest: GTID?, above floor: UInt64 = 0) throws {
+        (self.log, self.newest, self.floor) = (log, newest, floor)
+        lsn = try newest.flatMap { try log.locate($0) } ?? .zero
+    }
+
+    mutating func next() throws -> LoggedTransaction? {
+        while let newest, let entry = try previousEntry() {
+            guard let gtid = entry.gtid, entry.part == nil || entry.part == .last else { continue }
+            guard gtid.domain == newest.domain, gtid.sequence > floor else { return nil }
+            if gtid.sequence > newest.sequence { continue }
+            return LoggedTransaction(gtid, endingWith: entry.body, isWhole: entry.part == nil)
+        }
+        return nil
+    }
+
+    private mutating func previousEntry() throws -> RaftLogEntry? {
+        while entries.isEmpty, lsn >= log.first, let batch = try log.read(from: lsn, bytesMax: 1).first {
+            lsn = batch.first.previous
+            if batch.kind == .transactions || batch.kind == .fragmentLast { entries = try batch.entries() }
+        }
+        return entries.popLast()
+    }
+}
+
+extension Log {
+    /// The first transaction after `position`; nil if there is none, or if it is stored in fragments. This blocks.
+    func transaction(after position: GTIDPosition) throws -> LoggedTransaction? {
+        let lsn = try start(for: position)
+        guard lsn <= last, let batch = try read(from: lsn, bytesMax: 1).first, batch.kind == .transactions else {
+            return nil
+        }
+        let entry = try batch.entries()[Int(lsn - batch.first)]
+        return entry.gtid.map { LoggedTransaction($0, endingWith: entry.body, isWhole: true) }
+    }
+}
+
+extension ByteBuffer {
+    private static let xidEventBytes: Int = 31
+    private static let xidOffset: Int = 19
+
+    /// The number in the XID event with which these events end. On a Galera node, that is the seqno.
+    fileprivate var closingXID: UInt64? {
+        let start = writerIndex - Self.xidEventBytes
+        guard start >= readerIndex, let header = BinlogEventHeader(self, at: start), header.type == .xid,
+            header.length == Self.xidEventBytes
+        else { return nil }
+        return getInteger(at: start + Self.xidOffset, endianness: .little)
+    }
+}

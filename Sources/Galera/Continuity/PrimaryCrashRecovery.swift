@@ -1,0 +1,213 @@
+import ClusterCore
+import Logging
+import MariaDBClient
+import Platform
+import Probes
+import Reconciler
+import ReplicatedLog
+import Replication
+
+/// Brings a primary site whose nodes have all crashed back in line with the log. (Decision 58)
+@NodeLoop
+final class PrimaryCrashRecovery: GaleraSiteComponent {
+    private let channel: BridgeReplicaChannel
+
+    /// How many transactions are compared with the rows at a time.
+    private static let comparedMax: Int = 16
+    private static let pollInterval: Duration = .milliseconds(20)
+
+    init(_ channel: BridgeReplicaChannel) { self.channel = channel }
+
+    var site: GaleraSite { channel.site }
+
+    /// Call this when the log has all that the nodes' binlogs can give.
+    ///
+    /// - Returns: Why the log cannot bring the site back; nil if the capture can start, or the site is now unproven.
+    func run(_ crashed: [SiteContinuity.Reading], of all: [SiteContinuity.Reading]) async throws -> String? {
+        let (node, route) = try witness(among: crashed)
+        let (seen, end) = (route.seen, route.end)
+        guard seen.lastCommitted >= continuity.record.syncedSeqno else { return Self.setBack }
+        var state = try await readLog { [idle = continuity.record.idle, seqno = route.recoveredSeqno] in
+            try RecoveredState(seqno: seqno ?? .max, idle: idle, end, $0)
+        }
+        var doubt = route.doubt(about: state)
+        if route.isAsRecovered, try await !confirm(&state, at: node, route) {
+            doubt =
+                doubt ?? "after a crash of all its nodes, its rows do not confirm the position that InnoDB recovered"
+        }
+        let others = try await site.requiredPosition(through: cluster.last).excluding(end.domain)
+        let isComplete = state.firstLost == nil && seen.position.covers(others)
+        if doubt == nil, isComplete, !route.isAsRecovered || all.contains(where: { !$0.route.seen.isReadOnly }) {
+            continuity.markAcrossCrash(node, route)
+            return nil
+        }
+        let held = position(before: state.firstLost, end)
+        // A replay would overwrite what applications have written since.
+        let mayReplay =
+            try await route.isAsRecovered ? fits(state.firstLost.map { [$0] } ?? [], .before, at: node) != false : false
+        if isComplete || !mayReplay, !seen.position.covers(others) { return Self.setBack }
+        if doubt == nil || !isComplete && mayReplay { try await site.fenceUsableNodes() }
+        if !isComplete, mayReplay { continuity.record.replayStart = GTIDState(held.gtids) }
+        try await continuity.renumber(.accepted) {
+            if !isComplete, !mayReplay { return try await exportRest(after: GTIDPosition(held.gtids + others.gtids)) }
+            if !isComplete {
+                let text =
+                    "a crash took the last \(state.lostCount) transactions from this site; replaying them from the log"
+                logger.warning("\(text)")
+                history.record("site.recovery", text)
+                doubt = try await replay(at: node) ?? doubt
+            }
+            let isUntouched = try await site.observe(node, inSync: true).counter == seen.counter
+            return doubt ?? (isUntouched ? nil : "somebody wrote while it was recovering from a crash")
+        }
+        return nil
+    }
+
+    private static let setBack: String =
+        "this cluster is older than a crash can explain: it was restored, or bootstrapped from a node that was behind. It "
+        + "takes no writes. Let another site lead (`wolfscale switchover --to NODE`), then run `wolfscale bridge resync` here"
+
+    /// Completes a replay that was interrupted.
+    func resume(at node: MonitoredGaleraNode) async throws {
+        try await site.fenceUsableNodes()
+        try await continuity.renumber(.accepted) { try await replay(at: node) }
+    }
+
+    /// The node that tells best what the cluster recovered: the one from which it was bootstrapped.
+    private func witness(among crashed: [SiteContinuity.Reading]) throws -> SiteContinuity.Reading {
+        let ordered = crashed.sorted { $0.route.recoveredSeqno ?? 0 < $1.route.recoveredSeqno ?? 0 }
+        if let unchanged = ordered.last(where: \.route.isAsRecovered) { return unchanged }
+        try site.requireAllMembers()
+        return ordered[ordered.count - 1]
+    }
+
+    /// The site's position in its own domain.
+    private func position(before lost: LoggedTransaction?, _ end: LogEnd) -> GTIDPosition {
+        guard var gtid = lost?.gtid else { return end.position.restricted(to: [end.domain]) }
+        gtid.sequence -= 1
+        return GTIDPosition(gtid.sequence > 0 ? [gtid] : [])
+    }
+
+    // MARK: Asking the rows
+
+    /// Whether the node has the rows that `state` says it has. If it turns out to have lost more, `state` is corrected.
+    ///
+    /// Each bootstrap uses up seqnos, so after a second one the seqno is too high.
+    private func confirm(_ state: inout RecoveredState, at node: MonitoredGaleraNode, _ route: BinlogRoute) async throws
+        -> Bool
+    {
+        let kept = state.kept
+        guard let isConfirmed = try await fits(kept.suffix(Self.comparedMax), .after, at: node) else { return false }
+        if isConfirmed { return true }
+        // Only a first recovery loses the GTID counter, or finds it past the log. Then later writes changed those rows.
+        if let counter = route.seen.startPosition?.sequence, counter == 0 || counter > route.end.sequence {
+            return false
+        }
+        for count in 1...kept.count {
+            guard try await fits(kept.suffix(count), .before, at: node) == true,
+                try await fits(kept.dropLast(count).suffix(Self.comparedMax), .after, at: node) == true
+            else { continue }
+            state.loseLast(count)
+            break
+        }
+        return false
+    }
+
+    private func fits(_ transactions: [LoggedTransaction], _ moment: RowMoment, at node: MonitoredGaleraNode)
+        async throws -> Bool?
+    {
+        transactions.isEmpty ? true : try await node.connection.hasRows(moment, transactions.compactMap(\.events))
+    }
+
+    // MARK: Replaying
+
+    /// Applies the rest of the log through a replica channel. Returns why the site is unproven afterwards, if it is.
+    private func replay(at node: MonitoredGaleraNode) async throws -> String? {
+        let domain = try site.requireDomain()
+        let target = try await cluster.position(through: cluster.last)
+        var doubt: String?
+        while true {
+            try await channel.clear()
+            let seen = try await site.observe(node, inSync: true)
+            let start = continuity.record.replayStart ?? GTIDState()
+            // The binlog may claim what InnoDB has lost, so in this site's domain only the channel's progress counts.
+            let held = GTIDPosition(seen.position.excluding(domain).gtids + seen.slavePosition.gtids + start.gtids)
+            if held.covers(target) { return doubt }
+            try await channel.replay(at: node, seen, after: held.restricted(to: site.domains))
+            guard let failed = try await awaitEnd(of: node, at: target) else { continue }
+            // A statement can have taken effect without its position.
+            let next = try await readLog { try $0.transaction(after: failed) }
+            try await node.removeChannel()
+            guard let next, next.isStatement else {
+                try await channel.clear()
+                return try await exportRest(after: failed)
+            }
+            continuity.record.replayStart?.advance(to: next.gtid)
+            doubt = "after a crash of all its nodes, the statement \(next.gtid) could not be repeated"
+        }
+    }
+
+    /// - Returns: The position at which the applier failed; nil if it has reached `target`.
+    private func awaitEnd(of node: MonitoredGaleraNode, at target: GTIDPosition) async throws -> GTIDPosition? {
+        while true {
+            let seen = try await site.observe(node, inSync: false)
+            if seen.slavePosition.covers(target) { return nil }
+            if let failure = seen.channel?.sqlFailure, !Self.transientErrors.contains(Int(failure.errno)) {
+                return try await site.observe(node, inSync: true).slavePosition
+            }
+            guard let status = seen.channel, status.isApplying, status.io != .stopped, status.ioFailure == nil else {
+                let failure = seen.channel?.sqlFailure ?? seen.channel?.ioFailure
+                throw ServerControlError.wrongState(
+                    "\(node.name) cannot replay the log from `relay.advertise_address`: \(failure?.message ?? "its channel stopped")"
+                )
+            }
+            try await clock.sleep(for: Self.pollInterval)
+        }
+    }
+
+    /// The node left its cluster, or a lock was not granted.
+    private static let transientErrors: Set<Int> = [1047, 1180, 1205, 1213]
+
+    /// Exports what the site has lost and cannot get back by a replay. Returns why that leaves it unproven.
+    private func exportRest(after held: GTIDPosition) async throws -> String {
+        try consensus.exportAbandoned(from: try await readLog { try $0.start(for: held) })
+        return "a crash took its last transactions, and they cannot be replayed; see `wolfscale orphans show` there"
+    }
+}
+
+extension BinlogRoute {
+    /// Whether the node has committed nothing since it started.
+    var isAsRecovered: Bool { seen.restarts.last.map(seen.logged(since:))?.isEmpty == true }
+
+    /// Whether the node committed nothing between its first crash and its last start.
+    private var wasIdleBetweenStarts: Bool {
+        crashes.first?.state.restricted(to: [end.domain]) == seen.restarts.last?.state.restricted(to: [end.domain])
+    }
+
+    /// The seqno at which the node started; nil if it was not told.
+    fileprivate var recoveredSeqno: UInt64? { seen.startPosition?.seqno }
+
+    /// Why the site may differ from the log even after a replay.
+    fileprivate func doubt(about state: RecoveredState) -> String? {
+        let crash = "after a crash of all its nodes, "
+        guard recoveredSeqno != nil else { return crash + "it was started without the position that InnoDB recovered" }
+        guard wasIdleBetweenStarts, crashes.flatMap(seen.logged(since:)).allSatisfy({ $0.domain == end.domain }) else {
+            return crash + "it logged writes that the agent cannot place"
+        }
+        if state.isNearStatement { return crash + "a statement such as DDL may have taken effect only in part" }
+        // With neither file synced, DDL can survive without a trace in the seqno.
+        let syncing = mark?.syncing ?? GaleraObservation.Syncing()
+        let isExact = syncing.binlog ? lastBeforeCrash ?? 0 <= end.sequence : syncing.engine && !state.isAhead
+        return isExact ? nil : crash + "it may have commits that its binary logs have lost"
+    }
+}
+
+extension SiteContinuity {
+    /// Lets the capture continue in the node's present run, because its crash has lost nothing.
+    fileprivate func markAcrossCrash(_ node: MonitoredGaleraNode, _ route: BinlogRoute) {
+        guard let restart = route.seen.restarts.last else { return }
+        var atStart = route.seen
+        atStart.binlogPosition = restart.state.position
+        mark(node, atStart, at: route.end.sequence)
+    }
+}

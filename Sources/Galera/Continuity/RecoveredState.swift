@@ -1,0 +1,61 @@
+import ClusterCore
+import NIOCore
+import Probes
+import ReplicatedLog
+
+/// Which of its own transactions in the log a site has, according to the seqno that InnoDB recovered. (I23)
+struct RecoveredState: Sendable {
+    /// The last transactions that the site has, oldest first.
+    private(set) var kept: [LoggedTransaction] = []
+    /// The oldest transaction that the site has lost; nil if it has all.
+    private(set) var firstLost: LoggedTransaction?
+    private(set) var lostCount: Int = 0
+    /// Whether a transaction without a seqno is lost, or may be. It can have taken effect all the same.
+    private(set) var isNearStatement: Bool = false
+    /// Whether InnoDB is past every seqno that is accounted for, so that it may have transactions that the log lacks.
+    private(set) var isAhead: Bool = false
+
+    private static let keptMax: Int = 256
+    private static let keptBytesMax: Int = 16 << 20
+
+    /// Reads the log, and so blocks.
+    ///
+    /// - Parameter idle: A moment at which the log had all of the site's writes.
+    init(seqno: UInt64, idle: NumberedSeqno?, _ end: LogEnd, _ log: Log) throws {
+        let reached = idle.flatMap { $0.seqno <= seqno && $0.sequence <= end.sequence ? $0 : nil }
+        var tail = try end.tail(of: log)
+        var unplaced: [LoggedTransaction] = []
+        var next = try tail.next()
+        while let transaction = next, transaction.gtid.sequence > reached?.sequence ?? 0,
+            transaction.seqno.map({ $0 > seqno }) ?? true
+        {
+            unplaced.append(transaction)
+            isNearStatement = isNearStatement || transaction.seqno == nil || transaction.isStatement
+            if transaction.seqno != nil { lose(exchange(&unplaced, with: [])) }
+            next = try tail.next()
+        }
+        // Each statement has taken one seqno.
+        let placed = min(seqno, max(next?.seqno ?? 0, reached?.seqno ?? 0))
+        lose(unplaced.dropLast(Int(clamping: seqno - placed)))
+        isAhead = firstLost == nil && seqno > max(placed, idle?.sequence == end.sequence ? idle?.seqno ?? 0 : 0)
+        var bytes = 0
+        while unplaced.isEmpty, let transaction = next, transaction.seqno != nil, !transaction.isStatement,
+            let events = transaction.events, kept.count < Self.keptMax, bytes < Self.keptBytesMax
+        {
+            kept.insert(transaction, at: 0)
+            bytes += events.readableBytes
+            next = try tail.next()
+        }
+    }
+
+    /// Corrects the state, because the rows show that the site lacks the last `count` of ``kept`` too.
+    mutating func loseLast(_ count: Int) {
+        lose(kept.suffix(count).reversed())
+        kept.removeLast(count)
+    }
+
+    private mutating func lose(_ newestFirst: [LoggedTransaction]) {
+        firstLost = newestFirst.last ?? firstLost
+        lostCount += newestFirst.count
+    }
+}

@@ -1,0 +1,152 @@
+import ClusterCore
+import Logging
+import MariaDBClient
+import Platform
+import Probes
+import Reconciler
+import ReplicatedLog
+import Replication
+
+/// What a crash means for a site that is a standby, or is about to become one. (Decision 58)
+extension SiteContinuity {
+    /// Whether the site has followed another since its last write in the log.
+    func isStandby(at end: LogEnd) -> Bool {
+        record.standby.map { standby in end.last.map(standby.own.position.covers) ?? true } ?? false
+    }
+
+    /// Puts the site's own writes on disk before it follows, because no channel would bring them back.
+    ///
+    /// - Parameter held: What the site has of the other sites' writes.
+    func becomeStandby(holding held: GTIDPosition) async throws {
+        let end = try await logEnd()
+        let own = GTIDState(end.position.restricted(to: [end.domain]).gtids)
+        guard record.standby?.own != own else { return }
+        let readings = try await survey(to: end)
+        try await site.syncUsableNodes()
+        let baseline = record.standby?.baseline ?? cluster.membership.galeraBaseline
+        record.standby = .init(own: own, baseline: baseline)
+        (record.marks, record.idle, record.replayStart) = ([:], nil, nil)
+        record.syncedSeqno = readings[0].route.seen.lastCommitted
+        record.syncedPosition = GTIDState(held.restricted(to: site.otherDomains).gtids)
+        for (node, route) in readings { mark(node, route.seen, at: end.sequence) }
+        try await save()
+    }
+
+    /// Keeps the record of a standby site current. Call this periodically while its channel runs.
+    func watchStandby(hasStrayWrites: Bool) {
+        guard let standby = record.standby, let domain = site.ownDomain else { return }
+        if hasStrayWrites { record.standby?.hasStrayWrites = true }
+        let own = max(
+            standby.own.position.sequence(in: domain), cluster.membership.galeraKnown.position.sequence(in: domain))
+        let nodes = site.usableNodes
+        for node in nodes {
+            guard let seen = node.observationSinceMark else { continue }
+            if isInStep(node), seen.counter.sequence < own, seen.lastLogged != record.marks[node.name]?.nodeSequence,
+                node === site.chosen
+            {
+                raiseDoubt("somebody has written at this standby site, under a GTID that was used before")
+            }
+            if needsMark(node), nodes.allSatisfy({ $0.observation?.lastLogged ?? 0 <= own }) {
+                mark(node, seen, at: own)
+            }
+        }
+        if !standby.baseline.position.covers(cluster.membership.galeraBaseline.position.excluding(domain)) {
+            raiseDoubt("the primary site's log has a gap", mayHaveOwnWrites: false)
+        }
+    }
+
+    /// Blames an applier's error on the last crash, if the transaction may have been in flight then.
+    func applierStopped(after applied: LSN) {
+        guard let end = record.standby?.logEndAtCrash, applied < end else { return }
+        raiseDoubt("after a crash of all its nodes, it cannot apply the next transaction", mayHaveOwnWrites: false)
+    }
+
+    /// Raises a doubt if `gtid_slave_pos` may not tell all about a standby site.
+    func checkStandby(_ readings: [Reading]) async throws {
+        guard readings.haveAllCrashed, let route = readings.first?.route else { return }
+        record.standby?.logEndAtCrash = cluster.last
+        let hasWritten = readings.contains {
+            max($1.seen.startPosition?.sequence ?? 0, $1.seen.lastLogged) > $1.end.sequence
+        }
+        if hasWritten || record.standby?.hasStrayWrites == true {
+            raiseDoubt("all its nodes crashed after somebody had written at this standby site")
+        }
+        let (held, logged) = (route.seen.position, readings.map(\.route.seen.binlogState.position))
+        // Other nodes store a statement's position before they run it, and the channel's node afterwards.
+        let unlogged = held.restricted(to: site.otherDomains).gtids.filter { gtid in
+            !logged.contains { $0.covers(gtid) }
+        }
+        let isNearStatement = try await readLog { log in
+            guard case .success = try log.retainedStart(for: held) else { return false }
+            let last = try unlogged.map { gtid in
+                var reader = try ReverseLogReader(log, from: gtid)
+                return try reader.next()
+            }
+            return try (last + [log.transaction(after: held)]).contains { $0?.isStatement == true }
+        }
+        if isNearStatement {
+            raiseDoubt("all its nodes crashed while it may have been applying DDL", mayHaveOwnWrites: false)
+        }
+        try await save()
+    }
+
+    /// Raises a doubt unless some node's binlog shows all that a former primary site has beyond the log.
+    func checkFormerPrimary(_ readings: [Reading]) async throws {
+        guard let end = readings.first?.route.end else { return }
+        // An earlier release kept no record. Its channel began at the site's last own transaction.
+        let hasFollowed = end.last.map { last in readings.contains { $1.seen.slavePosition.covers(last) } } ?? true
+        guard record.hasLed || !hasFollowed else { return }
+        if readings.haveAllCrashed, !readings.contains(where: \.route.showsAllWrites) {
+            raiseDoubt("all its nodes crashed, so it may have commits that its binary logs have lost")
+        }
+        if doubt != nil, record.leastOwnSequence == nil {
+            record.leastOwnSequence = try await leastOwnSequence(readings, end)
+        }
+        try await save()
+    }
+
+    private func leastOwnSequence(_ readings: [Reading], _ end: LogEnd) async throws -> UInt64 {
+        if let start = record.replayStart { return start.position.sequence(in: end.domain) }
+        guard readings.haveAllCrashed else { return end.sequence }
+        // Each further bootstrap has used up a few seqnos.
+        let margin: UInt64 = 16
+        let recovered = readings.filter { !$1.crashes.isEmpty }.compactMap(\.route.seen.startPosition?.seqno).max() ?? 0
+        let state = try await readLog { try RecoveredState(seqno: max(recovered, margin) - margin, idle: nil, end, $0) }
+        return state.firstLost.map { $0.gtid.sequence - 1 } ?? end.sequence
+    }
+
+    /// Checks a site that must not take writes, and raises a doubt if its binlogs may not show all its orphans.
+    ///
+    /// - Parameter shared: The last entry of the log that the other sites have too.
+    /// - Returns: The usable nodes, starting with those whose binlogs are best.
+    func checkFencedSite(through shared: LSN) async throws -> [Reading] {
+        let end = try await logEnd(through: shared)
+        let readings = try await survey(to: end)
+        if isStandby(at: end) { try await checkStandby(readings) } else { try await checkFormerPrimary(readings) }
+        return readings.bestFirst
+    }
+}
+
+extension [SiteContinuity.Reading] {
+    /// The nodes whose binlogs agree with their rows, then those that have not crashed, then the others.
+    var bestFirst: Self {
+        func rank(_ route: BinlogRoute) -> (Int, UInt64) {
+            (route.showsAllWrites ? 2 : route.crashes.isEmpty ? 1 : 0, route.seen.lastLogged)
+        }
+        return sorted { rank($0.route) > rank($1.route) }
+    }
+
+    /// Whether some node has crashed, and none is known to have outlived that.
+    var haveAllCrashed: Bool {
+        contains { !$1.crashes.isEmpty } && !contains { $1.mark != nil && $1.crashes.isEmpty }
+    }
+}
+
+extension BinlogRoute {
+    /// Whether the node's binlog agrees with its rows: it has not crashed, or it had synced both and is unchanged since.
+    var showsAllWrites: Bool {
+        guard let crash = crashes.first else { return mark != nil }
+        return mark?.syncing == GaleraObservation.Syncing(binlog: true, engine: true)
+            && seen.logged(since: crash).isEmpty
+    }
+}

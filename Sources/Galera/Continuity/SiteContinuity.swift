@@ -1,0 +1,136 @@
+import ClusterCore
+import Jobs
+import Logging
+import MariaDBClient
+import Platform
+import Probes
+import Reconciler
+import Replication
+
+/// Keeps a site's ``ContinuityRecord``, and relates the nodes' binlogs to the log. (Decision 58)
+@NodeLoop
+final class SiteContinuity: GaleraSiteComponent {
+    /// A usable node, and the way from the log into its binlog.
+    typealias Reading = (node: MonitoredGaleraNode, route: BinlogRoute)
+
+    let site: GaleraSite
+    /// Changes are saved within a second. Call ``save()`` before anything depends on one.
+    var record: ContinuityRecord
+    private var saved: ContinuityRecord
+    private var isSaving: Bool = false
+    /// Whether the site is being checked or repaired, so that its nodes must not be made writable.
+    private(set) var isBusy: Bool = false
+    private lazy var saving: Job = jobs.makeJob("saving the site's state", backoff: .fixed(.seconds(5)))
+
+    private nonisolated static let key: String = "site_continuity"
+
+    init(_ site: GaleraSite) {
+        self.site = site
+        record =
+            site.loadState(Self.key, "cannot read what is known of the nodes' binary logs; they are checked again")
+            ?? ContinuityRecord()
+        saved = record
+    }
+
+    func saveIfChanged() { if record != saved { saving.startIfDue { try await self.save() } } }
+
+    /// Returns when the record is on disk.
+    func save() async throws {
+        while isSaving { try await clock.sleep(for: .milliseconds(2)) }
+        guard case let record = record, record != saved else { return }
+        isSaving = true
+        defer { isSaving = false }
+        try await threads.runIfActive { [store = history.store] in try store.save(record, as: Self.key) }
+        saved = record
+    }
+
+    /// Runs a check or a repair, after any other has ended.
+    func exclusively<Value>(_ body: @NodeLoop () async throws -> Value) async throws -> Value {
+        while isBusy { try await clock.sleep(for: .milliseconds(2)) }
+        isBusy = true
+        defer { isBusy = false }
+        return try await body()
+    }
+
+    // MARK: Doubt
+
+    /// Why the site is unproven; nil if it is not. The membership has it too, in case this agent is replaced.
+    var doubt: ContinuityRecord.Doubt? {
+        record.doubt ?? site.galeraIdentity?.unproven.map { .init(reason: $0, mayHaveOwnWrites: true) }
+    }
+
+    /// Marks the site as unproven, until the sites have been resynchronised.
+    func raiseDoubt(_ reason: String, mayHaveOwnWrites: Bool = true) {
+        if let known = record.doubt, known.mayHaveOwnWrites || !mayHaveOwnWrites { return }
+        record.doubt = .init(reason: reason, mayHaveOwnWrites: mayHaveOwnWrites)
+        logger.warning("this site is unproven, so the sites must be resynchronised: \(reason)")
+        history.record("site.unproven", reason)
+    }
+
+    // MARK: Binlogs
+
+    func logEnd(through lsn: LSN? = nil) async throws -> LogEnd {
+        let (domain, known) = (try site.requireDomain(), cluster.membership.galeraKnown.position)
+        return try await readLog { [lsn = lsn ?? cluster.last] in
+            try LogEnd(of: $0, through: lsn, domain: domain, known: known)
+        }
+    }
+
+    /// Reads the state of all usable nodes, each after a sync wait.
+    func survey(to end: LogEnd) async throws -> [Reading] {
+        var readings: [Reading] = []
+        for node in site.usableNodes {
+            readings.append((node, route(of: node, try await site.observe(node, inSync: true), to: end)))
+        }
+        if readings.isEmpty { throw ServerControlError.wrongState("no Galera node of this site is usable") }
+        return readings
+    }
+
+    func route(of node: MonitoredGaleraNode, _ seen: GaleraObservation, to end: LogEnd) -> BinlogRoute {
+        BinlogRoute(seen, mark: record.marks[node.name], to: end)
+    }
+
+    /// Records that from now on, the node logs exactly what follows `sequence` in the log.
+    func mark(_ node: MonitoredGaleraNode, _ seen: GaleraObservation, at sequence: UInt64) {
+        record.marks[node.name] = BinlogMark(seen, at: sequence)
+        (node.defect, node.markedAt) = (nil, clock.now)
+    }
+
+    /// Whether the node has been compared with the log since it started, and numbers transactions as the log does.
+    func isInStep(_ node: MonitoredGaleraNode) -> Bool {
+        guard node.defect == nil, let mark = record.marks[node.name] else { return false }
+return node.observationSinceMark.map(mark.isCurrent) ?? (node.markedAt != nil)
+    }
+
+    /// Whether the node's mark is missing, or describes another run or other settings.
+    func needsMark(_ node: MonitoredGaleraNode) -> Bool {
+        !isInStep(node) || record.marks[node.name]?.syncing != node.observation?.syncing
+    }
+
+    /// Adds what a node is known to hold, whether or not it still reports that.
+    func complete(_ seen: GaleraObservation) -> GaleraObservation {
+        guard let synced = record.syncedPosition, seen.stateID == site.expected?.stateID,
+            seen.lastCommitted >= record.syncedSeqno
+        else { return seen }
+        var seen = seen
+        seen.provenPosition = GTIDPosition(synced.gtids + (record.standby?.own.gtids ?? []))
+        seen.replicatedDomains = site.otherDomains
+        return seen
+    }
+
+    /// Forgets all that rests on the site's seqnos, because they restart under a new UUID, or its data is replaced.
+    func forgetSeqnos() {
+        (record.standby, record.idle, record.syncedSeqno, record.syncedPosition) = (nil, nil, 0, nil)
+    }
+}
+
+extension [SiteContinuity.Reading] {
+    /// Whether the nodes will give the next transaction the same GTID, and a new one. The site must be idle.
+    var haveAlignedCounters: Bool {
+        allSatisfy {
+            $0.route.seen.counter.sequence == Swift.max(self[0].route.seen.counter.sequence, $0.route.end.sequence)
+        }
+    }
+
+    var haveMixedServerIDs: Bool { Set(map(\.route.seen.counter.server)).count > 1 }
+}

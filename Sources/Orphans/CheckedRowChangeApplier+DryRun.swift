@@ -1,0 +1,21 @@
+import APIModel
+import MariaDBClient
+import MariaDBWire
+import NIOCore
+
+extension CheckedRowChangeApplier {
+    /// Whether binlog transactions, or their reversal, fit the server's rows; nil if they cannot be compared.
+    package static func couldApply(_ transactions: [ByteBuffer], inReverse: Bool, _ session: SQLSession)
+        throws(SQLError) -> Bool?
+    {
+        let decoded: [DecodedBinlogTransaction] = transactions.map(DecodedBinlogTransaction.init)
+        guard decoded.allSatisfy({ $0.problem == nil && $0.statements.isEmpty }) else { return nil }
+        let changes: [RowChange] = decoded.flatMap(\.applicationChanges)
+        var writer: CheckedRowChangeApplier = CheckedRowChangeApplier(isDryRun: true)
+        try writer.prepare(session)
+        for change in inReverse ? changes.reversed().map(\.inverse) : changes {
+            if let refusal = try writer.write(change, session) { return refusal.result == .conflict ? false : nil }
+        }
+        return true
+    }
+}
