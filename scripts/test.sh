@@ -121,6 +121,13 @@ root_job() {
     if [ "$(id -u)" = 0 ] && [ -e /dev/net/tun ]; then job "$@"; else record skipped "$1" "needs root and /dev/net/tun"; fi
 }
 
+# power_job NAME COMMAND…: a run of chaos.sh that cuts the power of loop devices.
+power_job() {
+    if [ "$(id -u)" = 0 ] && losetup --find >/dev/null 2>&1; then job "$@" --no-build; else
+        record skipped "$1" "needs root and loop devices, for power cuts"
+    fi
+}
+
 use_release_agent() { export WOLFSCALE_BINARY=$root/.build/release/wolfscale; }
 
 # release_build_beside FUNCTION: builds the optimised agent. The function's jobs use the cores that the optimiser leaves idle.
@@ -173,6 +180,7 @@ slow_server_tests() {
     local jobs_max=$((jobs_max * 5 / 4))
     chaos "faults of a bridge" scripts/chaos.sh bridge --rest 40000 --faults 5 --restores 2 \
         --only sourceKilled,targetFrozen,agentAKilled,linkHangs,donor
+    power_job "a few power cuts of a bridge" scripts/chaos.sh bridge --power --seed 1 --faults 5
     root_job "a few faults under load" scripts/chaos.sh --no-build --seed "$seed" --faults 6 --rest 5000
     job "a bridge is added to a cluster in production" scripts/chaos.sh install --no-build --seed 8
     remaining_tests slow
@@ -219,14 +227,11 @@ simulations() {
 extended_exclusive_tests() { exclusive_tests extended; }
 
 faults() {
-    if [ "$(id -u)" = 0 ] && losetup --find >/dev/null 2>&1; then
-        chaos "power cuts and hung disks" scripts/chaos.sh --power --faults 4 \
-            --only allCut,leaderDiskHangs,cutDuringCopy,twoCut
-        chaos "power cuts while only the log syncs" scripts/chaos.sh --power --durability log --faults 4 \
-            --only leaderCut,allCut
-    else
-        record skipped "power cuts and hung disks" "needs root and loop devices, for power cuts"
-    fi
+    power_job "power cuts of bridges" scripts/chaos.sh bridge --power --seed 2 --seeds 3
+    power_job "power cuts and hung disks" scripts/chaos.sh --power --seed "$seed" --faults 4 \
+        --only allCut,leaderDiskHangs,cutDuringCopy,twoCut
+    power_job "power cuts while only the log syncs" scripts/chaos.sh --power --seed "$seed" --durability log --faults 4 \
+        --only leaderCut,allCut
     # On the disk, so that kills also hit servers that are waiting for a sync.
     root_job "faults under load" env -u WOLFSCALE_LAB_DIR scripts/chaos.sh --no-build --seed "$seed" --faults 17
     chaos "faults and administrators' mistakes" scripts/chaos.sh --acts --faults 16

@@ -12,26 +12,32 @@ struct BridgeUpgradeTests {
 
     /// Follows docs/run/upgrade.md, and "Add or remove a witness" in docs/bridge/maintain.md.
     @Test(.needs(.previousRelease)) func agentsOfAnEarlierReleaseAreReplacedAndGetAWitness() throws {
-        let lab = try BridgeLab(
-            name: "bridge-upgrade", nodes: 1, settings: Self.settings, timeouts: GaleraCluster.patient,
-            program: try #require(ProcessInfo.processInfo.environment["WOLFSCALE_LAB_PREVIOUS"]))
-        try BridgeTests.run(lab) {
-            try lab.start()
-            try BridgeWorkload.prepare(lab.a)
-            let client = try lab.a.nodes[0].client()
-            var rows = 0
-            /// The primary site must accept every write meanwhile.
-            func writeUntilStatus(has words: String) throws {
-                try Lab.eventually("the status has '\(words)'", every: .milliseconds(100)) {
-                    rows += 1
-                    #expect(throws: Never.self) { try client.query("INSERT INTO appends VALUES (\(rows), 'a1', '')") }
-                    let text = try Lab.run(Lab.agent, ["status", "--config", lab.agentA.configuration]).output
-                    guard text.contains(words) else { throw LabError(text) }
-                    return true
-                }
+        let previous: String = try #require(ProcessInfo.processInfo.environment["WOLFSCALE_LAB_PREVIOUS"])
+        var scenario: InstallationScenario = InstallationScenario(a: ExistingCluster(nodes: 2))
+        scenario.a.enableBinlog()
+        scenario.b.enableBinlog()
+        scenario.configuresRoles = true
+        let installation: InstallationLab = try InstallationLab(
+            name: "bridge-upgrade", scenario: scenario, settings: Self.settings)
+        defer { installation.remove() }
+        let lab: BridgeLab = installation.bridge
+        func writeUntilStatus(has words: String) throws {
+            try Lab.eventually("the status has '\(words)'", every: .milliseconds(100)) {
+                let text: String = try Lab.run(Lab.agent, ["status", "--config", lab.agentA.configuration]).output
+                guard text.contains(words) else { throw LabError(text) }
+                return true
             }
+            try installation.load.waitForWrites()
+            try installation.load.requireConfirmedWrites(on: lab.b.nodes[0])
+        }
+        try LabTests.run(onFailure: installation.printLogs) {
+            // The earlier release also runs `bridge prepare`.
+            for agent in lab.agents { agent.agent = previous }
+            try installation.startProduction()
+            try installation.dba.install()
             for agent in [lab.agentB, lab.agentA] {
                 agent.endAgent()
+                try installation.load.waitForWrites()
                 agent.agent = Lab.agent
                 try agent.start(.again)
                 try writeUntilStatus(has: "Healthy, without automatic failover")
@@ -40,13 +46,15 @@ struct BridgeUpgradeTests {
             try lab.addWitness(settings: Self.settings)
             try writeUntilStatus(has: "Healthy: the bridge can lose 1 site")
             try Lab.run(Lab.agent, ["members", "role", "agent-b", "voter", "--config", lab.agentA.configuration])
-            try lab.waitUntilLeased(lab.a.nodes[0])
-            try lab.waitUntilEqualPositions(from: lab.a)
+            for node in lab.a.nodes { try lab.waitUntilLeased(node) }
+            // The primary site must have accepted every write.
+            try installation.stopLoadAndCheck()
+            #expect(lab.resynchronisations == 0)
 
             lab.agentA.endAgent(SIGKILL)
             try lab.waitUntil(lab.agentB, is: "primary")
-            #expect(try lab.a.nodes[0].client().query("SELECT @@read_only").scalar == "1")
-            #expect(try lab.b.nodes[0].client().query("SELECT COUNT(*) FROM appends").scalar == "\(rows)")
+            for node in lab.a.nodes { #expect(try node.execute("SELECT @@read_only").scalar == "1") }
+            try installation.load.requireConfirmedWrites(on: lab.b.nodes[0])
         }
     }
 }

@@ -216,7 +216,7 @@ public final class BridgeLab: @unchecked Sendable {
 
     /// How many resynchronisations the agents have logged as complete.
     public var resynchronisations: Int {
-        agents.reduce(0) { $0 + tail($1, lines: .max).components(separatedBy: "resynchronised").count - 1 }
+        agents.reduce(0) { $0 + tail($1, lines: .max).components(separatedBy: "this site is resynchronised").count - 1 }
     }
 
     // MARK: The end

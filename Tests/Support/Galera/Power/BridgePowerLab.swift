@@ -7,8 +7,8 @@ public final class BridgePowerLab {
     public let bridge: BridgeLab
     public let load: LedgerLoad
     public let dba: PowerOperator
+    public let installer: BridgeOperator
     private let scenario: PowerScenario
-    private let installer: BridgeOperator
     private var audit: LedgerAudit
     private var totals: LedgerAudit.Totals = LedgerAudit.Totals()
     /// By the name of the node or agent.
@@ -141,7 +141,7 @@ public final class BridgePowerLab {
             }
             for problem in found where !problems.contains(problem) { PowerOperator.record(problem) }
             problems = found
-            if problems.isEmpty, isReportedHealthy, try auditHealthyBridge() { break }
+            if problems.isEmpty, isReportedHealthy, try auditHealthyBridge(), try !dba.resolveOpenExports() { break }
             guard .now < deadline else { throw LabError("the bridge does not become healthy: \(problems)") }
             usleep(300_000)
         }

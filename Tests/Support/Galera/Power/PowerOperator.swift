@@ -4,7 +4,7 @@ import Foundation
 public final class PowerOperator {
     private let bridge: BridgeLab
     /// Whether orphans are applied before the rest is discarded.
-    public var appliesOrphans: Bool = true
+    var appliesOrphans: Bool = true
     /// How often each command or repair was needed.
     public private(set) var interventions: [String: Int] = [:]
     /// Whether a reload that the lab had ordered was cut short, so that status may ask to repeat it.
@@ -39,7 +39,7 @@ public final class PowerOperator {
             try boot(node, of: cluster, joining: [])
         }
         do { try attempt() } catch {
-            try deleteGaleraCaches(of: node, after: error)
+            deleteDamagedFiles(of: node, after: error)
             try attempt()
         }
         return node
@@ -51,7 +51,7 @@ public final class PowerOperator {
             try cluster.letGo(of: node)
             try boot(node, of: cluster, joining: cluster.nodes.filter(\.isRunning))
         }
-        do { return try attempt() } catch { try deleteGaleraCaches(of: node, after: error) }
+        do { return try attempt() } catch { deleteDamagedFiles(of: node, after: error) }
         do { return try attempt() } catch { Self.record("\(error)") }
         count("emptied datadir", at: node.name)
         node.kill()
@@ -67,29 +67,29 @@ public final class PowerOperator {
         try node.waitUntilSynced()
     }
 
-    /// Galera does not sync these files, and may refuse to start with what is left of them.
-    private func deleteGaleraCaches(of node: GaleraNode, after failure: any Error) throws {
-        // The files of the bridge's channel are the agent's responsibility.
-        guard !node.tail(lines: 60).contains("Failed to initialize multi master structures") else {
-            throw LabError("the files of the replica channel keep \(node.name) from starting: \(failure)")
-        }
+    /// Deletes the files that MariaDB does not sync, and whose remains can keep it from starting.
+    private func deleteDamagedFiles(of node: GaleraNode, after failure: any Error) {
         Self.record("\(failure)")
-        count("deleted gcache", at: node.name)
         node.kill()
-        for path in [node.data + "/galera.cache", node.folder + "/galera.cache", node.data + "/gvwstate.dat"] {
-            unlink(path)
-        }
+        let (kind, files): (String, [String]) =
+            node.tail(lines: 60).contains("Failed to initialize multi master structures")
+            ? ("channel files", ["master-wolfscale.info", "relay-log-wolfscale.info"])
+            : ("gcache", ["galera.cache", "../galera.cache", "gvwstate.dat"])
+        count("deleted \(kind)", at: node.name)
+        for file in files { unlink("\(node.data)/\(file)") }
     }
 
     // MARK: Advice
 
-    /// Runs the first command that the agent's status names for its own site. Throws if that is a full reload.
+    /// Runs the first command that the agent's status names for its own site. Throws if that is a reload or a manual repair.
     ///
     /// - Returns: The site's problem; nil if it has none.
     func followAdvice(of agent: LabNode) throws -> String? {
         let problem: String? = problem(of: agent)
         let command: String? =
-            problem?.firstMatch(of: /`wolfscale (orphans|bridge re(?:try|sync|load)[^`]*)/).map { String($0.1) }
+            problem?.firstMatch(of: /`wolfscale (orphans|bridge (?:conflict|re(?:try|sync|load))[^`]*)/).map {
+                String($0.1)
+            }
         guard let command, let known = advice[agent.id], known.command == command else {
             advice[agent.id] = (command, .now)
             return problem
@@ -97,17 +97,32 @@ public final class PowerOperator {
         guard known.since.duration(to: .now) > Self.reactionTime else { return problem }
         advice[agent.id] = nil
         switch command {
-        case "orphans":
-            if appliesOrphans, try intervene("orphans apply", at: agent) { break }
-            try intervene("orphans discard --yes", at: agent)
+        case "orphans": try resolveOrphans(at: agent)
         case "bridge resync":
             let isPrimary: Bool = (try? agent.status().raft.state) == "leader"
             try intervene("bridge resync --yes", at: isPrimary ? bridge.otherAgent(than: agent) : agent)
         case "bridge reload" where hasInterruptedReload: try intervene("bridge reload --yes", at: agent)
         case _ where command.hasPrefix("bridge retry"): try intervene(command, at: agent)
+        case "bridge conflict": throw LabError("\(agent.id) asks for a manual repair: \(problem ?? "")")
         default: throw LabError("\(agent.id) advises a full reload: \(problem ?? "")")
         }
         return problem
+    }
+
+    /// A resynchronised site is healthy while status still lists its export.
+    ///
+    /// - Returns: Whether any site had such an export.
+    func resolveOpenExports() throws -> Bool {
+        let agents: [LabNode] = try bridge.agents.filter {
+            try (bridge.status($0)["orphans"] as? [Any])?.isEmpty == false
+        }
+        for agent in agents { try resolveOrphans(at: agent) }
+        return !agents.isEmpty
+    }
+
+    private func resolveOrphans(at agent: LabNode) throws {
+        if appliesOrphans, try intervene("orphans apply", at: agent) { return }
+        try intervene("orphans discard --yes", at: agent)
     }
 
     private func problem(of agent: LabNode) -> String? {
@@ -123,7 +138,7 @@ public final class PowerOperator {
 
     /// - Returns: Whether the command succeeded.
     @discardableResult
-    func intervene(_ command: String, at agent: LabNode) throws -> Bool {
+    public func intervene(_ command: String, at agent: LabNode) throws -> Bool {
         count(command.replacing(" --yes", with: ""), at: agent.id)
         let (status, output): (Int32, String) = try Lab.run(
             agent.agent, command.components(separatedBy: " ") + ["--config", agent.configuration], expecting: nil,

@@ -1,0 +1,151 @@
+import Foundation
+import LabSupport
+import MariaDBClient
+import Testing
+
+/// Power cuts and restarts that make a node's binlog or GTIDs disagree with its rows. Each `recover()` fails unless the
+/// bridge becomes healthy without a reload, all nodes are equal, and no confirmed write is lost.
+@Suite(.serialized, .needs(.loopDevices))
+struct BridgePowerTests {
+    @Test func aPrimarySiteThatLostItsBinlogsTakesWritesWhileTheStandbyIsStillDown() throws {
+        try BridgePowerLab.run("power-primary", PowerScenario()) { lab in
+            let bridge: BridgeLab = lab.bridge
+            try lab.load.waitForWrites(10, remote: true)
+            try lab.cutPower(nodes: bridge.a.nodes + bridge.b.nodes, agents: bridge.agents)
+            try lab.startNodes(of: bridge.a)
+            try bridge.agentA.start(.again)
+            try bridge.waitUntil(bridge.agentA, is: "primary", within: .seconds(60))
+            try lab.load.waitForWrites(10)
+
+            try lab.restart(bridge.b)
+            #expect(lab.dba.interventions == [:])
+        }
+    }
+
+    @Test(arguments: ["standby", "primary"])
+    func aSiteWhoseBinlogIsAheadOfInnoDBGetsItsRowsBackFromTheLog(role: String) throws {
+        let site: PowerScenario.Site = PowerScenario.Site(syncBinlog: 1, flushLog: 0)
+        try BridgePowerLab.run("power-ahead", PowerScenario(a: site, b: site)) { lab in
+            let (agent, cluster): (LabNode, GaleraCluster) =
+                role == "primary" ? (lab.bridge.agentA, lab.bridge.a) : (lab.bridge.agentB, lab.bridge.b)
+            try cluster.nodes[0].execute("SET GLOBAL innodb_flush_log_at_timeout = 600")
+            try lab.load.waitForWrites(10, remote: true)
+            try lab.cutPower(nodes: cluster.nodes, agents: [agent])
+
+            try lab.restart(cluster)
+            #expect(lab.dba.interventions == [:])
+            #expect(lab.bridge.resynchronisations == 0)
+        }
+    }
+
+    @Test func aHoleInOneBinlogIsReadFromAnotherNode() throws {
+        try BridgePowerLab.run("power-hole", PowerScenario(a: .init(nodes: 2))) { lab in
+            lab.bridge.agentA.endAgent()
+            // The hole begins after the log's end, so the node accepts the agent's position.
+            try lab.syncDisks()
+            try lab.load.waitForWrites(20)
+            // An agent that starts prefers the first node.
+            try lab.cutPower(nodes: [lab.bridge.a.nodes[0]])
+            try lab.startNodes(of: lab.bridge.a)
+            try lab.load.waitForWrites(10)
+
+            try lab.restart(lab.bridge.a)
+            #expect(lab.bridge.resynchronisations == 0)
+        }
+    }
+
+    @Test func unshippedRowsThatNoBinlogHasAreExportedAfterAFailover() throws {
+        try BridgePowerLab.run("power-orphans", PowerScenario()) { lab in
+            let bridge: BridgeLab = lab.bridge
+            try lab.load.waitForWrites(5, remote: true)
+            try lab.cutPower(agents: [bridge.agentA])
+            let unshipped: Int = try lab.load.write(on: bridge.a.nodes[0])
+            try lab.load.waitForWrites(20)
+            try lab.cutPower(nodes: bridge.a.nodes)
+            try lab.failOver(to: bridge.agentB)
+
+            try lab.restart(bridge.a)
+            #expect(bridge.resynchronisations == 1)
+            #expect(try bridge.b.nodes[0].execute("SELECT 1 FROM shop.ledger WHERE id = \(unshipped)").scalar == "1")
+        }
+    }
+
+    /// That release's `bridge prepare` changed `server_id`, but the nodes kept logging under the old one. A crash with prepared
+    /// transactions then made the GTIDs start again at 1.
+    @Test(.needs(.previousRelease)) func agentsOfAnEarlierReleaseLeaveMixedServerIDsThatCostNoWrite() throws {
+        let previous: String = try #require(ProcessInfo.processInfo.environment["WOLFSCALE_LAB_PREVIOUS"])
+        try BridgePowerLab.run("power-ids", PowerScenario(a: .init(syncBinlog: 1)), installedBy: previous) { lab in
+            let node: GaleraNode = lab.bridge.a.nodes[0]
+            let hasOwnID: String = "SELECT INSTR(@@gtid_binlog_state, CONCAT('1-', @@server_id, '-')) > 0"
+            try #require(try node.execute(hasOwnID).scalar == "0")
+            // InnoDB syncs a transaction's prepare but not its commit, so the recovery finds the last one prepared.
+            try node.execute("SET GLOBAL innodb_flush_log_at_timeout = 600")
+            try lab.load.setPace(.paused)
+            try lab.load.write(on: node)
+            try lab.cutPower(nodes: [node], agents: lab.bridge.agents)
+            for agent in lab.bridge.agents { agent.agent = Lab.agent }
+
+            try lab.restart(lab.bridge.a)
+            try lab.load.waitForWrites(5, remote: true)
+            try lab.recover()
+        }
+    }
+
+    /// After a bootstrap, such nodes log under different ids, and only some of them follow a numbered transaction.
+    @Test(.needs(.previousRelease)) func agentsOfAnEarlierReleaseLeaveMixedServerIDsThatShiftNoGTIDInAReload() throws {
+        let previous: String = try #require(ProcessInfo.processInfo.environment["WOLFSCALE_LAB_PREVIOUS"])
+        try BridgePowerLab.run("power-reload", PowerScenario(b: .init(nodes: 2)), installedBy: previous) { lab in
+            let bridge: BridgeLab = lab.bridge
+            for agent in bridge.agents {
+                agent.endAgent()
+                agent.agent = Lab.agent
+            }
+            for node in bridge.b.nodes.reversed() { try node.stop() }
+            try lab.restart(bridge.b)
+            try #require(try lab.dba.intervene("bridge reload --yes", at: bridge.agentB))
+            try lab.recover()
+            try bridge.switchOver(to: bridge.agentB, at: bridge.agentA)
+            try lab.recover()
+
+            try lab.load.setPace(.paused)
+            try Lab.eventually("both nodes have the same GTID sequence number", within: .seconds(20)) {
+                let numbers: [Substring?] = try bridge.b.nodes.map {
+                    try bridge.b.position($0).split(separator: ",").first { $0.hasPrefix("\(bridge.b.domain)-") }?
+                        .split(separator: "-").last
+                }
+                guard numbers[0] != nil, numbers[0] == numbers[1] else { throw LabError("\(numbers)") }
+                return true
+            }
+            try lab.load.setPace(.light)
+            try #require(try bridge.nodeInUse(bridge.agentB)).stop()
+            try lab.recover()
+            #expect(bridge.resynchronisations == 0)
+        }
+    }
+
+    @Test func writesOfNodesThatRestartedWithoutTheOptionFileReachTheStandby() throws {
+        try BridgePowerLab.run("power-options", PowerScenario(a: .init(nodes: 2))) { lab in
+            let site: GaleraCluster = lab.bridge.a
+            try FileManager.default.removeItem(atPath: site.optionFolder + "/99-wolfscale.cnf")
+            for node in site.nodes.reversed() { try site.stopAndRestart(node) }
+            try Lab.eventually("status names the remedy") {
+                try lab.bridge.agentA.warnings().contains("bridge prepare")
+            }
+            try lab.load.waitForWrites(10)
+            let status: String = try lab.installer.attempt(["status"], at: .a).output
+            #expect(!status.hasPrefix("Healthy") && !status.contains("cannot write"), "\(status)")
+
+            try lab.installer.prepare(.a)
+            try lab.recover()
+        }
+    }
+}
+
+extension BridgePowerLab {
+    /// Starts the site's nodes, then the agents, and waits for the recovery.
+    fileprivate func restart(_ cluster: GaleraCluster) throws {
+        try startNodes(of: cluster)
+        try startAgents()
+        try recover()
+    }
+}
