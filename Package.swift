@@ -336,8 +336,8 @@ let package = Package(
             name: "GaleraTests",
             dependencies: [
                 "APIModel", "ClusterCore", "Config", "ControlPlaneSupport", "DataTransfer", "Galera", "GaleraModel",
-                "Jobs", "LabSupport", "MariaDBClient", "Platform", "Probes", "Reconciler", "ReplicatedLog",
-                "Replication", "Verification", "WANLink",
+                "Jobs", "LabSupport", "MariaDBClient", "MariaDBWire", "Orphans", "Platform", "Probes", "Reconciler",
+                "ReplicatedLog", "Replication", "Verification", "WANLink",
             ], swiftSettings: strict),
         .testTarget(
             name: "BackupsTests",

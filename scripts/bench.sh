@@ -9,7 +9,7 @@
 #   scripts/bench.sh bridge   [--json] [--seconds S] [--rounds N] [--threads N] [--round-trip MS] [--moves N] [--switchovers N]
 #                             [--parts backlog delay memory primary] [--nodes N] [--rate N] [--gigabytes N]; all but primary need root
 #   scripts/bench.sh copy     [--json] [--gigabytes N] [--clients N]
-#   scripts/bench.sh site-copy [--json] [--gigabytes N] [--nodes N] [--megabits N] [--cuts N]
+#   scripts/bench.sh site-copy [--json] [--gigabytes N] [--nodes N] [--megabits N] [--cuts N] [--row-bytes N] [--resync ROWS]
 #   scripts/bench.sh site-backup [--json] [--gigabytes N] [--tables N] [--rounds N] [--single-site]
 #   scripts/bench.sh restore  [--json] [--gigabytes N] [--nodes N]
 #   scripts/bench.sh sites    [--moves N] [--disasters N] [--witness]

@@ -10,7 +10,7 @@ import Testing
 
 @Suite struct SiteCopyTests {
     /// Gives what it has, in whatever portions are asked for, and then ends.
-    private final class Bytes: BlockingByteReader {
+    final class Bytes: BlockingByteReader {
         private var bytes: ArraySlice<UInt8>
         init(_ bytes: some Sequence<UInt8>) { self.bytes = ArraySlice(Array(bytes)) }
         func read(exactly count: Int) throws -> [UInt8] {

@@ -13,6 +13,9 @@ struct SiteCopyBenchmark: ParsableCommand {
     @Option(help: "How many nodes a cluster has. They all share this machine.") var nodes = 1
     @Option(help: "Of the line, in Mbit/s; its round trip takes 80 ms.") var megabits = 100
     @Option(help: "How often the line is cut.") var cuts = 0
+    @Option(help: "The size of a row.") var rowBytes: Int = 1_000
+    @Option(help: "Then changes this many rows at the standby site, evenly spread, and resynchronises it.") var resync:
+        Int = 0
     @Flag(help: "One JSON object a line.") var json = false
 
     func run() throws {
@@ -24,7 +27,7 @@ struct SiteCopyBenchmark: ParsableCommand {
         defer { lab.remove() }
         try lab.startClusters()
         try BridgeWorkload.prepare(lab.a)
-        try BigTable.fill(lab.a.anyNode().client(), gigabytes: gigabytes, rowBytes: 1_000)
+        try BigTable.fill(lab.a.anyNode().client(), gigabytes: gigabytes, rowBytes: rowBytes)
         try lab.agentA.start(.bootstrap)
         try lab.waitUntil(lab.agentA, is: "primary")
         let workload = BridgeWorkload(lab: lab, clients: 2, restMicroseconds: 10_000)
@@ -44,13 +47,52 @@ struct SiteCopyBenchmark: ParsableCommand {
         }
         let (seconds, bytes) = (Workload.now - begun, try receivedBytes(lab))
         workload.stop()
-        try lab.waitUntilEqualPositions(from: lab.a)
-        let sums = try lab.clusters.flatMap(\.nodes).map { try $0.client().query("CHECKSUM TABLE big, appends").rows }
-        guard Set(sums).count == 1 else { throw LabError("the nodes differ: \(sums)") }
+        try requireEqual(lab)
         let line = bytes / Double(rate)
         try printFigures(
             [("compressed_mb", bytes / 1e6), ("copy_s", seconds), ("line_s", line), ("ratio", seconds / line)],
             json: json)
+        if resync > 0 { try measureResync(lab, reloadBytes: bytes) }
+    }
+
+    private func measureResync(_ lab: BridgeLab, reloadBytes: Double) throws {
+        let step: Int = max(1, Int(gigabytes * 1e9) / rowBytes / resync)
+        for node in lab.b.nodes {
+            try node.execute(
+                "SET SESSION wsrep_on = OFF, sql_log_bin = 0",
+                "UPDATE \(LabNode.schema).big SET v = REVERSE(v) WHERE id MOD \(step) = 0")
+        }
+        // The agents restart, so that their peak memory is not that of the copy.
+        for (agent, state) in [(lab.agentA, "primary"), (lab.agentB, "replica")] {
+            agent.endAgent(SIGTERM)
+            try agent.start(.again)
+            try lab.waitUntil(agent, is: state)
+        }
+        progress("the site is resynchronised")
+        let begun: Double = Workload.now
+        try Lab.run(Lab.agent, ["bridge", "resync", "--yes", "--config", lab.agentB.configuration])
+        let seconds: Double = Workload.now - begun
+        try requireEqual(lab)
+        let status: Any = try JSONSerialization.jsonObject(with: lab.agentB.http("GET", "/bridge/reload").body)
+        guard let counts = (status as? [String: Any])?["resync"] as? [String: Any],
+            let sent = counts["sent_bytes"] as? NSNumber,
+            let rows = counts["written_rows"] as? NSNumber, let primary = lab.agentA.agentPID,
+            let standby = lab.agentB.agentPID
+        else { throw LabError("an agent has stopped, or reports no resynchronisation: \(status)") }
+        let bytes: Double = try receivedBytes(lab) + sent.doubleValue
+        try printFigures(
+            [
+                ("rows", rows.doubleValue), ("resync_mb", bytes / 1e6),
+                ("percent_of_reload", 100 * bytes / reloadBytes), ("resync_s", seconds),
+                ("primary_agent_mb", ProcessUsage.peakResidentMB(primary)),
+                ("standby_agent_mb", ProcessUsage.peakResidentMB(standby)),
+            ], json: json)
+    }
+
+    private func requireEqual(_ lab: BridgeLab) throws {
+        try lab.waitUntilEqualPositions(from: lab.a)
+        let sums = try lab.clusters.flatMap(\.nodes).map { try $0.client().query("CHECKSUM TABLE big, appends").rows }
+        guard Set(sums).count == 1 else { throw LabError("the nodes differ: \(sums)") }
     }
 
     private func receivedBytes(_ lab: BridgeLab) throws -> Double {

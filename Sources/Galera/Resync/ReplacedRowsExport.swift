@@ -40,8 +40,8 @@ struct ReplacedRowsExport: Sendable {
     private static func explain(_ rows: RowDifferences, byExportsIn parent: String) throws {
         for folder in try OrphanExportFolder.all(in: parent) {
             // Skipping a damaged export only means that its rows are exported again.
-            guard let manifest = try? folder.manifest(), manifest.obstacle == nil,
-                manifest.state.isPending || manifest.site?.hasRejoined == false
+            guard let manifest = try? folder.manifest(),
+                manifest.state.isPending && manifest.obstacle == nil || manifest.site?.hasRejoined == false
             else { continue }
             let reader: OrphanBinlogReader = try folder.reader()
             while let events = try? reader.next() {

@@ -1,0 +1,93 @@
+import Foundation
+import LabSupport
+import MariaDBClient
+import Testing
+
+extension BridgeTests {
+    @Test func aSiteIsResynchronisedAfterExpiredBinlogsAndAfterAFailover() throws {
+        try Self.withBridge("bridge-resync", nodes: 2) { lab in
+            try BridgeWorkload.prepare(lab.a)
+            try lab.a.nodes[0].client().query("INSERT INTO appends SELECT seq, 'a1', 'old' FROM seq_1_to_5")
+            try lab.waitUntilEqualPositions(from: lab.a)
+            try resyncAcrossAGap(lab)
+            try resyncAFormerPrimary(lab)
+        }
+    }
+
+    /// One node of the standby site is offline meanwhile.
+    private func resyncAcrossAGap(_ lab: BridgeLab) throws {
+        lab.agentA.endAgent(SIGKILL)
+        try lab.a.nodes[0].execute(
+            "USE \(LabNode.schema)", "REPLACE INTO appends VALUES (1, 'a1', 'in the gap')",
+            "CREATE TABLE added (id INT PRIMARY KEY)", "INSERT INTO added VALUES (1)", "CREATE USER anna")
+        try Self.expireBinlogs(of: lab.a)
+        try lab.b.nodes[1].stop()
+        try lab.agentA.start(.again)
+        _ = try Lab.eventually("the standby site can be resynchronised") {
+            try Self.output(of: "bridge resync --dry-run", at: lab.agentB)
+        }
+        try Self.output(of: "bridge resync --yes", at: lab.agentB)
+        try lab.waitUntil(lab.agentB, is: "replica")
+        try lab.waitUntil(lab.agentA, is: "primary")
+        try lab.b.restart(lab.b.nodes[1])
+        try lab.a.nodes[0].client().query("INSERT INTO added VALUES (2)")
+        try lab.waitUntilEqualPositions(from: lab.a)
+        try lab.requireEqual()
+        #expect(try lab.b.nodes[1].execute("SHOW GRANTS FOR anna").rows.count == 1)
+
+        #expect(try Self.output(of: "orphans apply", at: lab.agentB).contains("no export is open"))
+        let saved: Substring = try #require(
+            Self.output(of: "orphans list", at: lab.agentB).firstMatch(of: /\S+-replaced/)
+        ).0
+        #expect(try Self.output(of: "orphans show \(saved)", at: lab.agentB).contains("'old'"))
+        #expect(try Self.output(of: "orphans apply \(saved)", at: lab.agentB, expecting: 1).contains("--yes"))
+    }
+
+    /// No binlog has the site's last writes.
+    private func resyncAFormerPrimary(_ lab: BridgeLab) throws {
+        lab.agentA.endAgent(SIGKILL)
+        try lab.a.nodes[0].client().query("REPLACE INTO appends VALUES (2, 'a1', 'orphan'), (3, 'a1', 'orphan')")
+        try Self.expireBinlogs(of: lab.a)
+        try Lab.eventually("site B takes over", every: .milliseconds(300)) {
+            try Self.output(of: "switchover --force --yes", at: lab.agentB, expecting: nil)
+            return try lab.agentB.status().database.writable
+        }
+        let client: SQLSession = try lab.b.nodes[0].client()
+        try client.query("REPLACE INTO appends VALUES (3, 'b1', 'newer'), (4, 'b1', 'newer')")
+        try lab.agentA.start(.again)
+        try lab.waitUntil(lab.agentA, is: "diverged")
+        #expect(try Self.output(of: "orphans apply", at: lab.agentA, expecting: 1).contains("wolfscale bridge resync"))
+        try Self.output(of: "bridge resync --yes", at: lab.agentA)
+        lab.agentA.endAgent(SIGKILL)
+        try lab.agentA.start(.again)
+        try lab.waitUntil(lab.agentA, is: "replica")
+        #expect(try Self.output(of: "status", at: lab.agentA, expecting: nil).contains("wolfscale orphans show"))
+        let report: String = try Self.output(of: "orphans apply", at: lab.agentA, expecting: 1)
+        #expect(report.contains("1 applied, 0 applied before, 1 in conflict"), "\(report)")
+        try lab.waitUntilEqualPositions(from: lab.b)
+        try lab.requireEqual()
+        #expect(
+            try client.query("SELECT * FROM appends ORDER BY id").rows.map { $0[2] } == [
+                "in the gap", "orphan", "newer", "newer", "old",
+            ])
+    }
+
+    private static func expireBinlogs(of cluster: GaleraCluster) throws {
+        for node in cluster.nodes {
+            let files: SQLResult = try node.execute(
+                "SET SESSION wsrep_sync_wait = 1", "SELECT 1 FROM \(LabNode.schema).appends", "FLUSH LOCAL BINARY LOGS",
+                "SHOW MASTER STATUS")
+            let newest: String = try #require(files.scalar)
+            try Lab.eventually("\(node.name) has only its newest binlog") {
+                try node.execute("PURGE BINARY LOGS TO '\(newest)'", "SHOW BINARY LOGS").rows.count == 1
+            }
+        }
+    }
+
+    @discardableResult
+    private static func output(of command: String, at agent: LabNode, expecting status: Int32? = 0) throws -> String {
+        try Lab.run(
+            Lab.agent, command.components(separatedBy: " ") + ["--config", agent.configuration], expecting: status
+        ).output
+    }
+}
