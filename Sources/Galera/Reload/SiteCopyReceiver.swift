@@ -115,6 +115,7 @@ final class LogicalCopyReceiver: SiteCopyReceiver, NodeComponent {
             report(export, plan)
             try didExport()
             let position: GTIDPosition = try await run("writing the rows that differ") { try attempt.write() }
+            for note in writer.progress.leftOut { logger.warning("not taken over: \(note)") }
             let counts: SiteResyncProgress = attempt.progress.counts
             logger.notice(
                 "this site is resynchronised",

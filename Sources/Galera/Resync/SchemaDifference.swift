@@ -80,8 +80,9 @@ struct SchemaDifference {
             }
         }
         let created: [ResyncCatalog.Table] = primary.tables.filter { !kept.contains($0.name) }
-        // A power cut can leave a table's files on a node that does not list it.
-        removals += droppedTables.union(created.map(\.name)).map { "DROP TABLE IF EXISTS \($0.quoted)" }
+        // If a power cut has damaged a table's .frm file on some node, the first DROP removes only that file. Only a
+        // DROP that finds no such file removes the table from InnoDB.
+        removals += (Array(droppedTables) + created.map(\.name)).map { "DROP TABLE IF EXISTS \($0.quoted)" }
         return created.map(\.creation)
     }
 
@@ -152,7 +153,8 @@ struct SchemaDifference {
         let lost: [NonTableSchemaObject] = own.accounts.filter {
             users.contains($0.user?.exact) && !common.contains($0.statement.exact)
         }
-        replaced += lost
+        // Each agent gives the API's account a password of its own.
+        replaced += lost.filter { $0.user != GaleraAPIAccount.user }
         return Set((lost + primary.accounts.filter { !common.contains($0.statement.exact) }).map { $0.user?.exact })
     }
 }

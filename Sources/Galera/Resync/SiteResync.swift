@@ -116,7 +116,9 @@ final class SiteResync: @unchecked Sendable {
         for objects in schema.beforeRows { try writer.write(.objects(objects)) }
         for table in difference.tables { try write(table, over: difference.site.copies[table.header.name]?.first) }
         for objects in schema.afterRows { try writer.write(.objects(objects)) }
-        let lost: [String] = difference.site.unreadable.map { "the old rows of \($0) could not all be saved: \($1)" }
+        let lost: [String] = difference.site.unreadable.map {
+            "the old rows of \($0) are unreadable, so the export may lack them: \($1)"
+        }
         try writer.write(.end(notes: difference.catalog.notes + lost.sorted()))
         return difference.catalog.header.position.position
     }
