@@ -40,7 +40,8 @@ extension BridgeTests {
             Self.output(of: "orphans list", at: lab.agentB).firstMatch(of: /\S+-replaced/)
         ).0
         #expect(try Self.output(of: "orphans show \(saved)", at: lab.agentB).contains("'old'"))
-        #expect(try Self.output(of: "orphans apply \(saved)", at: lab.agentB, expecting: 1).contains("--yes"))
+        #expect(
+            try Self.output(of: "orphans apply \(saved)", at: lab.agentB, expecting: 1).contains("undo newer writes"))
     }
 
     /// No binlog has the site's last writes.
