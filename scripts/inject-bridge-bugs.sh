@@ -34,14 +34,16 @@ inject() { # description, simulated system, file, correct text, wrong text
 
 inject "a channel starts at the end of the log" bridges Site/GaleraSite+Positions.swift \
     'var start = held' 'var start = GTIDPosition(held.gtids + logged.gtids)'
-inject "the capture resumes at the end of the binlog" bridges Shipping/BridgeBinlogCapture.swift \
-    'if let own = logged[domain]' 'if let own = seen.binlogPosition[domain]'
+inject "the capture skips a transaction when it resumes" bridges Continuity/BinlogStreamCheck.swift \
+    'return gtid.sequence > logged' 'return gtid.sequence > logged + 1'
 inject "a switchover does not wait for the last writes" bridges Shipping/BridgeBinlogCapture.swift \
     'if captured.covers(reached), isSettled {' 'if isAttached {'
 inject "a site follows although it has orphans" bridges Shipping/SiteGTIDHistoryCheck.swift \
     'orphans.insert(gtid)' 'orphans.remove(gtid)'
-inject "a site that was set back takes writes" bridges Shipping/BridgeBinlogCapture.swift \
+inject "a site that was set back takes writes" bridges Continuity/CaptureStarter.swift \
     'return .needsCopy(reason: reason)' 'return reason.isEmpty ? .needsCopy(reason: reason) : nil'
+inject "a crashed site does not get its last commits back" blackouts Continuity/PrimaryCrashRecovery.swift \
+    'state.firstLost == nil && ' ''
 inject "a lease timer outlasts the lease" leases Site/GaleraFencingWatchdog.swift \
     'newExpiry.duration(since: clock.now)' 'newExpiry.duration(since: clock.now) * 4'
 [ $missed = 0 ]

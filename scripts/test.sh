@@ -173,6 +173,7 @@ slow_tests_beside_build() {
     job "the seeds that once found a bug" "$quick_build/Simulator" --regressions
     job "simulated bridges" "$quick_build/Simulator" --only bridges --seed 2 --seeds 8
     job "simulated bridges with a witness" "$quick_build/Simulator" --only leases --seed 2 --seeds 4
+    job "simulated power cuts of bridges" "$quick_build/Simulator" --only blackouts --seed 2 --seeds 8
 }
 
 slow_server_tests() {

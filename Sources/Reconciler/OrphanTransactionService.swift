@@ -104,11 +104,13 @@ package final class OrphanTransactionService: NodeComponent {
     /// The unresolved exports of orphans. Each is listed until `wolfscale orphans` resolves it, or its folder is removed.
     package var unresolved: [OrphanExportRecord] { unresolvedFromBinlogs + unresolvedFromComparisons }
 
-    /// A resynchronised site follows the primary at once, so only the folders show that it had orphans.
+    /// A resynchronised or recovered site carries on at once, so only the folders show that it had orphans.
     private var unresolvedFromComparisons: [OrphanExportRecord] {
         // `wolfscale orphans list` reports a directory that cannot be read.
         guard site != nil, let names = try? FileManager.default.names(inDirectory: orphanDirectory) else { return [] }
-        return names.filter { !$0.hasPrefix(".") && $0.hasSuffix(RowExportWriter.Kind.orphans.rawValue) }.sorted()
+        return names.filter {
+            !$0.hasPrefix(".") && ($0.hasSuffix(RowExportWriter.Kind.orphans.rawValue) || $0.hasPrefix("log-"))
+        }.sorted()
             .map { OrphanExportFolder(directory: "\(orphanDirectory)/\($0)").summary }.filter(\.state.isPending)
             .map {
                 OrphanExportRecord(

@@ -4,6 +4,7 @@ import ControlPlaneSupport
 import Galera
 import GaleraModel
 import Platform
+import Reconciler
 import Replication
 import Testing
 
@@ -73,6 +74,30 @@ struct PowerCutTests {
         }
     }
 
+    @Test func aStandbyCanTakeOverWhileItIsBeingCompared() async throws {
+        try await ModelBridge.with { bridge, a, b in
+            try await bridge.commit(1, at: a)
+            a.sync(binlog: false, engine: true)
+            a.kill()
+            for id in 2...4 { try a.insert(id) }
+            for node in a.nodes where node.catchUp() { node.syncEngine() }
+            b.isComparisonStalled = true
+            try await bridge.cyclePower(of: a)
+            try await bridge.wait("the capture runs again") {
+                a.backend.details.bridge?.sites[0].capture?.endpoint != nil
+            }
+            try await bridge.commit(5, at: a)
+            try await bridge.wait("the standby's log has row 5") { b.cluster.last == a.cluster.last }
+            #expect(b.backend.problem?.code == .needsResync)
+            let repair = try await bridge.lose(a)
+            try await bridge.switchOver(SwitchoverRequest(force: true), at: b)
+            try await bridge.insertWhenWritable(6, at: b)
+            repair()
+            try await bridge.expectRows([1, 6])
+            #expect(try a.exportedRows() == [2, 3, 4, 5])
+        }
+    }
+
     @Test func aSecondBootstrapDoesNotHideLostCommits() async throws {
         try await ModelBridge.with { bridge, a, _ in
             try await bridge.commit(1, at: a)
@@ -139,14 +164,15 @@ struct PowerCutTests {
     func aShiftedNodeIsRealigned(hasOtherID: Bool) async throws {
         try await ModelBridge.with { bridge, a, _ in
             for id in 1...5 { try await bridge.commit(id, at: a) }
-            for node in a.nodes.dropFirst() {
+            let source = try #require(a.nodeInUse)
+            for node in a.nodes where node !== source && node.catchUp() {
                 node.disk.engine.lastGTID.sequence -= 3
                 if hasOtherID { node.disk.engine.lastGTID.server = 7 }
             }
             try await bridge.wait("the GTIDs are aligned") { a.hasAlignedGTIDs && bridge.isHealthy }
-            a.nodes[0].shutDown()
+            source.shutDown()
             for id in 6...9 { try a.insert(id) }
-            a.nodes[0].start()
+            source.start()
             try await bridge.expectRows(Array(1...9))
             #expect(!bridge.hasResynchronised)
         }

@@ -18,6 +18,8 @@ enum SimulatedSystem: String, CaseIterable, Sendable {
     case bridges
     /// The same with a witness, and so with leases and automatic failover.
     case leases
+    /// A bridge of either kind, whose faults are nearly all power cuts.
+    case blackouts
     /// Hosts that form a cluster without a manual bootstrap, and lose their disks.
     case formation
 
@@ -35,6 +37,8 @@ enum SimulatedSystem: String, CaseIterable, Sendable {
         case .proxy: "\(try await Self.runProxy(seed: seed, tracing: tracing))"
         case .bridges: "\(try await BridgeSimulation.run(seed: seed, hasWitness: false, isTracing: tracing))"
         case .leases: "\(try await BridgeSimulation.run(seed: seed, hasWitness: true, isTracing: tracing))"
+        case .blackouts:
+            "\(try await BridgeSimulation.run(seed: seed, hasWitness: seed.isMultiple(of: 2), powerCutWeights: [50], isTracing: tracing))"
         case .formation: "\(try Self.runFormation(seed: seed))"
         }
     }

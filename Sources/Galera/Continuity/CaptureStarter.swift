@@ -138,7 +138,11 @@ final class CaptureStarter: GaleraSiteComponent {
     private func proceed(at node: MonitoredGaleraNode, _ route: BinlogRoute) async throws -> Progress {
         let (seen, end) = (route.seen, route.end)
         let held = GTIDPosition(seen.position.gtids + end.position.restricted(to: [end.domain]).gtids)
-        if let lack = try await lack(of: held, end) { return .behind(lack) }
+        if let lack = try await lack(of: held, end) {
+            // An unproven site that has taken over catches up as it is.
+            if continuity.doubt != nil { try await continuity.becomeStandby(holding: held) }
+            return .behind(lack)
+        }
         if continuity.doubt != nil { return try await openUnproven(route) }
         guard let floor = renumberingFloor.take() ?? (seen.counter.sequence < end.sequence ? end.sequence : nil) else {
             return try await capture.attach(to: node, along: route) ? .ready : .again

@@ -102,7 +102,9 @@ final class GTIDAuditor: GaleraSiteComponent {
         guard audits.removeValue(forKey: node.id) != nil, source != nil else { return }
         if logged?.gtid.sequence == sample.sequence, logged?.seqno == sample.seqno {
             if continuity.needsMark(node) { continuity.mark(node, seen, at: sample.sequence) }
-        } else if node !== source, logged != nil || sample.sequence > end.sequence || seen.counter.sequence < end.floor
+        } else if node !== source,
+            sample.sequence > end.floor
+                ? logged != nil || sample.sequence > end.sequence : seen.counter.sequence < end.floor
         {
             foundShifted(node, logged: end.sequence)
         }
@@ -123,7 +125,10 @@ final class GTIDAuditor: GaleraSiteComponent {
 
     /// Makes the nodes of the running primary site continue with one GTID sequence number, above `floor`.
     func realign(above floor: UInt64) async throws {
-        defer { audits = [:] }
+        defer {
+            audits = [:]
+            for node in site.usableNodes { node.markedAt = clock.now }
+        }
         let readings = try await continuity.survey(to: continuity.logEnd())
         guard case .sourcing(.running, _) = site.state else { throw AgentError("the capture does not run") }
         // With one server id, the marker is shipped like any other write, and applications notice nothing.

@@ -99,7 +99,7 @@ final class SiteContinuity: GaleraSiteComponent {
     /// Whether the node has been compared with the log since it started, and numbers transactions as the log does.
     func isInStep(_ node: MonitoredGaleraNode) -> Bool {
         guard node.defect == nil, let mark = record.marks[node.name] else { return false }
-return node.observationSinceMark.map(mark.isCurrent) ?? (node.markedAt != nil)
+        return node.observationSinceMark.map(mark.isCurrent) ?? (node.markedAt != nil)
     }
 
     /// Whether the node's mark is missing, or describes another run or other settings.

@@ -16,6 +16,8 @@ final class SiteSwitchover: GaleraSiteComponent {
     private let leadership: LeadershipCoordinator
     private let monitor: SiteMonitor
     private lazy var handover = jobs.makeJob("site handover")
+    /// Whether a resynchronisation of this site has yet to change its data.
+    var isOnlyComparing: @NodeLoop () -> Bool = { false }
 
     private static let catchUpTimeMax = Duration.seconds(10)
     /// A switchover waits until the target is at most this many entries behind, or for ``catchUpTimeMax``.
@@ -141,7 +143,7 @@ final class SiteSwitchover: GaleraSiteComponent {
     /// This site's condition as the target of a takeover while no leader answers.
     private var asTarget: SiteSwitchoverPolicy.TargetSiteCondition {
         switch state {
-        case .needsCopy where state.awaitsComparison: .ready(behind: 0)
+        case .needsCopy where state.awaitsComparison || isOnlyComparing(): .ready(behind: 0)
         case .needsCopy(let reason): .troubled(reason: site.named(reason))
         case .stopped: .troubled(reason: "its agent is stopping")
         // A faulted or diverged site can be repaired only under a leader, so it must be allowed to take over.
@@ -218,7 +220,7 @@ final class SiteSwitchover: GaleraSiteComponent {
                 risk: "This makes the site of \(identity.nodeID) the primary without asking \(other), \(heard).\n"
                     + "What that site wrote after LSN \(cluster.committed) is not here: it will be missing, and is exported there as "
                     + "orphans when it comes back. Writes that clients still make there now belong to it."
-                    + (needsRepair ? trouble ?? "" : ""))
+                    + (needsRepair ? trouble ?? "" : "") + (mayDiffer ? Self.differenceRisk : ""))
         }
         let membership = cluster.membership.takenOver(by: own)
         history.record("switchover", "forced: this node is the only voter from now on, after LSN \(cluster.last)")
@@ -230,6 +232,11 @@ final class SiteSwitchover: GaleraSiteComponent {
         } catch { throw .unavailable(reason: "\(error)", retryAfterSeconds: 1) }
         return SwitchoverResult(leaderID: identity.nodeID, term: cluster.term)
     }
+
+    private var mayDiffer: Bool { state.serving == .provisioning || cluster.sourceSite?.galera?.unproven != nil }
+    private static let differenceRisk: String =
+        "\nThe sites have not been resynchronised since a crash, so this one may also lack writes from around that crash, and "
+        + "all later ones. See `wolfscale orphans list` at both sites afterwards."
 
     private var needsRepair: Bool { [.diverged, .faulted].contains(state.serving) }
 

@@ -78,7 +78,8 @@ final class SiteMonitor: GaleraSiteComponent {
             other: other?.id ?? "the other site", hasWitness: membership.members.contains { $0.role == .witness },
             awaitedLease: site.lease.awaited, lastFailure: lastFailure, otherCluster: otherCluster,
             quarantined: site.quarantinedNodes.map(\.name), filters: filters, unshipped: unshipped,
-            strayWrite: strayWrite, hasCorrections: site.memory.isApplierStopped == true)
+            strayWrite: strayWrite, hasCorrections: site.memory.isApplierStopped == true,
+            hasSharedData: continuity.record.hasLed || continuity.record.standby != nil)
     }
 
     /// The nodes that answer from the primary component of this site's cluster, whether or not they can be used.

@@ -49,6 +49,8 @@ enum SiteProblem {
         var strayWrite: GTID?
         /// Whether the site's orphans were written while its applier was stopped.
         var hasCorrections = false
+        /// Whether the site has had the bridge's data, so that comparing is cheaper than copying.
+        var hasSharedData: Bool = false
     }
 
     enum ReplicationStall: Sendable, Equatable {
@@ -118,7 +120,9 @@ enum SiteProblem {
                     "run `wolfscale orphans show` there, then `wolfscale orphans apply` or `wolfscale orphans discard`"
             )
         case .needsCopy(let reason):
-            return Problem(.needsCopy, reason: reason, advice: "run `wolfscale bridge reload` there")
+            return Problem(
+                .needsCopy, reason: reason,
+                advice: "run `wolfscale bridge \(view.hasSharedData ? "resync" : "reload")` there")
         case .sourcing(.connecting, _):
             return Problem(
                 .captureInterrupted, reason: "what is written at this site does not reach \(view.other) yet",

@@ -48,6 +48,7 @@ final class SiteDataReload: UsesBridgeActionExecutor {
         journal = SiteResyncJournal(in: bridge.configuration.node.dataDirectory)
         job = bridge.jobs.makeJob("site reload", backoff: timeouts.retry)
         startCheck = bridge.jobs.makeJob("the check for an empty site", backoff: .fixed(timeouts.startCheck))
+        bridge.switchover.isOnlyComparing = { [weak self] in self?.journal.isIntact == true }
     }
 
     private var eventKind: String { isResync ? "site.resync" : "site.reload" }
@@ -102,6 +103,9 @@ final class SiteDataReload: UsesBridgeActionExecutor {
 
     /// Resumes an interrupted resynchronisation, even if the site has lost the marker and seems able to follow.
     private func resumeResync() {
+        if journal.isIntact, cluster.isLeader, cluster.noOpCommitted, case .needsCopy = site.state {
+            return startCheck.startIfDue { try await self.abandonResync() }
+        }
         guard let plan = journal.unfinished, !job.isRunning else { return }
         if case .sourcing = site.state {
             // The site was made the primary as it is.
@@ -109,6 +113,30 @@ final class SiteDataReload: UsesBridgeActionExecutor {
         } else if job.state != .failed, obstacle == nil, !cluster.isPaused {
             begin(mayErase: false, resync: plan)
         }
+    }
+
+    /// Lets a site that has taken over during a resynchronisation become the primary as it is. If the log has a gap, the
+    /// transactions after it cannot be applied, and are exported.
+    private func abandonResync() async throws {
+        stop()
+        await job.waitUntilFinished()
+        guard journal.isIntact else { return }
+        continuity.raiseDoubt("it took over before it was resynchronised")
+        try await continuity.save()
+        let target = try await SiteDataReloadTarget.find(bridge)
+        try await target.fence()
+        var held: GTIDPosition = try await site.observe(target.endpoint, inSync: true).position
+        if !held.covers(cluster.membership.galeraBaseline.position) {
+            let first: LSN = try await readLog { [held] in (try? $0.start(for: held)) ?? $0.first }
+            try consensus.exportAbandoned(from: first)
+            held.advance(to: try await site.position(through: cluster.last))
+        }
+        try await target.begin(above: site.position(through: cluster.last).sequence(in: target.domain))
+        try await finish(target, at: held)
+        try journal.finish()
+        // An empty run takes the place of the cancelled one in the status.
+        job.start { [job] in job.step = "abandoned, because this site has taken over" }
+        bridge.retry()
     }
 
     /// The plan for a resynchronisation that starts now.
@@ -183,6 +211,10 @@ final class SiteDataReload: UsesBridgeActionExecutor {
             logger.notice("resynchronising with the other site", metadata: ["from": "\(other.id)"])
         }
         let exported = try await awaitExport()
+        if plan != nil, journal.unfinished == nil {
+            let isIntact: Bool = try await site.chosen?.connection.hasReloadMarker() == false
+            try journal.begin(plan, isIntact: isIntact)
+        }
         job.step = "fencing this site"
         site.reconciler.handle(.reload(reason: "the data of \(other.id)'s site is being loaded"))
         let target = try await awaitCluster()
@@ -190,7 +222,7 @@ final class SiteDataReload: UsesBridgeActionExecutor {
         if plan != nil { try clearance.requireResync() }
         peers.sendReport()
         try await target.fence()
-        try journal.begin(plan)
+        if plan == nil { try journal.begin(nil) }
         job.step = "looking for writes that only this site has"
         if site.awaitsAdoption, let galera = site.galeraIdentity {
             try await setGalera(galera.accepting(receivedBy: clearance.source), waits: true)
@@ -220,13 +252,7 @@ final class SiteDataReload: UsesBridgeActionExecutor {
         job.step = "waiting for the log"
         try await awaitLog(position)
         job.step = "finishing"
-        // Accept the reload's own writes before replication starts, so that they do not count as orphans.
-        let last = try await target.lastWrite()
-        try await setGalera(target.identity(accepting: last), waits: true)
-        try await target.finish(at: position, domains: site.domains, with: last)
-        try await clock.wait(upTo: timeouts.leader, pollingEvery: timeouts.poll) { site.chosen != nil }
-        continuity.forgetSeqnos()
-        try await continuity.becomeStandby(holding: position)
+        try await finish(target, at: position)
         (continuity.record.doubt, continuity.record.leastOwnSequence) = (nil, nil)
         if cluster.membership[other.number]?.galera?.accepted != accepted {
             continuity.raiseDoubt(
@@ -240,6 +266,17 @@ final class SiteDataReload: UsesBridgeActionExecutor {
         logger.notice("the other site's data is loaded", metadata: ["position": "\(position)"])
         history.record(eventKind, "finished, at \(position)")
         job.step = "this site follows the other one"
+    }
+
+    /// Makes the site a standby that holds `position`, also after a power cut.
+    private func finish(_ target: SiteDataReloadTarget, at position: GTIDPosition) async throws {
+        // Accept the reload's own writes before replication starts, so that they do not count as orphans.
+        let last = try await target.lastWrite()
+        try await setGalera(target.identity(accepting: last), waits: true)
+        try await target.finish(at: position, domains: site.domains, with: last)
+        try await clock.wait(upTo: timeouts.leader, pollingEvery: timeouts.poll) { site.chosen != nil }
+        continuity.forgetSeqnos()
+        try await continuity.becomeStandby(holding: position)
     }
 
     /// Waits until all nodes are ready, for example after a restart or a state transfer.

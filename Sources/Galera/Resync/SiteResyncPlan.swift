@@ -29,6 +29,8 @@ struct SiteResyncJournal {
     private struct Record: Codable, Equatable {
         var plan: SiteResyncPlan
         var finished: Bool
+        /// Whether no transfer has changed the site's data yet.
+        var isIntact: Bool?
     }
 
     private let directory: String
@@ -38,6 +40,9 @@ struct SiteResyncJournal {
     /// The plan of the latest transfer; nil if that was a full reload.
     var latest: SiteResyncPlan? { record?.plan }
     var unfinished: SiteResyncPlan? { record?.finished == false ? latest : nil }
+
+    /// Whether a resynchronisation has begun, but has only compared so far.
+    var isIntact: Bool { record?.isIntact == true }
 
     init(in directory: String) {
         self.directory = directory
@@ -49,7 +54,9 @@ struct SiteResyncJournal {
     }
 
     /// - Parameter plan: Nil for a full reload.
-    mutating func begin(_ plan: SiteResyncPlan?) throws { try save(plan.map { Record(plan: $0, finished: false) }) }
+    mutating func begin(_ plan: SiteResyncPlan?, isIntact: Bool = false) throws {
+        try save(plan.map { Record(plan: $0, finished: false, isIntact: isIntact) })
+    }
 
     /// Records that all own writes are exported. From now on the site may be half written, and a later attempt must not
     /// take its missing rows for deletions that the primary site should repeat.

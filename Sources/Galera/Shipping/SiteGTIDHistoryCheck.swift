@@ -20,7 +20,7 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
 
     nonisolated static let unproven: String = "this site must be compared with the primary site before it follows"
     private static let partlyLoaded: String =
-        "this site holds only a part of the other site's data. Run `wolfscale bridge reload` here if loading does not resume automatically"
+        "this site holds only a part of the other site's data. Loading resumes automatically"
     private static let notAdopted: String =
         "this site joined with data or channels of its own. If it replicates the primary site, `wolfscale bridge adopt` takes it "
         + "over without a copy. Otherwise `wolfscale bridge reload` replaces its data"
@@ -157,14 +157,14 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
     ) -> String? {
         for gtid in baseline.gtids where !held.covers(gtid) {
             return
-                "this site lacks data that the other one had before the bridge began (through \(gtid)). If it is empty, the agent "
-                + "loads it now. If not, run `wolfscale bridge reload` here: it replaces all databases of this site"
+                "this site lacks data that the other one had before the bridge began or across a gap in its log (through \(gtid)). If it is empty, the agent "
+                + "loads it now. If not, `wolfscale bridge resync` here replaces what differs, and `wolfscale bridge reload` all databases"
         }
         if let gtid = logged[own], !held.covers(gtid) {
             return
                 "this cluster lacks transactions that it wrote itself (through \(gtid)): it was restored from an older backup. "
                 + "It takes no writes; what it took since then is in its binlogs "
-                + "alone. Let another site lead (`wolfscale switchover --to NODE`), then run `wolfscale bridge reload` here"
+                + "alone. Let another site lead (`wolfscale switchover --to NODE`), then run `wolfscale bridge resync` here"
         }
         return nil
     }

@@ -44,7 +44,7 @@ final class MonitoredGaleraNode {
     var roundTripMS: Double?
     /// Whether the node committed nothing between its last two probes.
     var isIdle: Bool = false
-    /// When the node last got a ``BinlogMark``.
+    /// When the node last got a ``BinlogMark``, or was realigned.
     var markedAt: ClusterCore.Instant?
     /// Why the node's binlog does not continue the log, and the log's GTID sequence number when that was found.
     var defect: (cause: BinlogDefect, logEnd: UInt64)?

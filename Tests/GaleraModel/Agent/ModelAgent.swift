@@ -101,6 +101,8 @@ package class ModelAgent {
 @NodeLoop
 package final class ModelSite: ModelAgent {
     package let galera: ModelGaleraCluster
+    /// While this is set, a resynchronisation of this site does not get past its comparison.
+    package var isComparisonStalled: Bool = false
     private var latest: (backend: GaleraBackend, relay: ModelRelayListener)?
 
     init(_ galera: ModelGaleraCluster, on host: TestHost, in bridge: ModelBridge) throws {

@@ -68,8 +68,10 @@ final class ModelCopyReceiver: SiteCopyReceiver {
     ) async throws -> GTIDPosition {
         let (rows, position) = try await snapshot(of: other)
         let target: ModelGaleraNode = site.node(at: nodes[0])
-        try await agent.sleep(for: site.world.duration(upTo: .seconds(1)))
-        target.catchUp()
+        repeat {
+            try await agent.sleep(for: site.world.duration(upTo: .seconds(1)))
+        } while bridge.sites.contains { $0.galera === site && $0.isComparisonStalled }
+        guard target.canCommit, target.catchUp() else { throw AgentError("\(target.name) cannot be compared") }
         try export(target.rows.filter { rows[$0.key] != $0.value }, asOrphans: plan.mayHaveOwnWrites)
         try didExport()
         for contents in [target.rows.filter { rows[$0.key] == $0.value }, rows] {

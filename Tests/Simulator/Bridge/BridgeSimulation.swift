@@ -25,12 +25,16 @@ final class BridgeSimulation {
 
     private let bridge: ModelBridge
     private let clients: BridgeClients
+    private let powerCutWeights: [Int]
     private var counts: Counts = Counts()
 
     private static let faultsPerRoundMax: UInt64 = 12
     private static let recoveryTimeMax: Duration = .seconds(180)
 
-    static func run(seed: UInt64, hasWitness: Bool, rounds: Int = 6, isTracing: Bool = false) async throws -> Counts {
+    /// - Parameter powerCutWeights: How much likelier a power cut is than another fault. Each round picks one.
+    static func run(
+        seed: UInt64, hasWitness: Bool, rounds: Int = 6, powerCutWeights: [Int] = [0, 2], isTracing: Bool = false
+    ) async throws -> Counts {
         var chance = SplitMix64(seed: seed)
         let layout = ModelBridge.Layout(
             sizes: (0..<2).map { _ in chance.below(4) == 0 ? 1 : 3 }, hasWitness: hasWitness)
@@ -38,12 +42,12 @@ final class BridgeSimulation {
         return try await ModelBridge.simulate(layout, seed: chance.next(), isTracing: isTracing) { configuration in
             configuration.galera.batchApply = batches
         } _: { bridge in
-            try await BridgeSimulation(bridge).run(rounds: rounds)
+            try await BridgeSimulation(bridge, powerCutWeights).run(rounds: rounds)
         }
     }
 
-    private init(_ bridge: ModelBridge) {
-        self.bridge = bridge
+    private init(_ bridge: ModelBridge, _ powerCutWeights: [Int]) {
+        (self.bridge, self.powerCutWeights) = (bridge, powerCutWeights)
         clients = BridgeClients(bridge)
     }
 
@@ -105,7 +109,7 @@ final class BridgeSimulation {
     private func injectFaults() async throws {
         var faults: [Task<Void, any Error>] = []
         var inProgress = 0
-        let share = world.pick([0, 2, 20])
+        let share = world.pick(powerCutWeights)
         let choices = BridgeFault.weighted + repeatElement(BridgeFault.powerCuts, count: share).joined()
         defer { for fault in faults { fault.cancel() } }
         for _ in 0...world.chance.below(Self.faultsPerRoundMax) {
