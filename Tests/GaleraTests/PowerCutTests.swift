@@ -32,6 +32,7 @@ struct PowerCutTests {
         try await ModelBridge.with { bridge, a, b in
             try await bridge.commit(1, at: a)
             a.sync(binlog: syncsBinlog, engine: syncsEngine)
+            try await bridge.clock.sleep(for: .seconds(3))
             for id in 2...5 { try await bridge.commit(id, at: a) }
             b.kill()
             try await bridge.cyclePower(of: a)
@@ -47,6 +48,7 @@ struct PowerCutTests {
         try await ModelBridge.with { bridge, a, _ in
             try await bridge.commit(1, at: a)
             a.sync(binlog: true, engine: false)
+            try await bridge.clock.sleep(for: .seconds(3))
             a.kill()
             for id in 2...4 { try a.insert(id) }
             for node in a.nodes {
@@ -95,6 +97,18 @@ struct PowerCutTests {
             repair()
             try await bridge.expectRows([1, 6])
             #expect(try a.exportedRows() == [2, 3, 4, 5])
+        }
+    }
+
+    @Test(arguments: [0, 1])
+    func aSiteThatGetsANewUUIDComesBackByItself(site index: Int) async throws {
+        try await ModelBridge.with { bridge, a, _ in
+            let site = bridge.sites[index]
+            site.sync(binlog: false, engine: false)
+            for id in 1...5 { try await bridge.commit(id, at: a) }
+            try await bridge.cyclePower(of: site, withNewUUID: true)
+            try await bridge.expectRows(Array(1...5))
+            #expect(a.cluster.membership[site.number]?.galera?.stateID.hasSuffix("'") == true)
         }
     }
 
@@ -209,11 +223,11 @@ extension ModelBridge {
     fileprivate var hasResynchronised: Bool { hasLogged("is unproven") }
 
     /// Cuts the power of a site's nodes and its agent, and starts them as the runbook says.
-    fileprivate func cyclePower(of site: ModelSite) async throws {
+    fileprivate func cyclePower(of site: ModelSite, withNewUUID: Bool = false) async throws {
         site.galera.cutPower()
         site.cutPower()
         try await clock.sleep(for: .seconds(6))
-        site.galera.bootstrap()
+        site.galera.bootstrap(withNewUUID: withNewUUID)
         try site.start()
     }
 

@@ -48,6 +48,10 @@ extension GaleraBackend: SiteRepairOperations {
             }
             let logged = try await site.position(through: cluster.last)
             switch try await found.history(after: logged) {
+            // A diverged log would never get the new membership.
+            case .continuesLog where cluster.divergedAt != nil, .crashed:
+                continuity.changeUUID(to: found.stateID)
+                return try await continuity.save()
             case .continuesLog:
                 known.stateID = found.stateID
                 return try await reload.setGalera(known)

@@ -11,6 +11,9 @@ final class AutomaticResync: UsesBridgeActionExecutor {
     private let reload: SiteDataReload
     private lazy var starting: Job = jobs.makeJob("starting a resynchronisation", backoff: .fixed(.seconds(1)))
 
+    /// A start fails for a few seconds while the nodes of either site are still joining.
+    private static let quietFailuresMax: Int = 20
+
     init(_ reload: SiteDataReload) { (self.reload, bridge) = (reload, reload.bridge) }
 
     /// Why the sites may differ; nil if they cannot.
@@ -63,7 +66,8 @@ final class AutomaticResync: UsesBridgeActionExecutor {
         if let obstacle = reload.obstacle {
             return Problem(.needsResync, reason: reason, action: "waiting, because \(obstacle)")
         }
-        if let failure = status.state == .failed ? status.failure : starting.failure {
+        let lastingFailure = starting.consecutiveFailures >= Self.quietFailuresMax ? starting.failure : nil
+        if let failure = status.state == .failed ? status.failure : lastingFailure {
             return Problem(
                 .needsResync, reason: "\(reason). It cannot be resynchronised: \(failure)",
                 advice: "fix that, and run `wolfscale bridge resync` there")

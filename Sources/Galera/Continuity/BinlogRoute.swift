@@ -63,6 +63,12 @@ struct BinlogRoute {
     /// Whether there is more evidence than a GTID that the binlog meets the log.
     var hasEvidence: Bool { anchor != nil || mark != nil }
 
+    /// What the node synced both before and after its restarts.
+    var syncing: GaleraObservation.Syncing {
+        .init(
+            binlog: seen.syncing.binlog && mark?.syncing.binlog == true,
+            engine: seen.syncing.engine && mark?.syncing.engine == true)
+    }
     var isInMarkedRun: Bool { mark?.isCurrent(seen) == true }
 
     /// Whether a node whose counter has gone back has logged anything under it.

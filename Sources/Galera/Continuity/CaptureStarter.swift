@@ -113,7 +113,7 @@ final class CaptureStarter: GaleraSiteComponent {
         }
         if crashed.isEmpty { return try await giveUp(at: node, route, readings) }
         isStuck = false
-        if continuity.doubt == nil, try await shipUpToCrash(crashed) { return .again }
+        if site.galeraIdentity?.unproven == nil, try await shipUpToCrash(crashed) { return .again }
         if let reason = try await recovery.run(crashed, of: readings) { return .behind(.needsCopy(reason: reason)) }
         return .again
     }
@@ -197,7 +197,9 @@ final class CaptureStarter: GaleraSiteComponent {
 
     /// An unproven site takes writes without a capture. Its GTIDs must still be new, because clients wait for them.
     private func openUnproven(_ route: BinlogRoute) async throws -> Progress {
-        if site.galeraIdentity?.unproven == nil || route.seen.counter.sequence < route.end.sequence {
+        if site.galeraIdentity?.unproven == nil || continuity.uuidChange != nil
+            || route.seen.counter.sequence < route.end.sequence
+        {
             try await continuity.renumber(.accepted)
         }
         return .ready

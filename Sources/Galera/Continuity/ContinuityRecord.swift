@@ -22,6 +22,13 @@ struct ContinuityRecord: Codable, Sendable, Equatable {
         var mayHaveOwnWrites: Bool
     }
 
+    /// A change of the cluster's UUID. It counts until the membership has another UUID than the old one.
+    struct UUIDChange: Codable, Sendable, Equatable {
+        var old: String
+        var new: String
+    }
+
+    var uuidChange: UUIDChange?
     /// Nil from a site's promotion until it follows again.
     var standby: Standby?
     /// Whether this agent has ever made the site the primary.
@@ -74,6 +81,11 @@ struct BinlogMark: Codable, Sendable, Equatable {
 extension GaleraObservation {
     /// The GTID sequence number that the node logged last in its cluster's domain.
     var lastLogged: UInt64 { binlogPosition.sequence(in: domain) }
+
+    /// Whether the node has logged none of its cluster's writes since it crashed. Its recovery may have logged DDL.
+    var isUnchangedSinceCrash: Bool {
+        restarts.last { $0.cause == .crash }.map(logged(since:))?.allSatisfy { $0.domain != domain } == true
+    }
 
     /// What the node has logged since a restart, without its local transactions.
     func logged(since restart: BinlogRestart) -> [GTID] {

@@ -176,8 +176,10 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
 }
 
 extension BinlogRoute {
-    /// Whether the node has committed nothing since it started.
-    var isAsRecovered: Bool { seen.restarts.last.map(seen.logged(since:))?.isEmpty == true }
+    /// Whether applications have written nothing since the node started. Its recovery may have logged DDL.
+    fileprivate var isAsRecovered: Bool {
+        seen.restarts.last.map(seen.logged(since:))?.allSatisfy { $0.domain == 0 && seen.isReadOnly } == true
+    }
 
     /// Whether the node committed nothing between its first crash and its last start.
     private var wasIdleBetweenStarts: Bool {
@@ -196,7 +198,6 @@ extension BinlogRoute {
         }
         if state.isNearStatement { return crash + "a statement such as DDL may have taken effect only in part" }
         // With neither file synced, DDL can survive without a trace in the seqno.
-        let syncing = mark?.syncing ?? GaleraObservation.Syncing()
         let isExact = syncing.binlog ? lastBeforeCrash ?? 0 <= end.sequence : syncing.engine && !state.isAhead
         return isExact ? nil : crash + "it may have commits that its binary logs have lost"
     }

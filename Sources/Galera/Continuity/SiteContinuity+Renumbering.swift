@@ -25,6 +25,8 @@ extension SiteContinuity {
         _ unshipped: Unshipped, above floor: UInt64 = 0,
         after preparation: @NodeLoop () async throws -> String? = { nil }
     ) async throws {
+        isRenumbering = true
+        defer { isRenumbering = false }
         let (earlier, term) = (doubt, cluster.term)
         record.doubt = earlier ?? .init(reason: "a repair of its GTIDs was interrupted", mayHaveOwnWrites: true)
         try await save()
@@ -43,7 +45,7 @@ extension SiteContinuity {
         try await clock.wait(upTo: .seconds(10)) { cluster.membershipLSN <= cluster.committed }
 
         guard cluster.isLeader, cluster.term == term, var own = cluster.membership[identity.number],
-            var galera = own.galera
+            var galera = site.galeraIdentity
         else { throw ServerControlError.wrongState("this agent no longer leads") }
         galera.unproven = unshipped == .accepted ? earlier?.reason ?? reason : nil
         switch unshipped {

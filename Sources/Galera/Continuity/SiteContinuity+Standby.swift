@@ -146,7 +146,7 @@ extension BinlogRoute {
     /// Whether the node's binlog agrees with its rows: it has not crashed, or it had synced both and is unchanged since.
     var showsAllWrites: Bool {
         guard let crash = crashes.first else { return mark != nil }
-        return mark?.syncing == GaleraObservation.Syncing(binlog: true, engine: true)
+        return syncing.binlog && syncing.engine
             && seen.logged(since: crash).isEmpty
     }
 }

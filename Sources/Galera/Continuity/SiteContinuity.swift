@@ -5,6 +5,7 @@ import MariaDBClient
 import Platform
 import Probes
 import Reconciler
+import ReplicatedLog
 import Replication
 
 /// Keeps a site's ``ContinuityRecord``, and relates the nodes' binlogs to the log. (Decision 58)
@@ -20,6 +21,7 @@ final class SiteContinuity: GaleraSiteComponent {
     private var isSaving: Bool = false
     /// Whether the site is being checked or repaired, so that its nodes must not be made writable.
     private(set) var isBusy: Bool = false
+    var isRenumbering: Bool = false
     private lazy var saving: Job = jobs.makeJob("saving the site's state", backoff: .fixed(.seconds(5)))
 
     private nonisolated static let key: String = "site_continuity"
@@ -87,7 +89,10 @@ final class SiteContinuity: GaleraSiteComponent {
     }
 
     func route(of node: MonitoredGaleraNode, _ seen: GaleraObservation, to end: LogEnd) -> BinlogRoute {
-        BinlogRoute(seen, mark: record.marks[node.name], to: end)
+        var seen = seen
+        // The log's seqnos belong to the UUID in the membership.
+        if seen.startPosition?.stateID != uuidChange?.old ?? seen.stateID { seen.startPosition = nil }
+        return BinlogRoute(seen, mark: record.marks[node.name], to: end)
     }
 
     /// Records that from now on, the node logs exactly what follows `sequence` in the log.
@@ -116,6 +121,33 @@ final class SiteContinuity: GaleraSiteComponent {
         seen.provenPosition = GTIDPosition(synced.gtids + (record.standby?.own.gtids ?? []))
         seen.replicatedDomains = site.otherDomains
         return seen
+    }
+
+    // MARK: The cluster's UUID
+
+    /// The change of UUID that the membership does not have yet.
+    var uuidChange: ContinuityRecord.UUIDChange? {
+        record.uuidChange.flatMap { $0.old == cluster.membership[identity.number]?.galera?.stateID ? $0 : nil }
+    }
+
+    /// Follows the cluster to a new UUID if it was bootstrapped from this site's recovered state. Galera removes the UUID
+    /// from `grastate.dat` while DDL runs, so that is what a crash during DDL leads to.
+    func noteUUID(of seen: GaleraObservation) {
+        guard let own = site.galeraIdentity, seen.isPrimaryComponent, seen.stateID != own.stateID,
+            !site.isForeign(seen),
+            let start = seen.startPosition, start.stateID == own.stateID, start.seqno >= record.syncedSeqno,
+            seen.isUnchangedSinceCrash, !site.awaitsAdoption, site.endpoints.allSatisfy({ $0.probedAt != nil }),
+            !site.ownReachableNodes.contains(where: { $0.observation?.stateID == own.stateID })
+        else { return }
+        changeUUID(to: seen.stateID)
+    }
+
+    /// Takes a cluster with a new UUID for this site, which is then unproven. That needs no leader.
+    func changeUUID(to new: String) {
+        guard let old = cluster.membership[identity.number]?.galera?.stateID else { return }
+        (record.uuidChange, record.syncedSeqno) = (.init(old: old, new: new), 0)
+        site.expected = site.galeraIdentity
+        raiseDoubt("its cluster has a new UUID, as after a crash during DDL", mayHaveOwnWrites: record.standby == nil)
     }
 
     /// Forgets all that rests on the site's seqnos, because they restart under a new UUID, or its data is replaced.

@@ -72,6 +72,8 @@ struct SiteDataReloadTarget {
     enum GTIDHistoryMatch {
         /// The cluster's binlogs continue where the log ends, so its later writes can be shipped or exported as usual.
         case continuesLog
+        /// The cluster has written nothing since a crash. Only the recovery from that can tell what it has.
+        case crashed
         /// The cluster's binlogs hold no writes of its own.
         case empty
         /// The cluster has writes whose GTIDs may belong to other transactions in the log.
@@ -85,14 +87,10 @@ struct SiteDataReloadTarget {
             let own = seen.binlogState.position[domain]?.sequence ?? 0
             let start = seen.binlogStart?[domain]?.sequence ?? 0
             let last = logged[domain]?.sequence ?? 0
+            if !seen.binlogState.isEmpty, seen.isUnchangedSinceCrash { return .crashed }
             // Galera counts from 0 under a new UUID. If the GTIDs restarted too, they have not overtaken that count.
             let keptCounting = last == 0 || own > seen.lastCommitted
             if keptCounting, start <= last, last <= own { return .continuesLog }
-            // The recovery from a crash finds out what a cluster has whose binlog is too short.
-            if own > 0, let crash = seen.restarts.last(where: { $0.cause == .crash }), seen.logged(since: crash).isEmpty
-            {
-                return .continuesLog
-            }
             if own > start { result = .unrelated }
         }
         return result

@@ -327,8 +327,8 @@ package final class SQLGaleraNode: SiteNode {
     package func syncToDisk() async throws(SQLError) {
         try await withNewSession(deadline: Self.writeDeadline) { session throws(SQLError) in
             try GaleraProbe.awaitCertified(session)
-            try session.query("FLUSH LOCAL BINARY LOGS")
             try RedoLogProbe.awaitSync(session)
+            try session.query("FLUSH LOCAL BINARY LOGS")
         }
     }
 

@@ -7,8 +7,12 @@ import Replication
 
 /// Relates the GTIDs of the site's nodes to those of the replicated log.
 extension GaleraSite {
-    /// This site's Galera cluster, as the membership records it.
-    var galeraIdentity: GaleraClusterIdentity? { cluster.membership[identity.number]?.galera }
+    /// This site's Galera cluster, as the membership records it, but with the UUID that it has got in a crash since.
+    var galeraIdentity: GaleraClusterIdentity? {
+        var galera = cluster.membership[identity.number]?.galera
+        if let change = continuity.uuidChange { galera?.stateID = change.new }
+        return galera
+    }
     var ownDomain: UInt32? { galeraIdentity?.domain }
     /// The GTID domains of all Galera clusters in the bridge.
     var domains: Set<UInt32> { Set(cluster.membership.members.compactMap(\.galera?.domain)) }

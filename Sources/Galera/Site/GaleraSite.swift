@@ -152,6 +152,7 @@ final class GaleraSite: NodeComponent {
                 && seen.counter == endpoint.observation?.counter
             (endpoint.observation, endpoint.observedAt) = (seen, begun)
             endpoint.roundTripMS = (clock.now - begun) / .milliseconds(1)
+            continuity.noteUUID(of: seen)
             rememberReplication(of: endpoint, seen)
             trackProvenPosition(seen)
             quarantineIfNeeded(endpoint, seen)
@@ -231,6 +232,8 @@ final class GaleraSite: NodeComponent {
     /// Updates the chosen node. Call this after each probe, and when the capture needs other binary logs.
     func choose() {
         if let lastChosen, lastChosen.probedAt == nil { return }
+        // Another choice would cancel the repair, which then costs a resynchronisation.
+        if continuity.isRenumbering, chosen?.verdict.isUsable == true { return }
         let new = best(for: delegate?.neededBinlogs)
         guard new.id != choice.id else {
             // The reason why no node is usable may have changed.

@@ -40,12 +40,25 @@ public struct NumberedSeqno: Sendable, Hashable, Codable {
     public var sequence: UInt64
 
     public init(seqno: UInt64, sequence: UInt64) { (self.seqno, self.sequence) = (seqno, sequence) }
+}
 
-    /// Parses `wsrep_start_position`, which is `UUID:SEQNO[,GTID]`. Nil unless it is a position in the cluster `stateID`.
-    init?(startPosition text: String, in stateID: String) {
+/// `wsrep_start_position`: the state that InnoDB had recovered when a node started.
+public struct RecoveredPosition: Sendable, Hashable {
+    /// The UUID of the cluster to which ``seqno`` belongs.
+    public var stateID: String
+    public var seqno: UInt64
+    /// The GTID counter; 0 if the recovery has lost it.
+    public var sequence: UInt64
+
+    public init(stateID: String, seqno: UInt64, sequence: UInt64) {
+        (self.stateID, self.seqno, self.sequence) = (stateID, seqno, sequence)
+    }
+
+    /// Parses `UUID:SEQNO[,GTID]`. Nil for the default, whose seqno is -1.
+    init?(_ text: String) {
         let fields = text.split { $0 == ":" || $0 == "," }
-        guard fields.count >= 2, fields[0] == stateID, let seqno = UInt64(fields[1]) else { return nil }
-        self.init(seqno: seqno, sequence: fields.last.flatMap { GTID($0) }?.sequence ?? 0)
+        guard fields.count >= 2, let seqno = UInt64(fields[1]) else { return nil }
+        self.init(stateID: String(fields[0]), seqno: seqno, sequence: fields.last.flatMap { GTID($0) }?.sequence ?? 0)
     }
 }
 

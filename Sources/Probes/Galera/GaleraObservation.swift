@@ -59,8 +59,8 @@ public struct GaleraObservation: Sendable, Hashable {
     public var native: NativeReplication = NativeReplication()
     /// The node's GTID counter, and the server id under which it logs its cluster's writes.
     public var counter: GTID = GTID(domain: 0, server: 0, sequence: 0)
-    /// `wsrep_start_position`: what InnoDB recovered. Its sequence number is 0 if the recovery lost the GTID counter.
-    public var startPosition: NumberedSeqno?
+    /// Nil if the node was started without the result of `--wsrep-recover`.
+    public var startPosition: RecoveredPosition?
     public var binlogEnd: BinlogCoordinates = BinlogCoordinates(name: "", offset: 0)
     public var syncing: Syncing = Syncing()
     /// The starts of the server, oldest first. ``BinlogHistoryReader`` reads them.

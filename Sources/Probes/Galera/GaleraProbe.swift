@@ -67,7 +67,7 @@ public enum GaleraProbe {
                 channels: channels))
         if let counter { seen.counter = counter }
         if let end = try session.queryIfAllowed("SHOW MASTER STATUS")?.rows.first { seen.binlogEnd = .init(row: end) }
-        seen.startPosition = NumberedSeqno(startPosition: variables.text("start_position"), in: seen.stateID)
+        seen.startPosition = RecoveredPosition(variables.text("start_position"))
         seen.syncing = .init(binlog: variables.flag("syncs_binlog"), engine: variables.flag("syncs_engine"))
         return seen
     }

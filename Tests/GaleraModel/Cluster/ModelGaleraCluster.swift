@@ -67,7 +67,10 @@ package final class ModelGaleraCluster {
 
     /// The application's rows, on the node that has applied the most.
     package var rows: [Int: Int] { furthest.rows }
-    package var furthest: ModelGaleraNode { nodes.max { $0.disk.engine.seqno < $1.disk.engine.seqno } ?? nodes[0] }
+    package var furthest: ModelGaleraNode {
+        nodes.filter { $0.disk.engine.stateID == stateID }.max { $0.disk.engine.seqno < $1.disk.engine.seqno }
+            ?? nodes[0]
+    }
 
     // MARK: Commits
 
@@ -89,16 +92,16 @@ package final class ModelGaleraCluster {
     /// Does what the runbook says when all nodes have stopped: starts the furthest as a new primary component, and
     /// then the others.
     ///
-    /// - Parameter withNewUUID: Bootstraps without `grastate.dat`.
+    /// - Parameter withNewUUID: Bootstraps without the UUID in `grastate.dat`, as after a crash during DDL.
     package func bootstrap(withNewUUID: Bool = false) {
         for node in nodes { node.kill() }
         willBootstrap()
         let first = furthest
+        first.startNewCluster()
         if withNewUUID { (first.disk.engine.stateID, first.disk.engine.seqno) = (stateID + "'", 0) }
+        first.sync()
         (stateID, seqno) = (first.disk.engine.stateID, first.disk.engine.seqno)
         (members, cache, confID, hasQuorum) = ([], cache.filter { $0.seqno <= seqno }, 0, true)
-        first.startNewCluster()
-        if withNewUUID { first.server?.startPosition = nil }
         for node in [first] + nodes.filter({ $0 !== first }) {
             node.start()
             admit(node)

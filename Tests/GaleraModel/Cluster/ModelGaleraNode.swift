@@ -82,7 +82,8 @@ package final class ModelGaleraNode {
         guard server == nil else { return }
         startCount += 1
         server = ModelServer(options, in: cluster.world)
-        server?.startPosition = NumberedSeqno(
+        server?.startPosition = RecoveredPosition(
+            stateID: disk.engine.stateID,
             seqno: disk.engine.seqno, sequence: hasLostCounter ? 0 : disk.engine.lastGTID.sequence)
         if exchange(&hasLostCounter, with: false) { disk.engine.lastGTID = counterFromBinlog }
         disk.binlog.openFile(beginsRun: true)

@@ -31,8 +31,7 @@ package final class ModelServer {
     /// A server opens its port only after it has first joined its cluster.
     var acceptsConnections: Bool = false
     private(set) var binlogReaders: [any ModelBinlogReader] = []
-    /// The seqno and the GTID counter in `wsrep_start_position`.
-    var startPosition: NumberedSeqno?
+    var startPosition: RecoveredPosition?
     /// Whether the server lacks the GTID settings, so that it logs its cluster's writes in domain 0.
     package var lacksGTIDSettings: Bool
     private var timers: [LeaseTimer] = []

@@ -133,6 +133,7 @@ private struct SiteNodeContract {
         try await pair.cause(.start, at: 1)
         let after = try await state(a1)
         #expect(after.lastCommitted > before.lastCommitted + 3 && after.binlogPosition == position)
+        #expect(try await state(a2).restarts.last?.cause == .cleanStop)
     }
 
     private func aRunningNodeKeepsLoggingUnderItsOldServerID() async throws {
@@ -229,12 +230,21 @@ private struct SiteNodeContract {
     }
 
     private func aPowerCutLeavesAHoleInAnUnsyncedBinlog() async throws {
+        let earlier = try await state(b1)
+        try await b1.syncToDisk()
+        #expect(try await state(b1).restarts == earlier.restarts, "a rotation is no restart")
         try await single.cause(.syncDisk, at: 0)
         let before = try await b1.binlogPosition()
         // The last transaction may be only prepared on disk. Without its binlog entry, recovery rolls it back.
         for id in [20, 21] { try await single.cause(.insert(id), at: 0) }
         try await restartSingle(after: .cutPower)
+        let recovered = try await state(b1)
+        let crash = try #require(recovered.restarts.first { $0.file > earlier.binlogEnd.file })
+        #expect(crash.cause == .crash && crash.state.position == before)
+        #expect(recovered.startPosition?.seqno == recovered.lastCommitted - 1)
         try await single.cause(.insert(22), at: 0)
+        let next = NumberedSeqno(seqno: recovered.lastCommitted + 1, sequence: recovered.counter.sequence + 1)
+        #expect(try await b1.sample(after: recovered.binlogEnd, in: 2) == next)
         #expect(try await single.rowIDs(at: 0).contains(20))
         #expect(try await read(b1, after: before, through: 22).flatMap(\.changes).map(\.id) == [22])
     }

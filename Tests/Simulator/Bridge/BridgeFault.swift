@@ -125,8 +125,13 @@ struct BridgeFaultInjector {
     private func cutPower(_ fault: BridgeFault, of sites: [ModelSite], withAgents: Bool) async throws {
         var steps: [@NodeLoop () throws -> Void] = []
         for site in sites {
+            let mayRunDDL = site.isRunning && site.backend.health == .ok && site.nodes.allSatisfy(\.canCommit)
             for node in site.nodes { cutPower(of: node) }
-            steps.append { if !site.nodes.contains(where: \.isMember) { site.galera.bootstrap() } }
+            steps.append {
+                if !site.nodes.contains(where: \.isMember) {
+                    site.galera.bootstrap(withNewUUID: mayRunDDL && bridge.world.happens(percent: 20))
+                }
+            }
             guard withAgents, site.isRunning else { continue }
             site.cutPower()
             steps.append(site.start)

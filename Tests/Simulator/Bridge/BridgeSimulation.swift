@@ -177,6 +177,9 @@ final class BridgeSimulation {
         guard let problem = site.backend.problem, site.backend.reloadStatus.state != .running else { return }
         switch site.state {
         case _ where problem.code == .needsResync && problem.advice == nil: break
+        case _ where problem.code == .clusterUUIDChanged:
+            note("bridge retry")
+            _ = try await site.backend.retryBridge(acceptingOrphans: false)
         case .diverged:
             note("orphans discard")
             guard try await site.discardOrphans().reloadReason != nil else { return }

@@ -70,6 +70,7 @@ public final class InstallationLab {
     public func switchOver() throws {
         try dba.waitUntilHealthy()
         try load.withAnnouncedOutage(resumingAt: bridge.b) { try dba.run(["switchover"], at: .a) }
+        try dba.waitUntilHealthy()
     }
 
     /// Restarts a node of site A, so that the option file takes effect.
