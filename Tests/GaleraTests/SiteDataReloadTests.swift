@@ -21,6 +21,22 @@ import Testing
         }
     }
 
+    @Test func anInterruptedResyncResumesAsOneAndExports() async throws {
+        try await ModelBridge.with { bridge, a, b in
+            try b.nodes[0].commit(ModelWriteSet([ModelChange(id: 2, after: 2)]))
+            try a.nodes[0].write([ModelChange(id: 1, after: 1)])
+            try await bridge.wait("the row arrives") { b.galera.rows[1] != nil }
+            _ = try await b.backend.resyncSite(SiteReloadRequest())
+            try await bridge.wait("the transfer begins") { b.backend.reloadStatus.step == "copying" }
+            b.kill()
+            #expect(try b.exportedRows().isEmpty)
+            try b.start()
+            try await bridge.wait("the transfer ends") { b.backend.reloadStatus.state == .finished }
+            try await bridge.expectRows([1])
+            #expect(try b.backend.reloadStatus.resync != nil && b.exportedRows() == [2])
+        }
+    }
+
     @Test func orphansAreReadFromANodeThatReturnsDuringTheReload() async throws {
         try await ModelBridge.with { bridge, a, b in
             a.kill()

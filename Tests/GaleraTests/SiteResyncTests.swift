@@ -45,6 +45,14 @@ import Testing
 
             let again: ResyncPair.Outcome = try await pair.resync()
             #expect(again.export.rest == nil && again.progress.counts.copiedTables == 0)
+
+            // A table that still differs after its rows were replaced is copied whole by the next attempt.
+            try await pair.primary.sql("DELETE FROM shop.t WHERE id = 1")
+            await #expect(throws: DataTransferError.self) {
+                try await pair.resync(disturbedBy: "DELETE FROM shop.t WHERE id = 2")
+            }
+            #expect(try await pair.resync().progress.counts.copiedTables == 1)
+            try await pair.expectEqual()
         }
     }
 
@@ -160,6 +168,7 @@ private struct ResyncPair: Sendable {
 
     let primary: MariaDBServer
     let site: MariaDBServer
+    let distrusted: VolatileTables = VolatileTables()
 
     static let siteOptions: [String] = ["--max-allowed-packet=1M"]
     var exports: String { site.directory + "/orphans" }
@@ -174,12 +183,14 @@ private struct ResyncPair: Sendable {
     }
 
     /// The link is cut once, in the middle of the answer.
-    func resync(withHistory: Bool = false, writes: Bool = true) async throws -> Outcome {
+    func resync(withHistory: Bool = false, writes: Bool = true, disturbedBy statement: SQL? = nil) async throws
+        -> Outcome
+    {
         try await BlockingThread.run("test") {
             let writer: SiteCopyWriter = try SiteCopyWriter(to: site.login(), of: [site.login()], serviceAccounts: [])
             defer { writer.close() }
             let resync: SiteResync = try SiteResync(
-                [site.login()], writer: writer, domain: 2, distrusted: VolatileTables(),
+                [site.login()], writer: writer, domain: 2, distrusted: distrusted,
                 scratchDirectory: site.directory)
             var (signature, answer): ([UInt8], [UInt8]) = ([], [])
             try resync.survey()
@@ -199,6 +210,7 @@ private struct ResyncPair: Sendable {
             try resync.receive(from: SiteCopyTests.Bytes(answer.prefix(answer.count / 2)))
             try resync.receive(from: SiteCopyTests.Bytes(answer.dropFirst(Int(resync.progress.receivedBytes))))
             let export: ReplacedRowsExport = try resync.export(to: exports, at: Date())
+            if let statement { try SQLSession(site.login()).query(statement) }
             if writes { _ = try resync.write() }
             return Outcome(progress: resync.progress, export: export, leftOut: writer.progress.leftOut)
         }

@@ -23,7 +23,7 @@ struct ReplacedRowsExport: Sendable {
     ) throws {
         if try rows.countOrphans() > 0 { try Self.explain(rows, byExportsIn: parent) }
         let tables: [ResyncTable] = try Self.parentsFirst(rows.tables, session)
-        undecided = tables.map(\.name).filter(rows.tablesWithoutBase.contains).map(\.description)
+        undecided = try tables.filter(rows.hasUndecidedRows).map(\.name.description)
         let first: RowExportWriter = try RowExportWriter(.orphans, rows: rows.countOrphans(), in: parent, at: date)
         try rows.exportOrphans(of: tables, to: first)
         orphans = try first.publish()?.directory

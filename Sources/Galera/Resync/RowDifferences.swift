@@ -127,6 +127,14 @@ final class RowDifferences {
         }
     }
 
+    /// Whether this site has rows in the table that may be orphans, but do not count as such.
+    func hasUndecidedRows(in table: ResyncTable) throws -> Bool {
+        try tablesWithoutBase.contains(table.name)
+            && !scratch.run(
+                "SELECT 1 FROM differences WHERE name = ? AND own IS NOT NULL AND NOT explained LIMIT 1", table.label
+            ).isEmpty
+    }
+
     /// Exports the orphans in an order that foreign keys allow.
     ///
     /// - Parameter tables: All tables, each parent before its children.

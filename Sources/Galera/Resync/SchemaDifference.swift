@@ -98,7 +98,9 @@ struct SchemaDifference {
             !unreadable.contains($0.label)
         }
         var changed: Set<ExactText> = Set(names.map(\.label).filter { wanted[$0] == nil || present[$0] != wanted[$0] })
-        replaced += changed.sorted().flatMap { present[$0] ?? [] }
+        replaced += changed.sorted().filter {
+            present[$0]?.map(Self.withoutSlaveStatus) != wanted[$0]?.map(Self.withoutSlaveStatus)
+        }.flatMap { present[$0] ?? [] }
         // Dropping a package drops its body too.
         let packages: [ExactText] = names.filter(\.isPackage).map(\.label)
         if !changed.isDisjoint(with: packages) { changed.formUnion(packages) }
@@ -109,6 +111,13 @@ struct SchemaDifference {
         changed.formUnion(own.programNames.filter { $0.table.map(tables.contains) == true }.map(\.label))
         removals.insert(contentsOf: own.programNames.filter { changed.contains($0.label) }.flatMap(\.removal), at: 0)
         return primary.programs.filter { changed.contains($0.name.exact) }
+    }
+
+    /// Replication marks a disabled event DISABLE ON SLAVE, which is no definition worth saving.
+    private static func withoutSlaveStatus(_ program: NonTableSchemaObject) -> NonTableSchemaObject {
+        var program: NonTableSchemaObject = program
+        program.statement.replace("PRESERVE DISABLE ON SLAVE", with: "PRESERVE DISABLE", maxReplacements: 1)
+        return program
     }
 
     private mutating func compareDatabases(_ own: [NonTableSchemaObject], _ primary: [NonTableSchemaObject])
