@@ -109,7 +109,9 @@ struct SchemaDifference {
         let tables: Set<TableName> = written.union(
             names.filter { changed.contains($0.label) || moved.contains($0) }.compactMap(\.table))
         changed.formUnion(own.programNames.filter { $0.table.map(tables.contains) == true }.map(\.label))
-        removals.insert(contentsOf: own.programNames.filter { changed.contains($0.label) }.flatMap(\.removal), at: 0)
+        // A dropped table takes its triggers with it. Galera would log the DROP of a missing trigger on one node only.
+        let remaining: [StoredProgramName] = own.programNames.filter { $0.table.map(droppedTables.contains) != true }
+        removals += remaining.filter { changed.contains($0.label) }.flatMap(\.removal)
         return primary.programs.filter { changed.contains($0.name.exact) }
     }
 

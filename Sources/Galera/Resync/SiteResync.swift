@@ -112,7 +112,7 @@ final class SiteResync: @unchecked Sendable {
         try writer.begin(difference.catalog.header)
         // Reading the definitions has selected a database, which may be dropped now.
         try session.query("USE mysql")
-        for statement in schema.removals { try session.query(statement) }
+        for statement in schema.removals { try remove(by: statement) }
         for objects in schema.beforeRows { try writer.write(.objects(objects)) }
         for table in difference.tables { try write(table, over: difference.site.copies[table.header.name]?.first) }
         for objects in schema.afterRows { try writer.write(.objects(objects)) }
@@ -121,6 +121,20 @@ final class SiteResync: @unchecked Sendable {
         }
         try writer.write(.end(notes: difference.catalog.notes + lost.sorted()))
         return difference.catalog.header.position.position
+    }
+
+    /// Galera opens a table before it replicates a DROP, and gives up if that fails. So a damaged table is first dropped
+    /// on this node alone.
+    private func remove(by statement: SQL) throws {
+        do throws(SQLError) { try session.query(statement) } catch {
+            guard error.isUnreadableTable else { throw error }
+            var login: SQLConfiguration = session.configuration
+            login.initStatements.append("SET SESSION wsrep_on = OFF, sql_log_bin = 0")
+            let local: SQLSession = try SQLSession(login)
+            defer { local.close() }
+            try local.query(statement)
+            try session.query(statement)
+        }
     }
 
     private func write(_ table: StagedTable, over own: FencedSiteSurvey.TableCopy?) throws {

@@ -22,6 +22,9 @@ extension BridgeTests {
             "CREATE TABLE added (id INT PRIMARY KEY)", "INSERT INTO added VALUES (1)", "CREATE USER anna")
         try Self.expireBinlogs(of: lab.a)
         try lab.b.nodes[1].stop()
+        // A power cut during DDL can leave an .frm file without its InnoDB table.
+        let folder: String = "\(lab.b.nodes[0].data)/\(LabNode.schema)"
+        try FileManager.default.copyItem(atPath: folder + "/appends.frm", toPath: folder + "/added.frm")
         try lab.agentA.start(.again)
         _ = try Lab.eventually("the standby site can be resynchronised") {
             try Self.output(of: "bridge resync --dry-run", at: lab.agentB)
