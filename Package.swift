@@ -234,7 +234,7 @@ let package = Package(
             dependencies: [
                 "APIModel", "ClusterCore", "Config", "ControlPlaneSupport", "DiskSimulation", "Galera", "GaleraModel",
                 "Jobs", "MariaDBClient", "MariaDBWire", "Orphans", "Platform", "Proxy", "Reconciler", "ReplicatedLog",
-                "Replication", "Statements", nioCore, nioEmbedded, logging, argumentParser,
+                "Replication", "WANLink", "Statements", nioCore, nioEmbedded, logging, argumentParser,
             ], path: "Tests/Simulator", swiftSettings: strict),
         .testTarget(name: "SimulationTests", dependencies: ["Simulator"], swiftSettings: strict),
         .testTarget(

@@ -40,9 +40,9 @@ inject "a switchover does not wait for the last writes" bridges Shipping/BridgeB
     'if captured.covers(reached), isSettled {' 'if isAttached {'
 inject "a site follows although it has orphans" bridges Shipping/SiteGTIDHistoryCheck.swift \
     'orphans.insert(gtid)' 'orphans.remove(gtid)'
-inject "a site that was set back takes writes" bridges Continuity/CaptureStarter.swift \
+inject "a site that was set back takes writes" bridges Recovery/CaptureStarter.swift \
     'return .needsCopy(reason: reason)' 'return reason.isEmpty ? .needsCopy(reason: reason) : nil'
-inject "a crashed site does not get its last commits back" blackouts Continuity/PrimaryCrashRecovery.swift \
+inject "a crashed site does not get its last commits back" blackouts Recovery/PrimaryCrashRecovery.swift \
     'state.firstLost == nil && ' ''
 inject "a lease timer outlasts the lease" leases Site/GaleraFencingWatchdog.swift \
     'newExpiry.duration(since: clock.now)' 'newExpiry.duration(since: clock.now) * 4'

@@ -78,7 +78,7 @@ extension GaleraBackend: SiteRepairOperations {
 
     private static let unrelatedHistory =
         "this cluster has a new UUID, and has taken writes whose GTIDs do not continue the log, so they cannot be shipped. "
-        + "To export them and load the other site's data, run `wolfscale bridge reload`; if this site leads, first run "
+        + "To export them and get the other site's data, run `wolfscale bridge resync` or `wolfscale bridge reload`; if this site leads, first run "
         + "`wolfscale switchover --force` at the other one. To export them and keep them at this site only, add --accept-orphans"
 
     package func reloadSite(_ request: SiteReloadRequest) async throws(AdministrationError) -> SiteDataReloadStatus {
@@ -219,7 +219,7 @@ extension GaleraBackend {
         if cluster.divergedAt != nil, exporter.lastSharedEntry == nil { return SiteOrphanExporter.noSharedHistory }
         if let obstacle = try await exporter.undoOrphans(of: folder, isDryRun: isDryRun) { return obstacle }
         if isDryRun { return nil }
-        try await site.syncUsableNodes()
+        try await site.syncToDisk(site.usableNodes)
         // The undo is a transaction too, so the export's GTID range must be extended.
         let export = try await exporter.currentExport()
         guard export.folder.name == folder.name else { throw Self.newerOrphans(export.folder) }

@@ -28,7 +28,7 @@ struct BinlogStreamCheck {
         let gtid = transaction.gtid
         if isAtMarkers, gtid.sequence == last, Self.isMarker(transaction) { return false }
         isAtMarkers = false
-        while let restart = restarts.first, restart.file <= BinlogCoordinates(name: transaction.file, offset: 0).file {
+        while let restart = restarts.first, restart.file <= NodeBinlogOffset(name: transaction.file, offset: 0).file {
             if restart.cause == .crash { throw .crash }
             // A node that runs without its GTID settings counts its cluster's writes, but logs them in another domain.
             guard gtid.sequence <= last + 1 else {

@@ -85,15 +85,18 @@ final class SiteOrphanExporter: GaleraSiteComponent {
             continuity.raiseDoubt("its GTIDs were repaired after the other site had last heard from it")
         }
         let readings = try await continuity.checkFencedSite(through: sharedLSN)
-        let best = readings.first { $1.defect?.kind != .purged }
-        guard let (node, route) = best, route.showsAllWrites || readings.contains(where: { $0.node === preferred })
+        let isPreferredUsable = readings.contains { $0.node === preferred }
+        guard let (node, route) = readings.first(where: { $1.defect?.kind != .purged }),
+            route.showsAllWrites || isPreferredUsable
         else { return preferred }
-        let isShifted =
-            Set(readings.map(\.route.seen.counter.sequence)).count > 1
-            && !(route.isInMarkedRun && continuity.record.standby == nil)
-        if !route.showsAllWrites && !route.crashes.isEmpty && (route.mark != nil || continuity.record.hasLed)
-            || isShifted && route.crashes.isEmpty
-        {
+        // Without a mark, a crash may be older than the bridge.
+        let mayHaveHole =
+            !route.crashes.isEmpty && !route.showsAllWrites && (route.mark != nil || continuity.record.hasLed)
+        // Only at a primary site does a mark vouch for a node's counter.
+        let isAudited = route.isInMarkedRun && continuity.record.standby == nil
+        let mayBeShifted =
+            route.crashes.isEmpty && !isAudited && Set(readings.map(\.route.seen.counter.sequence)).count > 1
+        if mayHaveHole || mayBeShifted {
             continuity.raiseDoubt("no node's binary log is known to show all its orphans")
         }
         try await continuity.save()

@@ -94,7 +94,7 @@ package protocol NodeBinlogReading: AnyObject, Sendable {
     /// The node's `gtid_binlog_pos`.
     func binlogPosition() async throws(SQLError) -> GTIDPosition
     /// The first transaction of `domain` after `start` that has a seqno; nil if none follows closely.
-    func sample(after start: BinlogCoordinates, in domain: UInt32) async throws(SQLError) -> NumberedSeqno?
+    func sample(after start: NodeBinlogOffset, in domain: UInt32) async throws(SQLError) -> NumberedSeqno?
     /// Delivers the transactions after `start`, and each new one, until the stream is closed.
     func streamBinlog(after start: GTIDPosition, to receiver: BinlogDumpReceiver) async throws -> any BinlogStream
     /// Writes the transactions after `start` to binlog files in `directory`, except those through `skipped`.

@@ -21,12 +21,12 @@ import Replication
 final class SiteDataReload: UsesBridgeActionExecutor {
     let bridge: BridgeActionExecutor
     private let timeouts = Timeouts()
-    private let job: Job
+    let job: Job
     /// Checks whether a reload may start automatically.
-    private let startCheck: Job
+    let startCheck: Job
     private let copies: any SiteCopyReceiver
     private var exportDirectory: String?
-    private var journal: SiteResyncJournal
+    var journal: SiteResyncJournal
     private var isResync: Bool = false
 
     private static let attemptsMax = 10
@@ -99,64 +99,6 @@ final class SiteDataReload: UsesBridgeActionExecutor {
             _ = try await SiteReloadClearance(for: site, mayErase: mayErase)
             if !job.isRunning, case .needsCopy = site.state { begin(mayErase: mayErase, resync: plan) }
         }
-    }
-
-    /// Resumes an interrupted resynchronisation, even if the site has lost the marker and seems able to follow.
-    private func resumeResync() {
-        if journal.isIntact, cluster.isLeader, cluster.noOpCommitted, case .needsCopy = site.state {
-            return startCheck.startIfDue { try await self.abandonResync() }
-        }
-        guard let plan = journal.unfinished, !job.isRunning else { return }
-        if case .sourcing = site.state {
-            // The site was made the primary as it is.
-            startCheck.startIfDue { [self] in try journal.finish() }
-        } else if job.state != .failed, obstacle == nil, !cluster.isPaused {
-            begin(mayErase: false, resync: plan)
-        }
-    }
-
-    /// Lets a site that has taken over during a resynchronisation become the primary as it is. If the log has a gap, the
-    /// transactions after it cannot be applied, and are exported.
-    private func abandonResync() async throws {
-        stop()
-        await job.waitUntilFinished()
-        guard journal.isIntact else { return }
-        continuity.raiseDoubt("it took over before it was resynchronised")
-        try await continuity.save()
-        let target = try await SiteDataReloadTarget.find(bridge)
-        try await target.fence()
-        var held: GTIDPosition = try await site.observe(target.endpoint, inSync: true).position
-        if !held.covers(cluster.membership.galeraBaseline.position) {
-            let first: LSN = try await readLog { [held] in (try? $0.start(for: held)) ?? $0.first }
-            try consensus.exportAbandoned(from: first)
-            held.advance(to: try await site.position(through: cluster.last))
-        }
-        try await target.begin(above: site.position(through: cluster.last).sequence(in: target.domain))
-        try await finish(target, at: held)
-        try journal.finish()
-        // An empty run takes the place of the cancelled one in the status.
-        job.start { [job] in job.step = "abandoned, because this site has taken over" }
-        bridge.retry()
-    }
-
-    /// The plan for a resynchronisation that starts now.
-    func planResync() async throws -> SiteResyncPlan {
-        let endpoint: MonitoredGaleraNode = try await SiteDataReloadTarget.find(bridge).endpoint
-        if try await endpoint.connection.hasReloadMarker() {
-            return journal.latest ?? SiteResyncPlan(held: GTIDPosition(), mayHaveOwnWrites: false)
-        }
-        let seen: GaleraObservation = continuity.complete(try await endpoint.observe(inSync: true))
-        var held: GTIDPosition = seen.position.restricted(to: site.domains)
-        let known: GTIDPosition = try await site.position(through: cluster.committed)
-        var mayHaveOwnWrites: Bool =
-            continuity.record.standby == nil || seen.lastLogged > known.sequence(in: seen.domain)
-        if let export = try await awaitExport() { mayHaveOwnWrites = try await bridge.exporter.isIncomplete(export) }
-        if let least = continuity.record.leastOwnSequence {
-            held = held.excluding(seen.domain)
-            held.advance(to: GTID(domain: seen.domain, server: seen.counter.server, sequence: least))
-        }
-        return SiteResyncPlan(
-            held: held, mayHaveOwnWrites: mayHaveOwnWrites || continuity.doubt?.mayHaveOwnWrites == true)
     }
 
     /// Why an empty site is not being loaded; nil if nothing prevents that.
@@ -269,7 +211,7 @@ final class SiteDataReload: UsesBridgeActionExecutor {
     }
 
     /// Makes the site a standby that holds `position`, also after a power cut.
-    private func finish(_ target: SiteDataReloadTarget, at position: GTIDPosition) async throws {
+    func finish(_ target: SiteDataReloadTarget, at position: GTIDPosition) async throws {
         // Accept the reload's own writes before replication starts, so that they do not count as orphans.
         let last = try await target.lastWrite()
         try await setGalera(target.identity(accepting: last), waits: true)
@@ -301,7 +243,7 @@ final class SiteDataReload: UsesBridgeActionExecutor {
     }
 
     /// Waits for the automatic export of a diverged site's orphans; nil if the site has not diverged.
-    private func awaitExport() async throws -> OrphanExport? {
+    func awaitExport() async throws -> OrphanExport? {
         try await clock.wait(upTo: timeouts.export, pollingEvery: timeouts.poll) {
             guard case .diverged = site.state, bridge.exporter.latest == nil else { return true }
             job.step = "exporting the writes that only this site has"

@@ -119,7 +119,7 @@ struct SiteDataReloadTarget {
         var nodes: [(node: MonitoredGaleraNode, seen: GaleraObservation)] = []
         for node in endpoints { nodes.append((node, try await node.observe(inSync: true))) }
         try await SiteContinuity.alignCounters(of: nodes, above: sequence)
-        try bridge.site.requireNone(await bridge.site.failures(at: endpoints) { try await $0.connection.syncToDisk() })
+        try await bridge.site.syncToDisk(endpoints)
     }
 
     /// The identity to record in the membership. It accepts the cluster's own writes through `last`, or all present

@@ -271,7 +271,7 @@ package final class SQLGaleraNode: SiteNode {
         throw SQLError(kind: .client, message: "the server gives '\(text)' for gtid_binlog_pos")
     }
 
-    package func sample(after start: BinlogCoordinates, in domain: UInt32) async throws(SQLError) -> NumberedSeqno? {
+    package func sample(after start: NodeBinlogOffset, in domain: UInt32) async throws(SQLError) -> NumberedSeqno? {
         do throws(SQLError) {
             return try await samples.run { session throws(SQLError) in
                 try BinlogHistoryReader.sample(after: start, in: domain, session)

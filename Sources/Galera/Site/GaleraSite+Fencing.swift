@@ -119,8 +119,14 @@ extension GaleraSite {
     /// Fences the primary site for a repair. Its policy makes it writable again when the capture has started.
     func fenceUsableNodes() async throws { try requireNone(await failures(at: usableNodes) { try await $0.fence() }) }
 
-    func syncUsableNodes() async throws {
-        try requireNone(await failures(at: usableNodes) { try await $0.connection.syncToDisk() })
+    /// Puts the nodes' commits on disk. A node that is set to sync rarely must not stop the bridge, and gets a warning.
+    func syncToDisk(_ nodes: [MonitoredGaleraNode]) async throws {
+        let failed = await failures(at: nodes) { [logger] node in
+            do { try await node.connection.syncToDisk() } catch let error as SQLError where error.kind == .client {
+                logger.warning("\(node.name): \(error.message)")
+            }
+        }
+        try requireNone(failed)
     }
 
     /// Makes every reachable node writable. The others are repaired when they return.

@@ -24,7 +24,7 @@ public struct BinlogRestart: Sendable, Hashable, Codable {
 }
 
 /// A place in a node's binary logs.
-public struct BinlogCoordinates: Sendable, Hashable {
+public struct NodeBinlogOffset: Sendable, Hashable {
     public var name: String
     public var offset: UInt64
 
@@ -84,7 +84,7 @@ public final class BinlogHistoryReader: Sendable {
         var known = cache.withLock { $0 }
         if known.nodeID != seen.nodeID || known.file > seen.binlogEnd.file { known = Cache(nodeID: seen.nodeID) }
         guard known.file < seen.binlogEnd.file else { return known.restarts }
-        let ends = try session.query("SHOW BINARY LOGS").rows.map(BinlogCoordinates.init(row:))
+        let ends = try session.query("SHOW BINARY LOGS").rows.map(NodeBinlogOffset.init(row:))
         for (index, end) in ends.enumerated() where end.file > known.file {
             if let state = try Self.stateAtRestart(in: end.name, session) {
                 let cause: BinlogRestart.Cause =
@@ -103,7 +103,7 @@ public final class BinlogHistoryReader: Sendable {
     private static func stateAtRestart(in name: String, _ session: SQLSession) throws(SQLError) -> GTIDState? {
         // An event after the head may be torn, and would fail the statement. Encryption adds one event to the head.
         for count in 3...4 {
-            let head = try events(at: BinlogCoordinates(name: name, offset: 4), limit: count, session)
+            let head = try events(at: NodeBinlogOffset(name: name, offset: 4), limit: count, session)
             guard let checkpoint = head.first(where: { $0.type == "Binlog_checkpoint" }) else { continue }
             guard checkpoint.info == name, let list = head.first(where: { $0.type == "Gtid_list" }) else { return nil }
             return GTIDState(list.info.trimmingCharacters(in: CharacterSet(charactersIn: "[] ")))
@@ -111,14 +111,14 @@ public final class BinlogHistoryReader: Sendable {
         return nil
     }
 
-    private static func stopsCleanly(at end: BinlogCoordinates, _ session: SQLSession) throws(SQLError) -> Bool {
+    private static func stopsCleanly(at end: NodeBinlogOffset, _ session: SQLSession) throws(SQLError) -> Bool {
         guard end.offset > stopEventBytes else { return false }
-        let last = BinlogCoordinates(name: end.name, offset: end.offset - stopEventBytes)
+        let last = NodeBinlogOffset(name: end.name, offset: end.offset - stopEventBytes)
         return try events(at: last, limit: 1, session).first?.type == "Stop"
     }
 
     /// The first transaction of `domain` after `start` that has a seqno; nil if none follows closely. This blocks.
-    public static func sample(after start: BinlogCoordinates, in domain: UInt32, _ session: SQLSession)
+    public static func sample(after start: NodeBinlogOffset, in domain: UInt32, _ session: SQLSession)
         throws(SQLError) -> NumberedSeqno?
     {
         var gtid: GTID?
@@ -135,7 +135,7 @@ public final class BinlogHistoryReader: Sendable {
     }
 
     /// Empty if the server cannot read events there.
-    private static func events(at start: BinlogCoordinates, limit: Int, _ session: SQLSession) throws(SQLError)
+    private static func events(at start: NodeBinlogOffset, limit: Int, _ session: SQLSession) throws(SQLError)
         -> [(type: String, info: String)]
     {
         try session.queryIfAllowed("SHOW BINLOG EVENTS IN \(literal: start.name) FROM \(start.offset) LIMIT \(limit)")?
@@ -143,7 +143,7 @@ public final class BinlogHistoryReader: Sendable {
     }
 }
 
-extension BinlogCoordinates {
+extension NodeBinlogOffset {
     /// Reads a row of `SHOW MASTER STATUS` or `SHOW BINARY LOGS`.
     init(row: [String?]) { self.init(name: row[0] ?? "", offset: row[1].flatMap { UInt64($0) } ?? 0) }
 }

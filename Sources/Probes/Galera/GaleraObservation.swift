@@ -61,7 +61,7 @@ public struct GaleraObservation: Sendable, Hashable {
     public var counter: GTID = GTID(domain: 0, server: 0, sequence: 0)
     /// Nil if the node was started without the result of `--wsrep-recover`.
     public var startPosition: RecoveredPosition?
-    public var binlogEnd: BinlogCoordinates = BinlogCoordinates(name: "", offset: 0)
+    public var binlogEnd: NodeBinlogOffset = NodeBinlogOffset(name: "", offset: 0)
     public var syncing: Syncing = Syncing()
     /// The starts of the server, oldest first. ``BinlogHistoryReader`` reads them.
     public var restarts: [BinlogRestart] = []

@@ -105,7 +105,7 @@ package final class ModelSiteNode: SiteNode {
         (seen.native.serverID, seen.native.loggedServerID) = (server.serverID, engine.lastGTID.server)
         (seen.counter, seen.restarts) = (engine.lastGTID, binlog.restarts)
         seen.startPosition = server.startPosition
-        seen.binlogEnd = BinlogCoordinates(name: "binlog.\(binlog.currentFile)", offset: engine.seqno)
+        seen.binlogEnd = NodeBinlogOffset(name: "binlog.\(binlog.currentFile)", offset: engine.seqno)
         seen.syncing = .init(binlog: node.options.syncsBinlog, engine: node.options.syncsEngine)
         return seen
     }
@@ -217,7 +217,7 @@ package final class ModelSiteNode: SiteNode {
     }
 
     /// The model's binlog offsets are seqnos.
-    package func sample(after start: BinlogCoordinates, in domain: UInt32) async throws(SQLError) -> NumberedSeqno? {
+    package func sample(after start: NodeBinlogOffset, in domain: UInt32) async throws(SQLError) -> NumberedSeqno? {
         try await run(in: samples, deadline: Self.deadline) { [node, file = start.file] _ in
             node.disk.binlog.transactions.first {
                 $0.file == file && $0.gtid.domain == domain && $0.seqno ?? 0 > start.offset

@@ -22,7 +22,7 @@ extension SiteContinuity {
         let own = GTIDState(end.position.restricted(to: [end.domain]).gtids)
         guard record.standby?.own != own else { return }
         let readings = try await survey(to: end)
-        try await site.syncUsableNodes()
+        try await site.syncToDisk(site.usableNodes)
         let baseline = record.standby?.baseline ?? cluster.membership.galeraBaseline
         record.standby = .init(own: own, baseline: baseline)
         (record.marks, record.idle, record.replayStart) = ([:], nil, nil)

@@ -41,7 +41,7 @@ extension SiteContinuity {
         if after[0].route.seen.writeSetCount != before[0].route.seen.writeSetCount + writes {
             reason = reason ?? "somebody wrote while its GTIDs were being repaired"
         }
-        try await site.syncUsableNodes()
+        try await site.syncToDisk(site.usableNodes)
         try await clock.wait(upTo: .seconds(10)) { cluster.membershipLSN <= cluster.committed }
 
         guard cluster.isLeader, cluster.term == term, var own = cluster.membership[identity.number],
