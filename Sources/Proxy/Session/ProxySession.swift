@@ -116,14 +116,18 @@ final class ProxySession: ChannelInboundHandler, DeferredFlushConnection, @unche
     private func awaitLeader() {
         guard failoverTimer == nil else { return }
         // After most failures there is a new leader within a second.
+        let fallsBackToReplica: Bool = machine.mayLogInAtReplica
         let limit =
-            machine.mayLogInAtReplica
+            fallsBackToReplica
             ? min(.seconds(1), worker.configuration.failoverWait) : worker.configuration.failoverWait
         failoverTimer = eventLoop.scheduleTask(in: limit) { [weak self] in
-            self?.failoverTimer = nil
-            self?.machine.retry.hasTimedOut = true
-            self?.publishLeaderTimeout()
-            self?.advance()
+            guard let self else { return }
+            failoverTimer = nil
+            // The replica may be gone because it is being promoted. Then the login waits as long as a statement.
+            if fallsBackToReplica, !machine.mayLogInAtReplica { return awaitLeader() }
+            machine.retry.hasTimedOut = true
+            publishLeaderTimeout()
+            advance()
         }
     }
 
