@@ -21,6 +21,13 @@ final class SiteOrphanExporter: GaleraSiteComponent {
 
     init(_ site: GaleraSite) { self.site = site }
 
+    /// Whether the site's orphans were applied or discarded, but could not be undone here.
+    var isResolvedWithoutUndo: Bool {
+        guard case .diverged = site.state, let folder = latest.map({ OrphanExportFolder(directory: $0.directory) })
+        else { return false }
+        return [.applied, .discarded].contains(folder.summary.state) && !folder.hasRejoined
+    }
+
     /// A hidden folder for an export in progress, which gets its final name when it is complete.
     func makeDraft() -> OrphanExportFolder {
         OrphanExportFolder(directory: "\(orphanDirectory)/.draft-\(UUID().uuidString)")

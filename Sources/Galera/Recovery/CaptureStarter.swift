@@ -65,8 +65,7 @@ final class CaptureStarter: GaleraSiteComponent {
             return .again
         }
         if continuity.isStandby(at: end) { return try await leaveStandby(at: node, end) }
-        (continuity.record.standby, continuity.record.hasLed) = (nil, true)
-        try await continuity.save()
+        try await continuity.beginLeading()
         // A change of node must not wait for the cluster, which may be stalled by the node that was lost.
         let route = continuity.route(of: node, try await site.observe(node, inSync: false), to: end)
         if continuity.doubt == nil, node.defect == nil, route.defect == nil, route.isInMarkedRun,
@@ -88,23 +87,22 @@ final class CaptureStarter: GaleraSiteComponent {
     private func leaveStandby(at node: MonitoredGaleraNode, _ end: LogEnd) async throws -> Progress {
         let readings = try await continuity.survey(to: end)
         try await continuity.checkStandby(readings)
-        if let lack = try await lack(of: site.observe(node, inSync: true).position, end) { return .behind(lack) }
+        let seen = try readings.route(of: node).seen
+        if let lack = try await lack(of: seen.position, end) { return .behind(lack) }
         continuity.record.marks = [:]
         for (node, route) in readings { continuity.mark(node, route.seen, at: end.sequence) }
         if readings.allSatisfy({ $0.route.seen.lastLogged <= end.sequence }) {
             continuity.record.idle = NumberedSeqno(seqno: readings[0].route.seen.lastCommitted, sequence: end.sequence)
         }
-        continuity.record.standby = nil
+        try await continuity.beginLeading()
         renumberingFloor = readings.haveAlignedCounters ? nil : end.sequence
-        return .again
+        return try await proceed(at: node, continuity.route(of: node, seen, to: end))
     }
 
     private func investigate(from node: MonitoredGaleraNode, _ readings: [SiteContinuity.Reading]) async throws
         -> Progress
     {
-        guard let route = readings.first(where: { $0.node === node })?.route else {
-            throw ServerControlError.wrongState("\(node.name) is no longer usable")
-        }
+        let route = try readings.route(of: node)
         let crashed = noteDefects(readings)
         if readings.contains(where: { $0.node.defect == nil }) {
             try chooseAgain()

@@ -31,7 +31,8 @@ final class AutomaticResync: UsesBridgeActionExecutor {
         switch site.state {
         case .following(.running): continuity.doubt != nil || !bridge.channel.hasBacklog
         case .following(.faulted), .needsCopy: true
-        case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .diverged, .stopped: false
+        case .diverged: bridge.exporter.isResolvedWithoutUndo
+        case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .stopped: false
         }
     }
 
@@ -52,6 +53,10 @@ final class AutomaticResync: UsesBridgeActionExecutor {
 
     var problem: Problem? {
         guard site.chosen != nil, isReady || site.state.isRunning else { return nil }
+        if reason == nil, case .diverged = site.state, !cluster.isLeader {
+            return Problem(
+                .diverged, reason: "this site cannot undo its orphans", advice: "run `wolfscale bridge resync` there")
+        }
         let status = reload.status
         let isUnfinished = status.resync != nil && [.running, .failed].contains(status.state) && !site.state.isRunning
         guard let reason = reason ?? (isUnfinished ? "this site is being compared with the primary site" : nil)

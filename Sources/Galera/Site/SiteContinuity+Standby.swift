@@ -32,6 +32,12 @@ extension SiteContinuity {
         try await save()
     }
 
+    /// Records that the site may have unshipped writes from now on.
+    func beginLeading() async throws {
+        (record.standby, record.hasLed) = (nil, true)
+        try await save()
+    }
+
     /// Keeps the record of a standby site current. Call this periodically while its channel runs.
     func watchStandby(hasStrayWrites: Bool) {
         guard let standby = record.standby, let domain = site.ownDomain else { return }

@@ -80,9 +80,13 @@ final class SiteContinuity: GaleraSiteComponent {
 
     /// Reads the state of all usable nodes, each after a sync wait.
     func survey(to end: LogEnd) async throws -> [Reading] {
-        var readings: [Reading] = []
-        for node in site.usableNodes {
-            readings.append((node, route(of: node, try await site.observe(node, inSync: true), to: end)))
+        let readings = try await withThrowingTaskGroup(of: Reading.self) { group in
+            for node in site.usableNodes {
+                group.addTask { [self] in try await (node, route(of: node, site.observe(node, inSync: true), to: end)) }
+            }
+            var readings: [Reading] = []
+            for try await reading in group { readings.append(reading) }
+            return readings.sorted { $0.node.id < $1.node.id }
         }
         if readings.isEmpty { throw ServerControlError.wrongState("no Galera node of this site is usable") }
         return readings
@@ -157,6 +161,11 @@ final class SiteContinuity: GaleraSiteComponent {
 }
 
 extension [SiteContinuity.Reading] {
+    func route(of node: MonitoredGaleraNode) throws -> BinlogRoute {
+        if let reading = first(where: { $0.node === node }) { return reading.route }
+        throw ServerControlError.wrongState("\(node.name) is no longer usable")
+    }
+
     /// Whether the nodes will give the next transaction the same GTID, and a new one. The site must be idle.
     var haveAlignedCounters: Bool {
         allSatisfy {

@@ -180,11 +180,10 @@ final class BridgeSimulation {
         case _ where problem.code == .clusterUUIDChanged:
             note("bridge retry")
             _ = try await site.backend.retryBridge(acceptingOrphans: false)
-        case .diverged:
+        case .diverged where problem.advice?.contains("orphans discard") == true:
             note("orphans discard")
-            guard try await site.discardOrphans().reloadReason != nil else { return }
-            fallthrough
-        case .provisioning:
+            try await site.discardOrphans()
+        case .diverged, .provisioning:
             note(site.cluster.isLeader ? "switchover" : "bridge resync")
             if site.cluster.isLeader {
                 try await bridge.switchOver(SwitchoverRequest(), at: site)
