@@ -240,12 +240,13 @@ public final class GaleraCluster: @unchecked Sendable {
     func recoverPosition(of node: GaleraNode) throws -> (seqno: Int, position: String)? {
         let log = node.folder + "/recover.log"
         _ = unlink(log)
-        try Lab.run(
+        let (status, _): (Int32, String) = try Lab.run(
             Lab.server(of: node.name),
             ["--defaults-file=\(node.folder)/my.cnf", "--user=root", "--wsrep-recover", "--log-error=\(log)"],
-            within: .seconds(120))
+            expecting: nil, within: .seconds(120))
+        let text = String(decoding: try Data(contentsOf: URL(filePath: log)), as: UTF8.self)
+        guard status == 0 else { throw LabError("--wsrep-recover fails on \(node.name): \(text.suffix(1_500))") }
         // uuid:seqno,GTID
-        let text = try String(contentsOfFile: log, encoding: .utf8)
         guard
             let position = text.components(separatedBy: "Recovered position: ").dropFirst().last?.prefix(while: {
                 $0 != "\n"
