@@ -215,8 +215,13 @@ public final class BridgeLab: @unchecked Sendable {
     func otherAgent(than agent: LabNode) -> LabNode { agent === agentA ? agentB : agentA }
 
     /// How many resynchronisations the agents have logged as complete.
-    public var resynchronisations: Int {
-        agents.reduce(0) { $0 + tail($1, lines: .max).components(separatedBy: "this site is resynchronised").count - 1 }
+    public var resynchronisations: Int { timesLogged("this site is resynchronised") }
+    /// How often a primary site has begun to send its rows, for a reload or a resynchronisation.
+    var transfersBegun: Int { timesLogged("sending this site's data to") }
+
+    private func timesLogged(_ text: String) -> Int {
+        let counts: String? = try? Lab.run("grep", ["-achF", text] + agents.map(\.log), expecting: nil).output
+        return counts?.split(separator: "\n").compactMap { Int($0) }.reduce(0, +) ?? 0
     }
 
     // MARK: The end

@@ -21,7 +21,7 @@ public struct BridgePowerCut: Sendable, CustomStringConvertible {
         /// The standby site is being reloaded.
         case copy
         case switchover
-        /// The same hosts have just returned from another cut.
+        /// The same hosts have just returned from another cut, and the sites may be resynchronising.
         case recovery
     }
 
@@ -73,6 +73,7 @@ public struct BridgePowerCut: Sendable, CustomStringConvertible {
             try lab.startAgents()
         }
 
+        let transfers: Int = bridge.transfersBegun
         var command: Child?
         defer { command?.end() }
         switch activity {
@@ -81,15 +82,25 @@ public struct BridgePowerCut: Sendable, CustomStringConvertible {
         case .linkBacklog: bridge.setLink(isUp: false)
         case .binlogBacklog: primary.endAgent()
         case .copy:
-            command = try Self.start(["bridge", "reload", "--yes"], at: standby)
+            try Lab.eventually("the reload begins", every: .milliseconds(50)) {
+                // It is refused until the agents have seen every node that has just returned.
+                if command?.isRunning != true { command = try Self.start(["bridge", "reload", "--yes"], at: standby) }
+                return bridge.transfersBegun > transfers
+            }
             lab.dba.hasInterruptedReload = true
         case .switchover: command = try Self.start(["switchover", "--to", standby.id], at: primary)
         case .recovery:
             try lab.cutPower(nodes: nodes, agents: agents)
             try restart()
             wait(ms: 0...2_000)
+            if (try? standby.warnings())?.contains("resynchronis") == true {
+                // The transfer may wait for the DBA, and the cut then comes before it.
+                try? Lab.eventually("the resynchronisation begins", within: .seconds(10), every: .milliseconds(50)) {
+                    bridge.transfersBegun > transfers
+                }
+            }
         }
-        wait(ms: activity == .switchover ? 0...500 : 0...1_200)
+        wait(ms: [.switchover, .copy].contains(activity) ? 0...400 : 0...1_200)
         try lab.load.setPace(.burst)
         wait(ms: 150...350)
         try lab.cutPower(nodes: nodes, agents: agents)

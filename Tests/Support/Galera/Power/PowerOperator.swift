@@ -1,4 +1,5 @@
 import Foundation
+import MariaDBClient
 
 /// The DBA after a power cut, who starts the nodes by the runbook, and otherwise does only what status advises.
 public final class PowerOperator {
@@ -86,6 +87,7 @@ public final class PowerOperator {
     /// - Returns: The site's problem; nil if it has none.
     func followAdvice(of agent: LabNode) throws -> String? {
         let problem: String? = problem(of: agent)
+        if problem != nil { try dropDamagedTable(namedBy: agent) }
         let command: String? =
             problem?.firstMatch(of: /`wolfscale (orphans|bridge (?:conflict|re(?:try|sync|load))[^`]*)/).map {
                 String($0.1)
@@ -125,6 +127,22 @@ public final class PowerOperator {
         try intervene("orphans discard --yes", at: agent)
     }
 
+    /// A cut inside `DROP TABLE` can leave the `.frm` file. No agent changes the primary site's tables, so the DBA does.
+    private func dropDamagedTable(namedBy agent: LabNode) throws {
+        guard let table = (try? agent.warnings())?.firstMatch(of: /Table '([^']+)' doesn't exist in engine/)?.1,
+            let primary = try? bridge.primary().cluster
+        else { return }
+        for node in primary.synced {
+            do { try node.execute("SELECT 1 FROM \(table) LIMIT 0") } catch {
+                guard (error as? SQLError)?.errno == 1_932 else { continue }
+                count("dropped damaged table", at: node.name)
+                // Galera refuses to drop it as it is.
+                try node.execute("CREATE OR REPLACE TABLE \(table) (id INT PRIMARY KEY)", "DROP TABLE \(table)")
+                return
+            }
+        }
+    }
+
     private func problem(of agent: LabNode) -> String? {
         guard let body = try? agent.http("GET", "/cluster/nodes", timeout: 10).body,
             let members = try? JSONSerialization.jsonObject(with: body) as? [[String: Any]]
@@ -144,6 +162,11 @@ public final class PowerOperator {
             agent.agent, command.components(separatedBy: " ") + ["--config", agent.configuration], expecting: nil,
             within: .seconds(120))
         Self.record("exit \(status): " + output.split(separator: "\n").suffix(3).joined(separator: " "))
+        if status != 0, !hasInterruptedReload, output.contains("`wolfscale bridge reload"),
+            !output.contains("bridge resync")
+        {
+            throw LabError("`\(command)` at \(agent.id) advises a full reload: \(output)")
+        }
         return status == 0
     }
 }
