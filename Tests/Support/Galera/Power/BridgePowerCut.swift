@@ -87,7 +87,6 @@ public struct BridgePowerCut: Sendable, CustomStringConvertible {
                 if command?.isRunning != true { command = try Self.start(["bridge", "reload", "--yes"], at: standby) }
                 return bridge.transfersBegun > transfers
             }
-            lab.dba.hasInterruptedReload = true
         case .switchover: command = try Self.start(["switchover", "--to", standby.id], at: primary)
         case .recovery:
             try lab.cutPower(nodes: nodes, agents: agents)

@@ -145,7 +145,6 @@ public final class BridgePowerLab {
             guard .now < deadline else { throw LabError("the bridge does not become healthy: \(problems)") }
             usleep(300_000)
         }
-        dba.hasInterruptedReload = false
         PowerOperator.record("healthy, and audited")
     }
 

@@ -28,8 +28,8 @@ struct LedgerAudit {
     mutating func recordSurvivors(on node: GaleraNode) throws {
         do {
             survivors.formUnion(endangered.intersection(try Self.notes(in: "ledger", on: node).keys))
-        } catch let error as SQLError where [1_146, 1_932].contains(error.errno) {
-            // An interrupted reload has dropped the table.
+        } catch let error as SQLError where [1_045, 1_142, 1_146, 1_932].contains(error.errno) {
+            // A reload is replacing the table, or the administrator's account.
         }
     }
 

@@ -8,8 +8,6 @@ public final class PowerOperator {
     var appliesOrphans: Bool = true
     /// How often each command or repair was needed.
     public private(set) var interventions: [String: Int] = [:]
-    /// Whether a reload that the lab had ordered was cut short, so that status may ask to repeat it.
-    var hasInterruptedReload: Bool = false
     /// Each agent's current advice, and when it first appeared.
     private var advice: [String: (command: String?, since: ContinuousClock.Instant)] = [:]
 
@@ -103,7 +101,6 @@ public final class PowerOperator {
         case "bridge resync":
             let isPrimary: Bool = (try? agent.status().raft.state) == "leader"
             try intervene("bridge resync --yes", at: isPrimary ? bridge.otherAgent(than: agent) : agent)
-        case "bridge reload" where hasInterruptedReload: try intervene("bridge reload --yes", at: agent)
         case _ where command.hasPrefix("bridge retry"): try intervene(command, at: agent)
         case "bridge conflict": throw LabError("\(agent.id) asks for a manual repair: \(problem ?? "")")
         default: throw LabError("\(agent.id) advises a full reload: \(problem ?? "")")
@@ -162,7 +159,7 @@ public final class PowerOperator {
             agent.agent, command.components(separatedBy: " ") + ["--config", agent.configuration], expecting: nil,
             within: .seconds(120))
         Self.record("exit \(status): " + output.split(separator: "\n").suffix(3).joined(separator: " "))
-        if status != 0, !hasInterruptedReload, output.contains("`wolfscale bridge reload"),
+        if status != 0, output.contains("`wolfscale bridge reload"),
             !output.contains("bridge resync")
         {
             throw LabError("`\(command)` at \(agent.id) advises a full reload: \(output)")
