@@ -112,6 +112,17 @@ struct PowerCutTests {
         }
     }
 
+    @Test func aWriteAtTheStandbyIsExportedAlthoughItsBinlogEntryIsLost() async throws {
+        try await ModelBridge.with(.init(sizes: [1, 1])) { bridge, _, b in
+            b.kill()
+            try b.nodes[0].commit(ModelWriteSet([ModelChange(id: 9, after: 9)]))
+            b.nodes[0].syncEngine()
+            try await bridge.cyclePower(of: b)
+            try await bridge.expectRows([])
+            #expect(try b.exportedRows() == [9])
+        }
+    }
+
     @Test func aSecondBootstrapDoesNotHideLostCommits() async throws {
         try await ModelBridge.with { bridge, a, _ in
             try await bridge.commit(1, at: a)

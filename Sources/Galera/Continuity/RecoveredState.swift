@@ -5,8 +5,10 @@ import ReplicatedLog
 
 /// Which of its own transactions in the log a site has, according to the seqno that InnoDB recovered. (I23)
 struct RecoveredState: Sendable {
-    /// The last transactions that the site has, oldest first.
+    /// The last row transactions that the site has, oldest first.
     private(set) var kept: [LoggedTransaction] = []
+    /// How many of the newest of them follow each other without a statement, which may have changed their tables.
+    private(set) var comparableCount: Int = 0
     /// The oldest transaction that the site has lost; nil if it has all.
     private(set) var firstLost: LoggedTransaction?
     private(set) var lostCount: Int = 0
@@ -38,11 +40,14 @@ struct RecoveredState: Sendable {
         let placed = min(seqno, max(next?.seqno ?? 0, reached?.seqno ?? 0))
         lose(unplaced.dropLast(Int(clamping: seqno - placed)))
         isAhead = firstLost == nil && seqno > max(placed, idle?.sequence == end.sequence ? idle?.seqno ?? 0 : 0)
-        var bytes = 0
-        while unplaced.isEmpty, let transaction = next, transaction.seqno != nil, !transaction.isStatement,
-            let events = transaction.events, kept.count < Self.keptMax, bytes < Self.keptBytesMax
-        {
-            kept.insert(transaction, at: 0)
+        var (bytes, isPastStatement) = (0, false)
+        while let transaction = next, let events = transaction.events, kept.count < Self.keptMax, bytes < Self.keptBytesMax {
+            if transaction.seqno == nil || transaction.isStatement {
+                isPastStatement = true
+            } else {
+                kept.insert(transaction, at: 0)
+                if !isPastStatement { comparableCount += 1 }
+            }
             bytes += events.readableBytes
             next = try tail.next()
         }

@@ -35,7 +35,12 @@ struct SiteDefinitions: Equatable {
         databases = try Self.databases(session)
         creations = try tables.filter { !$0.isView }.map { table throws(SQLError) in
             do throws(SQLError) { return try Self.creation(of: table, session) } catch {
-                guard toleratesDamage, error.isUnreadableTable else { throw error }
+                guard error.isUnreadableTable else { throw error }
+                guard toleratesDamage else {
+                    let advice: String = "The table is damaged on \(session.configuration.address). Restore it there, or remove it "
+                        + "by CREATE OR REPLACE TABLE \(table.description) (id INT PRIMARY KEY) and DROP TABLE"
+                    throw SQLError(kind: error.kind, errno: error.errno, message: "\(error.message). \(advice)")
+                }
                 return NonTableSchemaObject(name: "table \(table.description)", statement: "")
             }
         }

@@ -97,12 +97,9 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
         -> Bool
     {
         let kept = state.kept
-        guard let isConfirmed = try await fits(kept.suffix(Self.comparedMax), .after, at: node) else { return false }
+        guard let isConfirmed = try await fits(kept.suffix(min(state.comparableCount, Self.comparedMax)), .after, at: node) else { return false }
         if isConfirmed { return true }
-        // Only a first recovery loses the GTID counter, or finds it past the log. Then later writes changed those rows.
-        if let counter = route.seen.startPosition?.sequence, counter == 0 || counter > route.end.sequence {
-            return false
-        }
+        if state.isAhead, route.hasUnloggedCommits { return false }
         for count in 1...kept.count {
             guard try await fits(kept.suffix(count), .before, at: node) == true,
                 try await fits(kept.dropLast(count).suffix(Self.comparedMax), .after, at: node) == true
@@ -188,6 +185,13 @@ extension BinlogRoute {
 
     /// The seqno at which the node started; nil if it was not told.
     fileprivate var recoveredSeqno: UInt64? { seen.startPosition?.seqno }
+
+    /// Whether InnoDB is ahead because of commits that the binlog has lost, rather than because of a second bootstrap.
+    /// Only a first recovery loses the GTID counter, or finds it past the log.
+    fileprivate var hasUnloggedCommits: Bool {
+        guard !syncing.binlog, crashes.count == 1, let counter = seen.startPosition?.sequence else { return false }
+        return counter == 0 || counter > end.sequence
+    }
 
     /// Why the site may differ from the log even after a replay.
     fileprivate func doubt(about state: RecoveredState) -> String? {

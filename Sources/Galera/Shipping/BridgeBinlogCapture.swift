@@ -100,10 +100,11 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
             noteEnd("\(error)", error as? BinlogClientError)
         }
         applyBackpressure()
-        let isDecided = try await clock.wait(upTo: Self.anchorTimeout, pollingEvery: Self.pollInterval) {
-            check?.anchor == nil || !isAttached
+        // A heartbeat means that the server has sent its whole binlog.
+        try await clock.wait(upTo: Self.anchorTimeout, pollingEvery: Self.pollInterval) {
+            check?.anchor == nil || intake.source?.heartbeats != 0
         }
-        if !isDecided { end(with: BinlogDefect(.otherHistory, "its binary log lacks the log's last transaction")) }
+        if isAttached, check?.anchor != nil { end(with: BinlogDefect(.otherHistory, "its binary log lacks the log's last transaction")) }
         if let failure, !(failure is BinlogDefect) { throw failure }
         return isAttached
     }
@@ -118,7 +119,7 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
         proposesAtOnce = true
         defer { proposesAtOnce = false }
         _ = try await attach(to: node, along: route)
-        while isAttached, !isShipped, !isLogFull { try await clock.sleep(for: Self.pollInterval) }
+        while intake.source?.heartbeats == 0, !isShipped, !isLogFull { try await clock.sleep(for: Self.pollInterval) }
         if !isShipped, let failure, !(failure is BinlogDefect) { throw failure }
         return isShipped
     }

@@ -9,7 +9,7 @@ import Replication
 @NodeLoop
 final class ModelBinlogStream: BinlogStream, ModelBinlogReader {
     private(set) var isClosed: Bool = false
-    let heartbeats: UInt64 = 0
+    var heartbeats: UInt64 { inFlight.isEmpty && finalError == nil && !isDisconnected ? 1 : 0 }
     private unowned let node: ModelGaleraNode
     private weak var receiver: BinlogDumpReceiver?
     private let agent: ProcessClock

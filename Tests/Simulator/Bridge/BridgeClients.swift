@@ -95,6 +95,8 @@ final class BridgeClients {
     func writeIgnoringFence(at node: ModelGaleraNode) {
         insert(at: node) { try node.commit(ModelWriteSet([ModelChange(id: $0, after: 1)])) }
         mayBeOrphans.insert(lastID)
+        // B9 excludes such a write if a power cut takes every trace of it.
+        for member in node.cluster.nodes where member.canCommit && member.catchUp() { member.sync() }
     }
 
     /// Excuses the rows that a power cut or a restore has taken from all nodes of their site, unless they are durable.
