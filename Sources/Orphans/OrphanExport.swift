@@ -73,8 +73,9 @@ package struct OrphanExport: Sendable, Codable {
     /// Decodes binlog files into the two SQL files of an export.
     package static func describe(_ binlogs: [String], after position: String = "", in directory: String) throws {
         let tool = try MariaDBExecutable.require("mariadb-binlog")
-        // In GTID strict mode, `mariadb-binlog` fails if no transaction follows the start position.
-        let start = position.isEmpty ? [] : ["--skip-gtid-strict-mode", "--start-position=\(position)"]
+        // In GTID strict mode, `mariadb-binlog` fails if no transaction follows the start position, or if GTIDs go back,
+        // as after a crash. Old releases lack the option.
+        let start = ["--loose-skip-gtid-strict-mode"] + (position.isEmpty ? [] : ["--start-position=\(position)"])
         try MariaDBExecutable.run(
             tool, ["--no-defaults", "--base64-output=decode-rows", "--verbose"] + start + binlogs,
             output: directory + "/orphans.sql")

@@ -123,6 +123,21 @@ struct PowerCutTests {
         }
     }
 
+    @Test func aCutDuringTheReplayLosesNeitherRowsNorTheReplicaPosition() async throws {
+        try await ModelBridge.with(.init(sizes: [1, 1])) { bridge, a, b in
+            try await bridge.commit(1, at: a)
+            try await bridge.switchOver(SwitchoverRequest(), at: b)
+            try await bridge.settle()
+            b.sync(binlog: true, engine: false)
+            for id in 2...5 { try await bridge.commit(id, at: b) }
+            b.nodes[0].channelDelay = .milliseconds(300)
+            try await bridge.cyclePower(of: b)
+            try await bridge.wait("the replay has begun") { b.galera.rows[2] != nil }
+            try await bridge.cyclePower(of: b)
+            try await bridge.expectRows(Array(1...5))
+        }
+    }
+
     @Test func aSecondBootstrapDoesNotHideLostCommits() async throws {
         try await ModelBridge.with { bridge, a, _ in
             try await bridge.commit(1, at: a)

@@ -39,13 +39,18 @@ struct ContinuityRecord: Codable, Sendable, Equatable {
     var idle: NumberedSeqno?
     /// A seqno that was on the disks of all running nodes. A site below it was restored, and has not just crashed.
     var syncedSeqno: UInt64 = 0
-    /// What the site had of the other sites' writes when it last began to follow. It precedes ``syncedSeqno``.
+    /// What the site had of the other sites' writes, at ``syncedSeqno`` or earlier.
     var syncedPosition: GTIDState?
     var doubt: Doubt?
-    /// Of its own transactions in the log, an unproven site has at least those through this sequence number.
-    var leastOwnSequence: UInt64?
+    /// By GTID domain: the sequence number after which an unproven site may lack transactions, whatever its position says.
+    /// A resynchronisation must not take their missing rows for deletions.
+    var mayLackAfter: [UInt32: UInt64] = [:]
     /// Set during a replay: the site's last own transaction before it.
     var replayStart: GTIDState?
+
+    mutating func mayLack(after sequence: UInt64, in domain: UInt32) {
+        mayLackAfter[domain] = min(sequence, mayLackAfter[domain] ?? .max)
+    }
 }
 
 /// A point at which a node's binlog was in step with the log.

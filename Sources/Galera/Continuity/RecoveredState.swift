@@ -41,7 +41,9 @@ struct RecoveredState: Sendable {
         lose(unplaced.dropLast(Int(clamping: seqno - placed)))
         isAhead = firstLost == nil && seqno > max(placed, idle?.sequence == end.sequence ? idle?.seqno ?? 0 : 0)
         var (bytes, isPastStatement) = (0, false)
-        while let transaction = next, let events = transaction.events, kept.count < Self.keptMax, bytes < Self.keptBytesMax {
+        while let transaction = next, let events = transaction.events, kept.count < Self.keptMax,
+            bytes < Self.keptBytesMax
+        {
             if transaction.seqno == nil || transaction.isStatement {
                 isPastStatement = true
             } else {

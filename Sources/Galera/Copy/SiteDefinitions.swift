@@ -37,7 +37,8 @@ struct SiteDefinitions: Equatable {
             do throws(SQLError) { return try Self.creation(of: table, session) } catch {
                 guard error.isUnreadableTable else { throw error }
                 guard toleratesDamage else {
-                    let advice: String = "The table is damaged on \(session.configuration.address). Restore it there, or remove it "
+                    let advice: String =
+                        "The table is damaged on \(session.configuration.address). Restore it there, or remove it "
                         + "by CREATE OR REPLACE TABLE \(table.description) (id INT PRIMARY KEY) and DROP TABLE"
                     throw SQLError(kind: error.kind, errno: error.errno, message: "\(error.message). \(advice)")
                 }

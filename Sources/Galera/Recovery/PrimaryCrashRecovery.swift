@@ -42,6 +42,9 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
             return nil
         }
         let held = position(before: state.firstLost, end)
+        if doubt != nil, let oldest = state.kept.first {
+            continuity.record.mayLack(after: oldest.gtid.sequence - 1, in: end.domain)
+        }
         // A replay would overwrite what applications have written since.
         let mayReplay =
             try await route.isAsRecovered ? fits(state.firstLost.map { [$0] } ?? [], .before, at: node) != false : false
@@ -97,7 +100,10 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
         -> Bool
     {
         let kept = state.kept
-        guard let isConfirmed = try await fits(kept.suffix(min(state.comparableCount, Self.comparedMax)), .after, at: node) else { return false }
+        guard
+            let isConfirmed = try await fits(
+                kept.suffix(min(state.comparableCount, Self.comparedMax)), .after, at: node)
+        else { return false }
         if isConfirmed { return true }
         if state.isAhead, route.hasUnloggedCommits { return false }
         for count in 1...kept.count {
@@ -167,6 +173,7 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
 
     /// Exports what the site has lost and cannot get back by a replay. Returns why that leaves it unproven.
     private func exportRest(after held: GTIDPosition) async throws -> String {
+        for domain in site.domains { continuity.record.mayLack(after: held.sequence(in: domain), in: domain) }
         try consensus.exportAbandoned(from: try await readLog { try $0.start(for: held) })
         return "a crash took its last transactions, and they cannot be replayed; see `wolfscale orphans show` there"
     }

@@ -67,7 +67,11 @@ final class AutomaticResync: UsesBridgeActionExecutor {
                 action: "waiting for the standby site to resynchronise")
         }
         if cluster.isLeader { return nil }
-        if status.state == .running { return Problem(.needsResync, reason: reason, action: "resynchronising" + (status.failure.map { " again, after: \($0)" } ?? "")) }
+        if status.state == .running {
+            return Problem(
+                .needsResync, reason: reason,
+                action: "resynchronising" + (status.failure.map { " again, after: \($0)" } ?? ""))
+        }
         if let obstacle = reload.obstacle {
             return Problem(.needsResync, reason: reason, action: "waiting, because \(obstacle)")
         }

@@ -36,6 +36,7 @@ extension SiteDataReload {
         if !held.covers(cluster.membership.galeraBaseline.position) {
             let first: LSN = try await readLog { [held] in (try? $0.start(for: held)) ?? $0.first }
             try consensus.exportAbandoned(from: first)
+            for domain in site.otherDomains { continuity.record.mayLack(after: held.sequence(in: domain), in: domain) }
             held.advance(to: try await site.position(through: cluster.last))
         }
         try await target.begin(above: site.position(through: cluster.last).sequence(in: target.domain))
@@ -58,9 +59,10 @@ extension SiteDataReload {
         var mayHaveOwnWrites: Bool =
             continuity.record.standby == nil || seen.lastLogged > known.sequence(in: seen.domain)
         if let export = try await awaitExport() { mayHaveOwnWrites = try await bridge.exporter.isIncomplete(export) }
-        if let least = continuity.record.leastOwnSequence {
-            held = held.excluding(seen.domain)
-            held.advance(to: GTID(domain: seen.domain, server: seen.counter.server, sequence: least))
+        for (domain, least) in continuity.record.mayLackAfter {
+            guard var gtid = held[domain] ?? known[domain] else { continue }
+            gtid.sequence = least
+            held = GTIDPosition(held.excluding(domain).gtids + [gtid])
         }
         return SiteResyncPlan(
             held: held, mayHaveOwnWrites: mayHaveOwnWrites || continuity.doubt?.mayHaveOwnWrites == true)

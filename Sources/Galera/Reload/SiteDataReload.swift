@@ -195,7 +195,7 @@ final class SiteDataReload: UsesBridgeActionExecutor {
         try await awaitLog(position)
         job.step = "finishing"
         try await finish(target, at: position)
-        (continuity.record.doubt, continuity.record.leastOwnSequence) = (nil, nil)
+        (continuity.record.doubt, continuity.record.mayLackAfter) = (nil, [:])
         if cluster.membership[other.number]?.galera?.accepted != accepted {
             continuity.raiseDoubt(
                 "the primary site was repaired while its data was being read", mayHaveOwnWrites: false)

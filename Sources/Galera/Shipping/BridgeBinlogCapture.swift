@@ -104,7 +104,9 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
         try await clock.wait(upTo: Self.anchorTimeout, pollingEvery: Self.pollInterval) {
             check?.anchor == nil || intake.source?.heartbeats != 0
         }
-        if isAttached, check?.anchor != nil { end(with: BinlogDefect(.otherHistory, "its binary log lacks the log's last transaction")) }
+        if isAttached, check?.anchor != nil {
+            end(with: BinlogDefect(.otherHistory, "its binary log lacks the log's last transaction"))
+        }
         if let failure, !(failure is BinlogDefect) { throw failure }
         return isAttached
     }

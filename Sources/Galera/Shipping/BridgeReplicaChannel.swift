@@ -128,7 +128,7 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
         precondition(holder == nil, "a site must not have two channels (B1): \(site.state)")
         (holder, startedAt) = (endpoint.id, nil)
         consensus.relay.batcher = makeBatcher(for: seen)
-        try await changeMaster(at: endpoint, from: start, slavePosition: seen.slavePosition)
+        try await changeMaster(at: endpoint, from: start, seen)
         startedAt = clock.now
         site.memory.isApplierStopped = nil
         return .done
@@ -141,7 +141,7 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
         try Task.checkCancellation()
         precondition(site.policy != .open, "a channel must not feed a writable site (B2): \(site.state)")
         (holder, startedAt, consensus.relay.batcher) = (endpoint.id, nil, nil)
-        try await changeMaster(at: endpoint, from: held, slavePosition: seen.slavePosition)
+        try await changeMaster(at: endpoint, from: held, seen)
     }
 
     /// A replica silently skips events with its own `server_id`, and still advances its position. So a node that has the
@@ -163,7 +163,7 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
         history.record("galera", text)
     }
 
-    private func changeMaster(at endpoint: MonitoredGaleraNode, from start: GTIDPosition, slavePosition: GTIDPosition)
+    private func changeMaster(at endpoint: MonitoredGaleraNode, from start: GTIDPosition, _ seen: GaleraObservation)
         async throws
     {
         revokeLogin()
@@ -171,8 +171,9 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
         if case let settings = configuration.relay, settings.tls != .off {
             source.encryption = .tls(authority: settings.tlsCA ?? "", verifiesServer: settings.tls == .verify)
         }
-        let target = GTIDPosition(slavePosition.gtids + start.gtids)
-        if target != slavePosition { try await endpoint.connection.setReplicaPosition(target) }
+        let target = GTIDPosition(seen.slavePosition.gtids + start.gtids)
+        if target != seen.slavePosition { try await continuity.setReplicaPosition(target, at: endpoint, seen) }
+        try Task.checkCancellation()
         try await endpoint.connection.createChannel(ChannelSource.bridgeChannel, from: source)
         try await endpoint.connection.startChannel(ChannelSource.bridgeChannel)
     }

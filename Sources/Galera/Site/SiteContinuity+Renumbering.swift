@@ -60,8 +60,8 @@ extension SiteContinuity {
         }
         let isIdle = after[0].route.seen.counter.sequence == marker.sequence
         record.idle = isIdle ? NumberedSeqno(seqno: seqno, sequence: marker.sequence) : nil
-        (record.syncedSeqno, record.replayStart, record.doubt, record.leastOwnSequence) = (seqno, nil, nil, nil)
-        if let reason = galera.unproven { raiseDoubt(reason) }
+        (record.syncedSeqno, record.replayStart, record.doubt) = (seqno, nil, nil)
+        if let reason = galera.unproven { raiseDoubt(reason) } else { record.mayLackAfter = [:] }
         try await save()
         logger.notice("all nodes of this site continue with the GTIDs after \(marker)")
         history.record("galera", "all nodes continue with the GTIDs after \(marker)")

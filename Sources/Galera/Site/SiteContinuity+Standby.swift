@@ -32,6 +32,21 @@ extension SiteContinuity {
         try await save()
     }
 
+    /// Sets a node's `gtid_slave_pos`. The server empties that table durably, but does not sync the new rows. So the
+    /// record gets the position first.
+    func setReplicaPosition(_ target: GTIDPosition, at node: MonitoredGaleraNode, _ seen: GaleraObservation)
+        async throws
+    {
+        let held = seen.position.restricted(to: site.otherDomains)
+        if record.replayStart != nil || record.syncedPosition?.position.covers(held) != true {
+            try await site.syncToDisk(site.usableNodes)
+            (record.syncedSeqno, record.syncedPosition) = (seen.lastCommitted, GTIDState(held.gtids))
+            record.replayStart?.advance(to: GTIDState(target.gtids).restricted(to: site.domains))
+            try await save()
+        }
+        try await node.connection.setReplicaPosition(target)
+    }
+
     /// Records that the site may have unshipped writes from now on.
     func beginLeading() async throws {
         (record.standby, record.hasLed) = (nil, true)
@@ -105,8 +120,9 @@ extension SiteContinuity {
         if readings.haveAllCrashed, !readings.contains(where: \.route.showsAllWrites) {
             raiseDoubt("all its nodes crashed, so it may have commits that its binary logs have lost")
         }
-        if doubt != nil, record.leastOwnSequence == nil {
-            record.leastOwnSequence = try await leastOwnSequence(readings, end)
+        if doubt != nil {
+            let least = try await leastOwnSequence(readings, end)
+            record.mayLack(after: least, in: end.domain)
         }
         try await save()
     }

@@ -173,6 +173,9 @@ package final class ModelSiteNode: SiteNode {
     package func setReplicaPosition(_ position: GTIDPosition) async throws(SQLError) {
         try await run { [node] _ throws(SQLError) in
             guard !node.channels.contains(where: \.isApplying) else { throw Self.channelRuns }
+            // Emptying the table is durable at once, unlike the new rows.
+            node.disk.engine.replicaPosition = GTIDPosition()
+            node.syncEngine()
             node.disk.engine.replicaPosition = position
         }
     }
