@@ -138,6 +138,30 @@ struct PowerCutTests {
         }
     }
 
+    @Test func nodesThatHaveLostTheirGTIDDomainGetItBack() async throws {
+        try await ModelBridge.with { bridge, a, _ in
+            try await bridge.commit(1, at: a)
+            try await bridge.cyclePower(of: a)
+            for node in a.nodes { node.disk.engine.lastGTID = GTID(domain: 0, server: 101, sequence: 0) }
+            try await bridge.insertWhenWritable(2, at: a)
+            try await bridge.expectRows([1, 2])
+            #expect(a.nodes.allSatisfy { $0.disk.binlog.position[0] == nil })
+        }
+    }
+
+    @Test(arguments: [3, 9])
+    func afterAnEarlyWriteLostCommitsAreReplayedUnlessTheyConflict(id: Int) async throws {
+        try await ModelBridge.with(.init(sizes: [1, 1])) { bridge, a, _ in
+            try await bridge.commit(1, at: a)
+            a.sync(binlog: false, engine: false)
+            for id in 2...3 { try await bridge.commit(id, at: a) }
+            try await bridge.cyclePower(of: a)
+            try a.nodes[0].commit(ModelWriteSet([ModelChange(id: id, after: -1)]))
+            try await bridge.expectRows(id == 3 ? [1, 3] : [1, 2, 3, 9])
+            #expect(try a.galera.rows[id] == -1 && a.exportedRows() == (id == 3 ? [2, 3] : []))
+        }
+    }
+
     @Test func aSecondBootstrapDoesNotHideLostCommits() async throws {
         try await ModelBridge.with { bridge, a, _ in
             try await bridge.commit(1, at: a)

@@ -12,6 +12,9 @@ struct RecoveredState: Sendable {
     /// The oldest transaction that the site has lost; nil if it has all.
     private(set) var firstLost: LoggedTransaction?
     private(set) var lostCount: Int = 0
+    /// The lost transactions, newest first; nil if they are too large to hold.
+    private(set) var lost: [LoggedTransaction]? = []
+    private var lostBytes: Int = 0
     /// Whether a transaction without a seqno is lost, or may be. It can have taken effect all the same.
     private(set) var isNearStatement: Bool = false
     /// Whether InnoDB is past every seqno that is accounted for, so that it may have transactions that the log lacks.
@@ -64,5 +67,7 @@ struct RecoveredState: Sendable {
     private mutating func lose(_ newestFirst: [LoggedTransaction]) {
         firstLost = newestFirst.last ?? firstLost
         lostCount += newestFirst.count
+        for transaction in newestFirst { lostBytes += transaction.events?.readableBytes ?? Self.keptBytesMax }
+        if lostBytes < Self.keptBytesMax { lost?.append(contentsOf: newestFirst) } else { lost = nil }
     }
 }

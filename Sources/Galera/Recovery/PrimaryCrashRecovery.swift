@@ -45,11 +45,12 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
         if doubt != nil, let oldest = state.kept.first {
             continuity.record.mayLack(after: oldest.gtid.sequence - 1, in: end.domain)
         }
-        // A replay would overwrite what applications have written since.
-        let mayReplay =
-            try await route.isAsRecovered ? fits(state.firstLost.map { [$0] } ?? [], .before, at: node) != false : false
+        if doubt == nil || !isComplete { try await site.fenceUsableNodes() }
+        let mayReplay = try await canReplay(state, at: node, route)
+        if !route.isAsRecovered {
+            doubt = doubt ?? "after a crash of all its nodes, somebody wrote before it was recovered"
+        }
         if isComplete || !mayReplay, !seen.position.covers(others) { return Self.setBack }
-        if doubt == nil || !isComplete && mayReplay { try await site.fenceUsableNodes() }
         if !isComplete, mayReplay { continuity.record.replayStart = GTIDState(held.gtids) }
         try await continuity.renumber(.accepted) {
             if !isComplete, !mayReplay { return try await exportRest(after: GTIDPosition(held.gtids + others.gtids)) }
@@ -116,6 +117,17 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
         return false
     }
 
+    /// Whether a replay would overwrite nothing that was written since the crash.
+    private func canReplay(_ state: RecoveredState, at node: MonitoredGaleraNode, _ route: BinlogRoute) async throws
+        -> Bool
+    {
+        guard let first = state.firstLost else { return route.isAsRecovered }
+        if route.isAsRecovered { return try await fits([first], .before, at: node) != false }
+        guard let lost = state.lost, try await fits(lost.reversed(), .before, at: node) == true else { return false }
+        // An insert into a table without a key fits any number of times.
+        return try await fits(lost.reversed(), .after, at: node) == false
+    }
+
     private func fits(_ transactions: [LoggedTransaction], _ moment: RowMoment, at node: MonitoredGaleraNode)
         async throws -> Bool?
     {
@@ -156,6 +168,7 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
             let seen = try await site.observe(node, inSync: false)
             if seen.slavePosition.covers(target) { return nil }
             if let failure = seen.channel?.sqlFailure, !Self.transientErrors.contains(Int(failure.errno)) {
+                logger.warning("the replay has stopped with error \(failure.errno): \(failure.message)")
                 return try await site.observe(node, inSync: true).slavePosition
             }
             guard let status = seen.channel, status.isApplying, status.io != .stopped, status.ioFailure == nil else {

@@ -2,6 +2,7 @@ import APIModel
 import ClusterCore
 import Jobs
 import Platform
+import ReplicatedLog
 import Replication
 
 /// Resynchronises a standby site if it or the primary site is unproven, and reports that until it is done. (I18)
@@ -83,7 +84,8 @@ final class AutomaticResync: UsesBridgeActionExecutor {
         }
         return cluster.isPaused
             ? Problem(
-                .needsResync, reason: reason, advice: "repairs are paused, so run `wolfscale bridge resync` there")
+                .needsResync, reason: reason, action: "waiting, because repairs are paused",
+                advice: "run `wolfscale resume`, or `wolfscale bridge resync` on \(identity.nodeID)")
             : Problem(.needsResync, reason: reason, action: "preparing to resynchronise")
     }
 }

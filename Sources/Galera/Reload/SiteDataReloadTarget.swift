@@ -109,8 +109,10 @@ struct SiteDataReloadTarget {
 
     /// Writes the reload marker, and continues with GTIDs above `sequence`, the log's last one in this cluster's domain.
     func begin(above sequence: UInt64) async throws {
-        try await endpoint.connection.commit(.createReloadTable)
-        try await endpoint.connection.commit(.setReloadMarker)
+        try await bridge.site.withoutStrictGTIDs(at: endpoints) {
+            try await endpoint.connection.commit(.createReloadTable)
+            try await endpoint.connection.commit(.setReloadMarker)
+        }
         try await alignCounters(above: sequence)
     }
 
@@ -118,7 +120,9 @@ struct SiteDataReloadTarget {
     func alignCounters(above sequence: UInt64) async throws {
         var nodes: [(node: MonitoredGaleraNode, seen: GaleraObservation)] = []
         for node in endpoints { nodes.append((node, try await node.observe(inSync: true))) }
-        try await SiteContinuity.alignCounters(of: nodes, above: sequence)
+        try await bridge.site.withoutStrictGTIDs(at: endpoints) {
+            try await SiteContinuity.alignCounters(of: nodes, above: sequence)
+        }
         try await bridge.site.syncToDisk(endpoints)
     }
 

@@ -320,6 +320,17 @@ package final class SQLGaleraNode: SiteNode {
         }
     }
 
+    package func restoreGTIDDomain() async throws(SQLError) {
+        try await control.query("SET GLOBAL wsrep_gtid_domain_id = @@GLOBAL.wsrep_gtid_domain_id")
+    }
+
+    package func setStrictGTIDs(_ isOn: Bool) async throws(SQLError) -> Bool {
+        let value: Int = isOn ? 1 : 0
+        guard try await control.query("SELECT @@GLOBAL.gtid_strict_mode = \(value)").scalar == "0" else { return false }
+        try await control.query("SET GLOBAL gtid_strict_mode = \(value)")
+        return true
+    }
+
     package func lastSequence() async throws(SQLError) -> UInt64 {
         try await control.run(deadline: Self.writeDeadline, MarkerTransactionTable.lastSequence)
     }

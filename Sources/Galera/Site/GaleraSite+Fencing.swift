@@ -55,13 +55,19 @@ extension GaleraSite {
         return chosen?.observation?.members?.contains { $0.id == seen.nodeID } ?? true
     }
 
-    /// Corrects a node's `read_only`, and removes a leftover replica channel. A node that returns may need both.
+    /// Corrects a node's `read_only` and GTID domain, and removes a leftover replica channel, as a node may need on its return.
     func repair(_ endpoint: MonitoredGaleraNode, _ seen: GaleraObservation) {
         let wanted = wantsReadOnly(endpoint)
         let isStrayChannel = seen.channel != nil && delegate?.channelHolder != endpoint.id && !isForeign(seen)
         let isWrong = wanted.map { $0 != seen.isReadOnly || $0 && seen.runsEvents } ?? false
-        guard isWrong || isStrayChannel else { return }
+        let hasLostDomain = seen.hasLostGTIDDomain && seen.domain == expected?.domain && !isForeign(seen)
+        guard isWrong || isStrayChannel || hasLostDomain else { return }
         endpoint.repairing.startIfDue { [self] in
+            if hasLostDomain {
+                try await endpoint.connection.restoreGTIDDomain()
+                logger.notice(
+                    "\(endpoint.name) lost its GTID domain in a crash recovery; it logs in \(seen.domain) again")
+            }
             if isStrayChannel { try await removeChannel(at: endpoint) }
             guard let wanted, wantsReadOnly(endpoint) == wanted else { return }
             if wanted { try await endpoint.fence() } else { try await makeWritable(endpoint) }

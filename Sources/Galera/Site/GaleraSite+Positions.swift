@@ -1,4 +1,5 @@
 import ClusterCore
+import Logging
 import MariaDBClient
 import Platform
 import Probes
@@ -55,6 +56,26 @@ extension GaleraSite {
         var start = held
         start.advance(to: GTIDPosition(known.gtids.filter { logged[$0.domain].map(held.covers) ?? true }))
         return start
+    }
+
+    /// Runs a repair that may log GTIDs out of order. If the agent ends meanwhile, `gtid_strict_mode` stays off.
+    func withoutStrictGTIDs(at nodes: [MonitoredGaleraNode], _ repair: @NodeLoop () async throws -> Void) async throws {
+        var strict: [MonitoredGaleraNode] = []
+        var failure: (any Error)?
+        do {
+            for node in nodes where try await node.connection.setStrictGTIDs(false) {
+                logger.notice("gtid_strict_mode is off on \(node.name) while its GTIDs are being repaired")
+                strict.append(node)
+            }
+            try await repair()
+        } catch { failure = error }
+        let unrestored = await failures(at: strict) {
+            // The node must have applied the repair first.
+            _ = try await $0.connection.lastSequence()
+            try await $0.connection.setStrictGTIDs(true)
+        }
+        for (node, reason) in unrestored { logger.warning("gtid_strict_mode stays off on \(node.name): \(reason)") }
+        if let failure { throw failure }
     }
 
     /// The binary logs that a reader needs to resume after `position`.

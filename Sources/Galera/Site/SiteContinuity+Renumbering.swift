@@ -27,6 +27,14 @@ extension SiteContinuity {
     ) async throws {
         isRenumbering = true
         defer { isRenumbering = false }
+        try await site.withoutStrictGTIDs(at: site.usableNodes) {
+            try await repair(unshipped, above: floor, after: preparation)
+        }
+    }
+
+    private func repair(
+        _ unshipped: Unshipped, above floor: UInt64, after preparation: @NodeLoop () async throws -> String?
+    ) async throws {
         let (earlier, term) = (doubt, cluster.term)
         record.doubt = earlier ?? .init(reason: "a repair of its GTIDs was interrupted", mayHaveOwnWrites: true)
         try await save()
@@ -71,7 +79,9 @@ extension SiteContinuity {
 
     /// Aligns the counters of the usable nodes. If they log under several server ids, the site must be fenced.
     func alignCounters(above floor: UInt64) async throws {
-        try await Self.alignCounters(of: survey(to: logEnd()).map { ($0, $1.seen) }, above: floor)
+        try await site.withoutStrictGTIDs(at: site.usableNodes) {
+            try await Self.alignCounters(of: survey(to: logEnd()).map { ($0, $1.seen) }, above: floor)
+        }
     }
 
     /// Writes one numbered marker for each server id under which nodes log. If there are several, the site must be fenced.

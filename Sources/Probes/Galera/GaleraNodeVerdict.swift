@@ -97,6 +97,12 @@ public struct GaleraNodeAssessment: Sendable, Hashable {
             return Self(.rejecting, "wsrep_reject_queries is \(seen.rejectsQueries)")
         }
         guard seen.binlog == .open else { return Self(.rejecting, "its binary log is off") }
+        if expected != nil, seen.hasLostGTIDDomain {
+            return Self(
+                .rejecting,
+                "since its recovery, it logs in GTID domain \(seen.counter.domain); SET GLOBAL wsrep_gtid_domain_id=\(seen.domain)"
+            )
+        }
         if seen.localState == 2 {
             if seen.isDesynced { return Self(.desynced, "wsrep_desync is ON") }
             if seen.donorRejectsQueries { return Self(.rejecting, "it is a donor, and donors reject queries here") }

@@ -89,6 +89,10 @@ public struct GaleraObservation: Sendable, Hashable {
         case failed
     }
 
+    /// Whether the node logs in another domain than its setting shows. A start position with the GTID `0-0-0` has that
+    /// effect, unless the node is bootstrapped or gets a state transfer.
+    public var hasLostGTIDDomain: Bool { counter.server != 0 && counter.domain != domain }
+
     /// The node's GTID position: everything that it has logged or applied as a replica.
     ///
     /// What a replica logged before a crash may be lost in InnoDB. There, `gtid_slave_pos` alone counts. (I23)

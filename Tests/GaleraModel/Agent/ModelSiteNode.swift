@@ -279,6 +279,13 @@ package final class ModelSiteNode: SiteNode {
         }
     }
 
+    package func restoreGTIDDomain() async throws(SQLError) {
+        try await run { [node] _ in node.disk.engine.lastGTID.domain = node.cluster.domain }
+    }
+
+    /// The model has no strict mode.
+    package func setStrictGTIDs(_ isOn: Bool) -> Bool { false }
+
     package func lastSequence() async throws(SQLError) -> UInt64 {
         try await runInSync { _ in self.node.disk.engine.lastGTID.sequence }
     }
