@@ -4,7 +4,8 @@ import MariaDBWire
 import NIOCore
 
 extension CheckedRowChangeApplier {
-    /// Whether binlog transactions, or their reversal, fit the server's rows; nil if they cannot be compared.
+    /// Whether binlog transactions, or their reversal, fit the server's rows; nil if only some can be compared,
+    /// and those fit.
     package static func couldApply(_ transactions: [ByteBuffer], inReverse: Bool, _ session: SQLSession)
         throws(SQLError) -> Bool?
     {
@@ -13,9 +14,12 @@ extension CheckedRowChangeApplier {
         let changes: [RowChange] = decoded.flatMap(\.applicationChanges)
         var writer: CheckedRowChangeApplier = CheckedRowChangeApplier(isDryRun: true)
         try writer.prepare(session)
+        var isComplete: Bool = true
         for change in inReverse ? changes.reversed().map(\.inverse) : changes {
-            if let refusal = try writer.write(change, session) { return refusal.result == .conflict ? false : nil }
+            guard let refusal = try writer.write(change, session) else { continue }
+            if refusal.result == .conflict { return false }
+            isComplete = false
         }
-        return true
+        return isComplete ? true : nil
     }
 }

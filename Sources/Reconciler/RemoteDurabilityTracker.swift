@@ -62,9 +62,11 @@ package final class RemoteDurabilityTracker: NodeComponent, RemoteDurabilityWait
 
     /// Resumes the waiters that `stored` confirms, and those that have timed out.
     private func resumeWaiters(coveredBy stored: GTIDPosition?) {
-        let now = clock.now
+        let (now, skipped) = (clock.now, cluster.membership.galeraKnown.position)
         waiters = waiters.filter { waiter in
-            let isConfirmed = stored?.covers(waiter.position) == true
+            // After a crash, the GTIDs jump past those of lost transactions, so that the log seems to cover them.
+            let isConfirmed =
+                stored?.covers(waiter.position) == true && !waiter.position.gtids.contains(where: skipped.covers)
             guard isConfirmed || waiter.deadline <= now else { return true }
             waiter.continuation.resume(returning: isConfirmed)
             return false

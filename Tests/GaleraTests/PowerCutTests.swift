@@ -162,6 +162,21 @@ struct PowerCutTests {
         }
     }
 
+    @Test func aLostWriteIsNotConfirmedWhenTheGTIDsJumpPastIt() async throws {
+        try await ModelBridge.with(.init(sizes: [1, 1])) { bridge, a, _ in
+            try await bridge.commit(1, at: a)
+            a.sync(binlog: false, engine: true)
+            try a.insert(2)
+            let position = a.nodes[0].disk.binlog.position
+            a.galera.cutPower()
+            a.galera.bootstrap()
+            let answer = await RemoteDurabilityTracker(a.backend).waitForRemoteSite(
+                toStore: position, timeout: .seconds(20))
+            #expect(answer != .confirmed)
+            try await bridge.expectRows([1])
+        }
+    }
+
     @Test func aSecondBootstrapDoesNotHideLostCommits() async throws {
         try await ModelBridge.with { bridge, a, _ in
             try await bridge.commit(1, at: a)

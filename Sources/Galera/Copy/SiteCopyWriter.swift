@@ -29,6 +29,8 @@ final class SiteCopyWriter: Sendable {
     private let state = Mutex(Progress())
     /// The objects that are tried again at the end. A view of another view needs the privileges of its definer.
     private let postponed: Mutex<[NonTableSchemaObject]> = Mutex([])
+    /// The object names of the databases whose directories could not be removed.
+    private let emptiedDatabases: Mutex<Set<ExactText>> = Mutex([])
     /// The source's accounts; nil if it sends them as statements only.
     private var grantTables: GrantTables? { progress.header?.grantTables }
 
@@ -73,9 +75,7 @@ final class SiteCopyWriter: Sendable {
         case .beginning(let header):
             try begin(header)
             // The old databases are dropped only once the other site has started to send.
-            for name in try administrator.applicationDatabases() {
-                try administrator.query("DROP DATABASE IF EXISTS \(identifier: name)")
-            }
+            for name in try administrator.applicationDatabases() { try dropDatabase(name) }
         case .rows(let statement): try rows.write(statement)
         case .localRows(let statement):
             try rows.finish()
@@ -126,7 +126,7 @@ final class SiteCopyWriter: Sendable {
     // MARK: Definitions
 
     private func create(_ objects: [NonTableSchemaObject]) throws {
-        let failures = try execute(objects)
+        let failures = try execute(objects.map(reusingDirectory))
         // A rejected table or database fails the copy, because its rows would be lost.
         if let first = failures.first(where: { ["table", "database"].contains($0.name.cut(at: " ")?.before) }) {
             throw DataTransferError("this cluster does not accept \(first)")
@@ -134,6 +134,21 @@ final class SiteCopyWriter: Sendable {
         let refused = Set(failures.map(\.name.exact))
         postponed.withLock { $0 += objects.filter { refused.contains($0.name.exact) } }
     }
+
+    /// A power cut during DDL can leave a stray file. The server then empties the database, but keeps its directory.
+    private func dropDatabase(_ name: String) throws(SQLError) {
+        do { try administrator.query("DROP DATABASE IF EXISTS \(identifier: name)") } catch {
+            guard error.errno == Self.directoryNotEmpty else { throw error }
+            emptiedDatabases.withLock { _ = $0.insert("database \(name)".exact) }
+        }
+    }
+
+    private func reusingDirectory(_ object: NonTableSchemaObject) -> NonTableSchemaObject {
+        guard emptiedDatabases.withLock({ $0.contains(object.name.exact) }) else { return object }
+        return NonTableSchemaObject(name: object.name, statement: "ALTER" + object.statement.dropFirst("CREATE".count))
+    }
+
+    private static let directoryNotEmpty: UInt32 = 1010
 
     private struct Refusal: CustomStringConvertible {
         var name: String

@@ -68,8 +68,7 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
     }
 
     private static let setBack: String =
-        "this cluster is older than a crash can explain: it was restored, or bootstrapped from a node that was behind. It "
-        + "takes no writes. Let another site lead (`wolfscale switchover --to NODE`), then run `wolfscale bridge resync` here"
+        "this cluster is older than a crash can explain: \(SiteGTIDHistoryCheck.setBackAdvice)"
 
     /// Completes a replay that was interrupted.
     func resume(at node: MonitoredGaleraNode) async throws {
@@ -101,15 +100,16 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
         -> Bool
     {
         let kept = state.kept
-        guard
-            let isConfirmed = try await fits(
-                kept.suffix(min(state.comparableCount, Self.comparedMax)), .after, at: node)
-        else { return false }
-        if isConfirmed { return true }
+        switch try await fits(kept.suffix(min(state.comparableCount, Self.comparedMax)), .after, at: node) {
+        case true?: return true
+        // A node that has the last transaction has all.
+        case nil: return try await fits(kept.suffix(1), .after, at: node) == true
+        case false?: break
+        }
         if state.isAhead, route.hasUnloggedCommits { return false }
         for count in 1...kept.count {
-            guard try await fits(kept.suffix(count), .before, at: node) == true,
-                try await fits(kept.dropLast(count).suffix(Self.comparedMax), .after, at: node) == true
+            guard try await fits(kept.suffix(count), .before, at: node) != false,
+                try await fits(kept.dropLast(count).suffix(Self.comparedMax), .after, at: node) != false
             else { continue }
             state.loseLast(count)
             break

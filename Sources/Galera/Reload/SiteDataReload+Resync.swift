@@ -10,7 +10,10 @@ import Replication
 extension SiteDataReload {
     /// Resumes an interrupted resynchronisation, even if the site has lost the marker and seems able to follow.
     func resumeResync() {
-        if journal.isIntact, cluster.isLeader, cluster.noOpCommitted, case .needsCopy = site.state {
+        // Only a forced takeover makes this agent the sole voter. An elected one gives leadership up again.
+        if journal.isIntact, cluster.isLeader, cluster.noOpCommitted, cluster.membership.voters.count == 1,
+            case .needsCopy = site.state
+        {
             return startCheck.startIfDue { try await self.abandonResync() }
         }
         guard let plan = journal.unfinished, !job.isRunning else { return }

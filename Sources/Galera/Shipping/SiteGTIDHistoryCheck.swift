@@ -19,6 +19,10 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
     var onCrash: (@NodeLoop () -> Void)?
 
     nonisolated static let unproven: String = "this site must be compared with the primary site before it follows"
+    nonisolated static let setBackAdvice: String =
+        "it was restored from an older backup, or bootstrapped from a node that was behind, so it takes no writes. If a "
+        + "stopped node has a higher seqno, do not start it: stop the others, and bootstrap from that one. Otherwise another "
+        + "site must lead (`wolfscale switchover --to NODE`), and this one must be resynchronised"
     private static let partlyLoaded: String =
         "this site holds only a part of the other site's data. Loading resumes automatically"
     private static let notAdopted: String =
@@ -162,9 +166,7 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
         }
         if let gtid = logged[own], !held.covers(gtid) {
             return
-                "this cluster lacks transactions that it wrote itself (through \(gtid)): it was restored from an older backup. "
-                + "It takes no writes; what it took since then is in its binlogs "
-                + "alone. Let another site lead (`wolfscale switchover --to NODE`), then run `wolfscale bridge resync` here"
+                "this cluster lacks transactions that it wrote itself (through \(gtid)): \(setBackAdvice)"
         }
         return nil
     }
