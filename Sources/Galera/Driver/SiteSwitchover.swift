@@ -264,7 +264,10 @@ final class SiteSwitchover: GaleraSiteComponent {
                             metadata: ["error": "\(error)"])
                     }
                 }
-                try await consensus.lendVoteAndTransferLeadership(to: target)
+                try await consensus.lendVoteAndTransferLeadership(to: target) {
+                    // A site that was not drained, because it was still being promoted, may have opened since.
+                    if site.policy == .open { throw AgentError("this site has just begun to take writes") }
+                }
             } catch {
                 reconciler.handle(.handOverFailed(reason: "the other site got no vote: \(error)"))
                 leadership.transferEnded(.noCandidate)
@@ -306,13 +309,16 @@ final class SiteSwitchover: GaleraSiteComponent {
 
 extension Consensus {
     /// Transfers leadership to another site. A learner first gets a vote, until ``SiteSwitchover/takeBackVote()``.
-    func lendVoteAndTransferLeadership(to target: NodeNumber) async throws {
+    func lendVoteAndTransferLeadership(to target: NodeNumber, afterChecking check: @NodeLoop () throws -> Void = {})
+        async throws
+    {
         if var member = cluster.membership[target], member.role == .learner {
             member.role = .voter
             member.promoteTo = nil
             member.voteIsLent = true
             try await members.change(to: cluster.membership.setting(member))
         }
+        try check()
         transferLeadership(to: target)
     }
 }

@@ -179,7 +179,7 @@ final class CaptureStarter: GaleraSiteComponent {
             node.defect?.cause.kind == .misnumbered || node.defect?.cause.kind != .purged && route.isInMarkedRun
         }
         if let node = misnumbered?.node, let defect = node.defect {
-            try site.requireAllMembers()
+            try site.requireAllMembers(in: readings)
             continuity.raiseDoubt("no node's binary log continues the agent's log; \(node.name): \(defect.cause)")
         } else if let lack = try await lack(of: GTIDPosition(readings.flatMap(\.route.seen.position.gtids)), route.end)
         {
@@ -222,9 +222,9 @@ final class CaptureStarter: GaleraSiteComponent {
             guard isOpen ? continuity.doubt != nil : isStuck else {
                 throw ServerControlError.wrongState("the primary site is still checking its nodes' binary logs")
             }
-            // A node that does not answer may still have the binlogs.
-            if !isOpen { try site.requireAllMembers() }
             let readings = try await continuity.survey(to: continuity.logEnd())
+            // A node that does not answer may still have the binlogs.
+            if !isOpen { try site.requireAllMembers(in: readings) }
             defer { site.reconciler.handle(.captureLost(reason: "it restarts for a resynchronisation")) }
             if isOpen, readings.haveAllCrashed {
                 throw ServerControlError.wrongState("the primary site has restarted")

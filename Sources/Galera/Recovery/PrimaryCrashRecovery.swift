@@ -24,7 +24,7 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
     ///
     /// - Returns: Why the log cannot bring the site back; nil if the capture can start, or the site is now unproven.
     func run(_ crashed: [SiteContinuity.Reading], of all: [SiteContinuity.Reading]) async throws -> String? {
-        let (node, route) = try witness(among: crashed)
+        let (node, route) = try witness(among: crashed, of: all)
         let (seen, end) = (route.seen, route.end)
         guard seen.lastCommitted >= continuity.record.syncedSeqno else { return Self.setBack }
         var state = try await readLog { [idle = continuity.record.idle, seqno = route.recoveredSeqno] in
@@ -77,10 +77,12 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
     }
 
     /// The node that tells best what the cluster recovered: the one from which it was bootstrapped.
-    private func witness(among crashed: [SiteContinuity.Reading]) throws -> SiteContinuity.Reading {
+    private func witness(among crashed: [SiteContinuity.Reading], of all: [SiteContinuity.Reading]) throws
+        -> SiteContinuity.Reading
+    {
         let ordered = crashed.sorted { $0.route.recoveredSeqno ?? 0 < $1.route.recoveredSeqno ?? 0 }
         if let unchanged = ordered.last(where: \.route.isAsRecovered) { return unchanged }
-        try site.requireAllMembers()
+        try site.requireAllMembers(in: all)
         return ordered[ordered.count - 1]
     }
 

@@ -44,10 +44,13 @@ extension GaleraSite {
 
     var usableNodes: [MonitoredGaleraNode] { endpoints.filter(\.verdict.isUsable) }
 
-    /// Throws while a member of the cluster does not answer or is joining, since it may know more than the others.
-    func requireAllMembers() throws {
-        guard let name = unreachedMembers.first?.name ?? endpoints.first(where: { $0.verdict == .joining })?.name
-        else { return }
+    /// Throws if a survey lacks a member of the cluster that may yet become usable, and know more than the others.
+    func requireAllMembers(in readings: [SiteContinuity.Reading]) throws {
+        let misconfigured = endpoints.filter { $0.verdict == .mismatched || $0.verdict == .rejecting }
+            .compactMap(\.observation).filter { !$0.hasLostGTIDDomain }
+        let known = (readings.map(\.route.seen) + misconfigured).map(\.nodeID)
+        let members = readings.flatMap { $0.route.seen.members ?? [] }
+        guard let name = members.first(where: { !$0.isArbitrator && !known.contains($0.id) })?.name else { return }
         throw ServerControlError.wrongState("waiting for the Galera node \(name), whose binary log may be needed")
     }
 

@@ -62,8 +62,8 @@ extension SiteContinuity {
         let nodes = site.usableNodes
         for node in nodes {
             guard let seen = node.observationSinceMark else { continue }
-            if isInStep(node), seen.counter.sequence < own, seen.lastLogged != record.marks[node.name]?.nodeSequence,
-                node === site.chosen
+            if isInStep(node), let mark = record.marks[node.name], seen.lastLogged != mark.nodeSequence,
+                seen.lastLogged <= mark.sequence
             {
                 raiseDoubt("somebody has written at this standby site, under a GTID that was used before")
             }
