@@ -62,11 +62,12 @@ package final class RemoteDurabilityTracker: NodeComponent, RemoteDurabilityWait
 
     /// Resumes the waiters that `stored` confirms, and those that have timed out.
     private func resumeWaiters(coveredBy stored: GTIDPosition?) {
-        let (now, skipped) = (clock.now, cluster.membership.galeraKnown.position)
+        let now = clock.now
         waiters = waiters.filter { waiter in
             // After a crash, the GTIDs jump past those of lost transactions, so that the log seems to cover them.
             let isConfirmed =
-                stored?.covers(waiter.position) == true && !waiter.position.gtids.contains(where: skipped.covers)
+                stored?.covers(waiter.position) == true
+                && !waiter.position.gtids.contains(where: cluster.membership.galeraKnown.position.covers)
             guard isConfirmed || waiter.deadline <= now else { return true }
             waiter.continuation.resume(returning: isConfirmed)
             return false

@@ -195,7 +195,8 @@ public final class GaleraCluster: @unchecked Sendable {
         let best = try nodes.max { try Int($0.wsrep("last_committed")) ?? 0 < Int($1.wsrep("last_committed")) ?? 0 }
         guard let best else { return }
         Lab.tell("\(best.name) is told to make the primary component anew")
-        let session = try best.administrator()
+        // A reload grants the administrator's privileges last, but leaves the local root account alone.
+        let session = try SQLSession(SQLConfiguration(address: .unix(best.socket), user: "root"))
         defer { session.close() }
         try session.query(best.bootstrapStatement())
     }
