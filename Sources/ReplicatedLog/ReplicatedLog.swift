@@ -24,6 +24,8 @@ public final class ReplicatedLog {
     /// (``RaftInput/forceMembership(_:bytes:)``). These entries may have been acknowledged to clients. If it throws,
     /// the log stops and keeps them.
     public var onAbandoned: ((LSN) throws(WALError) -> Void)?
+    /// Called before an elected leader replaces the uncommitted entries from this LSN on.
+    public var onTruncating: ((LSN) -> Void)?
 
     private let files: RaftMetadataWriter
     private let codec: CompressionCodec
@@ -282,7 +284,11 @@ public final class ReplicatedLog {
                 try restart(at: baseline)
             }
             if let lsn = effects.truncateAfter {
-                if let term = entries.term(at: lsn.next), term.era < raft.term.era { try onAbandoned?(lsn.next) }
+                if let term = entries.term(at: lsn.next), term.era < raft.term.era {
+                    try onAbandoned?(lsn.next)
+                } else {
+                    onTruncating?(lsn.next)
+                }
                 try entries.truncate(after: lsn)
             }
             for descriptor in effects.store {

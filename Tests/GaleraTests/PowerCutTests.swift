@@ -177,6 +177,23 @@ struct PowerCutTests {
         }
     }
 
+    @Test func aFormerPrimaryExportsRowsThatOnlyItsUncommittedLogHas() async throws {
+        try await ModelBridge.with(.init(hasWitness: true)) { bridge, a, b in
+            try await bridge.commit(1, at: a)
+            try await bridge.settle()
+            a.sync(binlog: false, engine: false)
+            let (repair, last) = (bridge.isolate(a), a.cluster.last)
+            try a.insert(2)
+            try await bridge.wait("row 2 is on the agent's disk") { a.cluster.durable > last }
+            a.galera.cutPower()
+            try await bridge.insertWhenWritable(3, at: b)
+            repair()
+            try await bridge.cyclePower(of: a)
+            try await bridge.expectRows([1, 3])
+            #expect(try a.exportedRows() == [2])
+        }
+    }
+
     @Test func aSecondBootstrapDoesNotHideLostCommits() async throws {
         try await ModelBridge.with { bridge, a, _ in
             try await bridge.commit(1, at: a)

@@ -92,6 +92,15 @@ extension GaleraObservation {
         restarts.last { $0.cause == .crash }.map(logged(since:))?.allSatisfy { $0.domain != domain } == true
     }
 
+    /// The GTIDs under which `--wsrep-recover` has logged interrupted DDL. It runs without the node's GTID domains.
+    var loggedByRecovery: [GTID] {
+        zip(restarts, restarts.dropFirst()).compactMap { recovery, next in
+            let logged = Set(next.state.gtids).subtracting(recovery.state.gtids)
+            guard recovery.cause == .crash, logged.count == 1, let gtid = logged.first else { return nil }
+            return gtid.domain == 0 && slavePosition[0] != gtid ? gtid : nil
+        }
+    }
+
     /// What the node has logged since a restart, without its local transactions.
     func logged(since restart: BinlogRestart) -> [GTID] {
         Set(binlogState.gtids).subtracting(restart.state.gtids).filter {

@@ -17,6 +17,7 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
     let site: GaleraSite
     let capture: BridgeBinlogCapture
     let channel: BridgeReplicaChannel
+    let truncatedLog: TruncatedLogKeeper
     private let leadership: LeadershipCoordinator
     private(set) lazy var starter: CaptureStarter = CaptureStarter(capture, channel)
     private(set) lazy var auditor: GTIDAuditor = GTIDAuditor(capture, starter)
@@ -36,6 +37,7 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
         site = try GaleraSite(leadership, connector: connector)
         channel = try BridgeReplicaChannel(SiteGTIDHistoryCheck(site), relayServer: relayServer)
         capture = BridgeBinlogCapture(site)
+        truncatedLog = TruncatedLogKeeper(site)
         consensus.source = capture
         site.reconciler.executor = self
         site.delegate = self
@@ -53,6 +55,7 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
         replacement.reconcile()
         capture.applyBackpressure()
         auditor.reconcile()
+        truncatedLog.reconcile()
         if case .following(.running) = site.state {
             continuity.watchStandby(hasStrayWrites: strayWrites.strayWrite != nil)
         }

@@ -113,7 +113,7 @@ final class SiteMonitor: GaleraSiteComponent {
         let nodes = site.endpoints.filter(\.verdict.isUsable).compactMap(\.observation)
         guard site.state.isRunning, !nodes.isEmpty else { return [] }
         let held = ForeignGTIDDomainTracker.held(by: nodes, clusters: site.domains)
-        let baseline = site.memory.foreignBaseline ?? GTIDState(held.gtids)
+        let baseline = GTIDState((site.memory.foreignBaseline?.gtids ?? held.gtids) + nodes.flatMap(\.loggedByRecovery))
         site.memory.foreignBaseline = baseline
         guard !otherSites.isEmpty else { return [] }
         return foreignDomains.unshipped(

@@ -73,6 +73,7 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
     /// Completes a replay that was interrupted.
     func resume(at node: MonitoredGaleraNode) async throws {
         try await site.fenceUsableNodes()
+        try await channel.clear()
         try await continuity.renumber(.accepted) { try await replay(at: node) }
     }
 
@@ -139,24 +140,25 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
     // MARK: Replaying
 
     /// Applies the rest of the log through a replica channel. Returns why the site is unproven afterwards, if it is.
+    ///
+    /// A primary site has no other channel, so this need not wait for a node that is still joining.
     private func replay(at node: MonitoredGaleraNode) async throws -> String? {
         let domain = try site.requireDomain()
         let target = try await cluster.position(through: cluster.last)
         var doubt: String?
         while true {
-            try await channel.clear()
             let seen = try await site.observe(node, inSync: true)
             let start = continuity.record.replayStart ?? GTIDState()
             // The binlog may claim what InnoDB has lost, so in this site's domain only the channel's progress counts.
             let held = GTIDPosition(seen.position.excluding(domain).gtids + seen.slavePosition.gtids + start.gtids)
             if held.covers(target) { return doubt }
             try await channel.replay(at: node, seen, after: held.restricted(to: site.domains))
-            guard let failed = try await awaitEnd(of: node, at: target) else { continue }
+            let stop = try await awaitEnd(of: node, at: target)
+            try await channel.endReplay(at: node)
+            guard let failed = stop else { continue }
             // A statement can have taken effect without its position.
             let next = try await readLog { try $0.transaction(after: failed) }
-            try await node.removeChannel()
             guard let next, next.isStatement else {
-                try await channel.clear()
                 return try await exportRest(after: failed)
             }
             continuity.record.replayStart?.advance(to: next.gtid)

@@ -144,6 +144,12 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
         try await changeMaster(at: endpoint, from: held, seen)
     }
 
+    func endReplay(at endpoint: MonitoredGaleraNode) async throws {
+        try await endpoint.removeChannel()
+        revokeLogin()
+        holder = nil
+    }
+
     /// A replica silently skips events with its own `server_id`, and still advances its position. So a node that has the
     /// id of another site's server, or the default that any new server has, gets a free one before its channel starts.
     private func avoidServerIDCollision(at endpoint: MonitoredGaleraNode, _ seen: GaleraObservation, writers: [GTID])

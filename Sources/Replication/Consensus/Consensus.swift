@@ -81,6 +81,11 @@ package final class Consensus: NodeComponent {
         armTicker(at: nextTick)
     }
 
+    /// Calls `save` before an elected leader replaces the uncommitted entries from an LSN on.
+    package func beforeTruncating(_ save: @escaping @NodeLoop (LSN) -> Void) {
+        replica.onTruncating = { first in NodeLoop.assumeIsolated { save(first) } }
+    }
+
     package func beginShutdown() { cluster.isStopping = true }
 
     package func stop() {
