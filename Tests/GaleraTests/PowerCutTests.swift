@@ -194,6 +194,21 @@ struct PowerCutTests {
         }
     }
 
+    @Test func lostCommitsAreReplayedAlthoughTheBootstrappedNodeHasLeft() async throws {
+        try await ModelBridge.with { bridge, a, _ in
+            try await bridge.commit(1, at: a)
+            a.sync(binlog: false, engine: false)
+            try await bridge.commit(2, at: a)
+            a.nodes[0].syncEngine()
+            try await bridge.commit(3, at: a)
+            try await bridge.cyclePower(of: a)
+            a.nodes[0].shutDown()
+            try await bridge.wait("the site takes writes") { a.isWritable }
+            a.nodes[0].start()
+            try await bridge.expectRows([1, 2, 3])
+        }
+    }
+
     @Test func aSecondBootstrapDoesNotHideLostCommits() async throws {
         try await ModelBridge.with { bridge, a, _ in
             try await bridge.commit(1, at: a)

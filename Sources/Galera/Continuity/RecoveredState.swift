@@ -64,6 +64,12 @@ struct RecoveredState: Sendable {
         kept.removeLast(count)
     }
 
+    /// Corrects the state, because the rows show that the site has the oldest `count` of ``lost``.
+    mutating func regainFirst(_ count: Int) {
+        lost?.removeLast(count)
+        (firstLost, lostCount) = (lost?.last, lostCount - count)
+    }
+
     private mutating func lose(_ newestFirst: [LoggedTransaction]) {
         firstLost = newestFirst.last ?? firstLost
         lostCount += newestFirst.count

@@ -14,6 +14,7 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
 
     /// How many transactions are compared with the rows at a time.
     private static let comparedMax: Int = 16
+    private static let searchedMax: Int = 256
     private static let pollInterval: Duration = .milliseconds(20)
 
     init(_ channel: BridgeReplicaChannel) { self.channel = channel }
@@ -34,6 +35,9 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
         if route.isAsRecovered, try await !confirm(&state, at: node, route) {
             doubt =
                 doubt ?? "after a crash of all its nodes, its rows do not confirm the position that InnoDB recovered"
+        }
+        if !route.isAsRecovered, try await findTransferred(&state, at: node) {
+            doubt = doubt ?? "after a crash of all its nodes, the node that was bootstrapped is missing"
         }
         let others = try await site.requiredPosition(through: cluster.last).excluding(end.domain)
         let isComplete = state.firstLost == nil && seen.position.covers(others)
@@ -116,6 +120,20 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
             else { continue }
             state.loseLast(count)
             break
+        }
+        return false
+    }
+
+    /// Corrects `state` for what the node got by IST from a node that has left since. Returns whether it found any.
+    private func findTransferred(_ state: inout RecoveredState, at node: MonitoredGaleraNode) async throws -> Bool {
+        let lost = Array((state.lost ?? []).reversed())
+        for index in lost.indices.suffix(Self.searchedMax).reversed() where lost[index].seqno != nil {
+            let (had, rest) = (lost[...index].suffix(Self.comparedMax), lost[(index + 1)...].prefix(Self.comparedMax))
+            guard try await fits(Array(had), .after, at: node) == true,
+                try await fits(Array(rest), .before, at: node) == true
+            else { continue }
+            state.regainFirst(index + 1)
+            return true
         }
         return false
     }
