@@ -98,7 +98,16 @@ final class ModelCopyReceiver: SiteCopyReceiver {
     private func snapshot(of other: Member) async throws -> (rows: [Int: Int], position: GTIDPosition) {
         guard let source = bridge.sites.first(where: { $0.id == other.id }), source.isResponsive
         else { throw AgentError("\(other.id) sends no copy") }
-        let donor = try await source.galera.node(at: source.backend.copySource())
+        // A call into an agent that is killed may never return, whereas a real link would close.
+        let process: ProcessClock = source.node.process
+        var hasAnswered: Bool = false
+        let request = Task { [backend = source.backend] in
+            defer { hasAnswered = true }
+            return try await backend.copySource()
+        }
+        while !hasAnswered, !process.isKilled { try await agent.sleep(for: .milliseconds(5)) }
+        guard hasAnswered else { throw AgentError("\(other.id) has closed the link") }
+        let donor = try await source.galera.node(at: request.value)
         guard donor.canCommit, donor.catchUp() else { throw AgentError("\(donor.name) sends no copy") }
         return (donor.rows, donor.disk.binlog.state.position)
     }
