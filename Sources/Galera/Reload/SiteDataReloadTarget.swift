@@ -81,13 +81,15 @@ struct SiteDataReloadTarget {
     }
 
     func history(after logged: GTIDPosition) async throws -> GTIDHistoryMatch {
+        var nodes: [GaleraObservation] = []
+        for endpoint in endpoints { nodes.append(try await endpoint.observe(inSync: true)) }
+        // Only the bootstrapped node shows the crash, because the others have had a state transfer.
+        if nodes.contains(where: { !$0.binlogState.isEmpty && $0.isUnchangedSinceCrash }) { return .crashed }
         var result = GTIDHistoryMatch.empty
-        for endpoint in endpoints {
-            let seen = try await endpoint.observe(inSync: true)
+        for seen in nodes {
             let own = seen.binlogState.position[domain]?.sequence ?? 0
             let start = seen.binlogStart?[domain]?.sequence ?? 0
             let last = logged[domain]?.sequence ?? 0
-            if !seen.binlogState.isEmpty, seen.isUnchangedSinceCrash { return .crashed }
             // Galera counts from 0 under a new UUID. If the GTIDs restarted too, they have not overtaken that count.
             let keptCounting = last == 0 || own > seen.lastCommitted
             if keptCounting, start <= last, last <= own { return .continuesLog }

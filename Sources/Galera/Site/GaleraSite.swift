@@ -147,6 +147,10 @@ final class GaleraSite: NodeComponent {
             if startedReadOnly == true { memory.startedWritable.remove(endpoint.name) }
             if startedReadOnly == false { memory.startedWritable.insert(endpoint.name) }
             if hasRestarted { endpoint.defect = nil }
+            // A dump connection to a host that lost power stays open. The node must not be made writable meanwhile.
+            if hasRestarted, case .sourcing(.running(endpoint.id), _) = state {
+                reconciler.handle(.captureLost(reason: "\(endpoint.name) has restarted"))
+            }
             endpoint.isIdle =
                 !hasRestarted && seen.lastCommitted == endpoint.observation?.lastCommitted
                 && seen.counter == endpoint.observation?.counter
