@@ -34,7 +34,9 @@ final class TruncatedLogKeeper: GaleraSiteComponent {
             _ = try OrphanExport.write(cluster.log, from: first, to: folder, at: clock.date)
             folders.append(folder)
         } catch {
-            logger.error("cannot save the end of the log before it is replaced", metadata: ["error": "\(error)"])
+            logger.error(
+                "cannot save the unshipped end of the log, so only the nodes have those writes; check the disk of node.data_dir",
+                metadata: ["error": "\(error)"])
         }
     }
 

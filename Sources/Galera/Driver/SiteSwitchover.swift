@@ -266,7 +266,9 @@ final class SiteSwitchover: GaleraSiteComponent {
                 }
                 try await consensus.lendVoteAndTransferLeadership(to: target) {
                     // A site that was not drained, because it was still being promoted, may have opened since.
-                    if site.policy == .open { throw AgentError("this site has just begun to take writes") }
+                    if site.policy == .open {
+                        throw AgentError("this site has just become writable; repeat the switchover")
+                    }
                 }
             } catch {
                 reconciler.handle(.handOverFailed(reason: "the other site got no vote: \(error)"))

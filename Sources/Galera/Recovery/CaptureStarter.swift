@@ -18,7 +18,7 @@ final class CaptureStarter: GaleraSiteComponent {
     private(set) var isStuck: Bool = false
 
     private static let stuckAdvice: String =
-        "If another node of this site is down, start it: it may continue the log. Otherwise run `wolfscale bridge resync` "
+        "If another node of this site is down, start it: it may have the missing binlogs. Otherwise run `wolfscale bridge resync` "
         + "at the other site"
 
     init(_ capture: BridgeBinlogCapture, _ channel: BridgeReplicaChannel) {
