@@ -1,12 +1,14 @@
 import APIModel
 import ClusterCore
 import ControlPlaneSupport
-import Galera
 import GaleraModel
 import Platform
+import Probes
 import Reconciler
 import Replication
 import Testing
+
+@testable import Galera
 
 /// What a bridge does when Galera nodes lose what they have not synced. (Decision 58)
 @NodeLoop
@@ -31,8 +33,7 @@ struct PowerCutTests {
     func aPrimaryGetsItsLastCommitsBackWhileTheStandbyIsDown(syncsBinlog: Bool, syncsEngine: Bool) async throws {
         try await ModelBridge.with { bridge, a, b in
             try await bridge.commit(1, at: a)
-            a.sync(binlog: syncsBinlog, engine: syncsEngine)
-            try await bridge.clock.sleep(for: .seconds(3))
+            try await bridge.sync(a, binlog: syncsBinlog, engine: syncsEngine)
             for id in 2...5 { try await bridge.commit(id, at: a) }
             b.kill()
             try await bridge.cyclePower(of: a)
@@ -47,8 +48,7 @@ struct PowerCutTests {
     @Test func commitsThatOnlyABinlogHasComeBack() async throws {
         try await ModelBridge.with { bridge, a, _ in
             try await bridge.commit(1, at: a)
-            a.sync(binlog: true, engine: false)
-            try await bridge.clock.sleep(for: .seconds(3))
+            try await bridge.sync(a, binlog: true, engine: false)
             a.kill()
             for id in 2...4 { try a.insert(id) }
             for node in a.nodes {
@@ -209,6 +209,38 @@ struct PowerCutTests {
         }
     }
 
+    @Test(arguments: [(false, true), (true, true), (true, false)])
+    func stateTransfersDoNotHideLostCommits(hasNewUUID: Bool, syncsBinlog: Bool) async throws {
+        try await ModelBridge.with { bridge, a, _ in
+            try await bridge.commit(1, at: a)
+            try await bridge.sync(a, binlog: syncsBinlog, engine: false)
+            for id in 2...300 { try await bridge.commit(id, at: a) }
+            try await bridge.hideCrash(of: a, withNewUUID: hasNewUUID)
+            try await bridge.wait("the site takes writes") { a.isWritable }
+            #expect(a.galera.rows[300] != nil)
+            a.nodes[0].start()
+            try await bridge.expectRows(Array(1...300))
+        }
+    }
+
+    @Test(arguments: [false, true])
+    func stateTransfersDoNotHideUnloggedCommits(failsOver: Bool) async throws {
+        try await ModelBridge.with(.init(hasWitness: failsOver)) { bridge, a, b in
+            try await bridge.commit(1, at: a)
+            try await bridge.sync(a, binlog: false, engine: true)
+            a.kill()
+            for id in 2...3 { try a.insert(id) }
+            for node in a.nodes where node.catchUp() { node.syncEngine() }
+            a.galera.cutPower()
+            if failsOver { try await bridge.wait("the standby site takes over") { b.isWritable } }
+            try await bridge.hideCrash(of: a)
+            try await bridge.wait("the sites are equal") { a.galera.rows == b.galera.rows }
+            a.nodes[0].start()
+            try await bridge.expectRows(failsOver ? [1] : [1, 2, 3])
+            #expect(try a.exportedRows() == (failsOver ? [2, 3] : []))
+        }
+    }
+
     @Test func aSecondBootstrapDoesNotHideLostCommits() async throws {
         try await ModelBridge.with { bridge, a, _ in
             try await bridge.commit(1, at: a)
@@ -326,6 +358,29 @@ extension ModelBridge {
         try await clock.sleep(for: .seconds(6))
         site.galera.bootstrap(withNewUUID: withNewUUID)
         try site.start()
+    }
+
+    /// Cuts a site's power, and stops the bootstrapped node after the others have had state transfers from it.
+    fileprivate func hideCrash(of site: ModelSite, withNewUUID: Bool = false) async throws {
+        site.galera.cutPower()
+        site.cutPower()
+        site.galera.bootstrap(withNewUUID: withNewUUID, withoutCache: true)
+        site.nodes[0].shutDown()
+        try site.start()
+        guard withNewUUID else { return }
+        try await wait("status reports the UUID") { site.backend.problem?.code == .clusterUUIDChanged }
+        _ = try await site.backend.retryBridge(acceptingOrphans: false)
+    }
+
+    /// Changes what a site's nodes sync, and waits until its agent has stored that.
+    fileprivate func sync(_ site: ModelSite, binlog: Bool, engine: Bool) async throws {
+        site.sync(binlog: binlog, engine: engine)
+        let continuity = site.backend.site.continuity
+        try await wait("the agent knows the settings") {
+            continuity.record.marks.values.count { $0.syncing == .init(binlog: binlog, engine: engine) }
+                == site.nodes.count
+        }
+        try await continuity.save()
     }
 
     fileprivate func insertWhenWritable(_ id: Int, at site: ModelSite) async throws {

@@ -48,8 +48,9 @@ extension GaleraBackend: SiteRepairOperations {
             }
             let logged = try await site.position(through: cluster.last)
             switch try await found.history(after: logged) {
-            // A diverged log would never get the new membership.
-            case .continuesLog where cluster.divergedAt != nil, .crashed:
+            // A diverged log would never get the new membership. Only a primary site's rows can tell what it has.
+            case .continuesLog where cluster.divergedAt != nil, .empty where continuity.record.mayHaveUnshippedWrites,
+                .crashed:
                 continuity.changeUUID(to: found.stateID)
                 return try await continuity.save()
             case .continuesLog:

@@ -45,6 +45,8 @@ struct BinlogRoute {
     let anchor: LoggedTransaction?
     /// The sequence number after which the stream begins.
     private let start: UInt64
+    /// Whether the binlog is too new to show a crash of the cluster, as after a state transfer.
+    var mayHideCrash: Bool = false
 
     init(_ seen: GaleraObservation, mark: BinlogMark?, to end: LogEnd) {
         let mark = mark.flatMap { $0.sequence <= end.sequence && $0.describes(seen) ? $0 : nil }

@@ -48,6 +48,8 @@ struct ContinuityRecord: Codable, Sendable, Equatable {
     /// Set during a replay: the site's last own transaction before it.
     var replayStart: GTIDState?
 
+    var mayHaveUnshippedWrites: Bool { hasLed && standby == nil }
+
     mutating func mayLack(after sequence: UInt64, in domain: UInt32) {
         mayLackAfter[domain] = min(sequence, mayLackAfter[domain] ?? .max)
     }

@@ -20,7 +20,7 @@ struct RecoveredState: Sendable {
     /// Whether InnoDB is past every seqno that is accounted for, so that it may have transactions that the log lacks.
     private(set) var isAhead: Bool = false
 
-    private static let keptMax: Int = 256
+    private static let keptMax: Int = 4_096
     private static let keptBytesMax: Int = 16 << 20
 
     /// Reads the log, and so blocks.

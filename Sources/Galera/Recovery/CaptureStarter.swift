@@ -103,7 +103,7 @@ final class CaptureStarter: GaleraSiteComponent {
         -> Progress
     {
         let route = try readings.route(of: node)
-        let crashed = noteDefects(readings)
+        let crashed = try noteDefects(readings)
         if readings.contains(where: { $0.node.defect == nil }) {
             try chooseAgain()
             if let defect = node.defect { throw ServerControlError.wrongState("\(node.name): \(defect.cause)") }
@@ -116,14 +116,21 @@ final class CaptureStarter: GaleraSiteComponent {
         return .again
     }
 
-    /// - Returns: The nodes that do not continue the log because of a crash.
-    private func noteDefects(_ readings: [SiteContinuity.Reading]) -> [SiteContinuity.Reading] {
+    /// - Returns: The nodes that do not continue the log because of a crash, or else those that may hide one.
+    private func noteDefects(_ readings: [SiteContinuity.Reading]) throws -> [SiteContinuity.Reading] {
         for (node, route) in readings where node.defect == nil {
             node.defect = route.defect.map { ($0, route.end.sequence) }
         }
         let crashed = readings.filter { node, route in
             !route.crashes.isEmpty
                 && (route.crashAhead != nil || [.crash, .otherHistory].contains(node.defect?.cause.kind))
+        }
+        if crashed.isEmpty, readings.mayHideCrash {
+            try site.requireAllMembers(in: readings)
+            for (node, route) in readings where node.defect == nil {
+                node.defect = (BinlogDefect(.behind, "its binary log is new, and may hide a crash"), route.end.sequence)
+            }
+            return readings.filter(\.route.mayHideCrash)
         }
         // A state transfer passes on the donor's GTID counter, even if the donor has just taken it from a short binlog.
         for (node, route) in readings where !crashed.isEmpty && node.defect == nil && !route.hasEvidence {

@@ -33,6 +33,8 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
         }
         var doubt = route.doubt(about: state)
         if route.isAsRecovered, try await !confirm(&state, at: node, route) {
+            // Nothing tells this from a restore of an old backup.
+            if route.crashes.isEmpty, route.defect?.kind == .behind, state.firstLost == nil { return Self.setBack }
             doubt =
                 doubt ?? "after a crash of all its nodes, its rows do not confirm the position that InnoDB recovered"
         }
@@ -46,7 +48,7 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
             return nil
         }
         let held = position(before: state.firstLost, end)
-        if doubt != nil, let oldest = state.kept.first {
+        if doubt != nil, let oldest = state.kept.suffix(Self.searchedMax).first {
             continuity.record.mayLack(after: oldest.gtid.sequence - 1, in: end.domain)
         }
         if doubt == nil || !isComplete { try await site.fenceUsableNodes() }
@@ -115,8 +117,8 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
         }
         if state.isAhead, route.hasUnloggedCommits { return false }
         for count in 1...kept.count {
-            guard try await fits(kept.suffix(count), .before, at: node) != false,
-                try await fits(kept.dropLast(count).suffix(Self.comparedMax), .after, at: node) != false
+            guard try await fits(kept.dropLast(count).suffix(Self.comparedMax), .after, at: node) != false,
+                try await fits(kept.suffix(count), .before, at: node) != false
             else { continue }
             state.loseLast(count)
             break
@@ -225,8 +227,8 @@ extension BinlogRoute {
         crashes.first?.state.restricted(to: [end.domain]) == seen.restarts.last?.state.restricted(to: [end.domain])
     }
 
-    /// The seqno at which the node started; nil if it was not told.
-    fileprivate var recoveredSeqno: UInt64? { seen.startPosition?.seqno }
+    /// The seqno at which the node started; nil if it was not told, or if its data has been replaced since.
+    fileprivate var recoveredSeqno: UInt64? { crashes.isEmpty ? nil : seen.startPosition?.seqno }
 
     /// Whether InnoDB is ahead because of commits that the binlog has lost, rather than because of a second bootstrap.
     /// Only a first recovery loses the GTID counter, or finds it past the log.
@@ -237,6 +239,7 @@ extension BinlogRoute {
 
     /// Why the site may differ from the log even after a replay.
     fileprivate func doubt(about state: RecoveredState) -> String? {
+        if crashes.isEmpty { return "all its nodes have new binary logs, which may hide a crash" }
         let crash = "after a crash of all its nodes, "
         guard recoveredSeqno != nil else { return crash + "it was started without the position that InnoDB recovered" }
         guard wasIdleBetweenStarts, crashes.flatMap(seen.logged(since:)).allSatisfy({ $0.domain == end.domain }) else {

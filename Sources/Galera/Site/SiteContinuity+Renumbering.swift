@@ -68,7 +68,7 @@ extension SiteContinuity {
         }
         let isIdle = after[0].route.seen.counter.sequence == marker.sequence
         record.idle = isIdle ? NumberedSeqno(seqno: seqno, sequence: marker.sequence) : nil
-        (record.syncedSeqno, record.replayStart, record.doubt) = (seqno, nil, nil)
+        (record.syncedSeqno, record.replayStart, record.doubt) = (seqno, nil, galera.unproven == nil ? nil : earlier)
         if let reason = galera.unproven { raiseDoubt(reason) } else { record.mayLackAfter = [:] }
         try await save()
         logger.notice("all nodes of this site continue with the GTIDs after \(marker)")

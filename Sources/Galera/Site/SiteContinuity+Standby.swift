@@ -158,10 +158,13 @@ extension [SiteContinuity.Reading] {
         return sorted { rank($0.route) > rank($1.route) }
     }
 
-    /// Whether some node has crashed, and none is known to have outlived that.
+    /// Whether some node has crashed or may have, and none is known to have outlived that.
     var haveAllCrashed: Bool {
-        contains { !$1.crashes.isEmpty } && !contains { $1.mark != nil && $1.crashes.isEmpty }
+        mayHideCrash || contains { !$1.crashes.isEmpty } && !contains { $1.mark != nil && $1.crashes.isEmpty }
     }
+
+    /// Whether only new binlogs are left, as when the bootstrapped node has stopped after the others' state transfers.
+    var mayHideCrash: Bool { contains { $1.mayHideCrash } && allSatisfy { $1.mayHideCrash || $1.defect != nil } }
 }
 
 extension BinlogRoute {

@@ -96,7 +96,14 @@ final class SiteContinuity: GaleraSiteComponent {
         var seen = seen
         // The log's seqnos belong to the UUID in the membership.
         if seen.startPosition?.stateID != uuidChange?.old ?? seen.stateID { seen.startPosition = nil }
-        return BinlogRoute(seen, mark: record.marks[node.name], to: end)
+        let mark: BinlogMark? = record.marks[node.name]
+        var route: BinlogRoute = BinlogRoute(seen, mark: mark, to: end)
+        if mark?.describes(seen) != true {
+            // An agent without marks has never seen other binlogs, and takes these as they are.
+            route.mayHideCrash =
+                uuidChange != nil || !record.marks.isEmpty && route.anchor == nil && route.defect == nil
+        }
+        return route
     }
 
     /// Records that from now on, the node logs exactly what follows `sequence` in the log.

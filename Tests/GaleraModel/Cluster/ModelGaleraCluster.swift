@@ -93,7 +93,8 @@ package final class ModelGaleraCluster {
     /// then the others.
     ///
     /// - Parameter withNewUUID: Bootstraps without the UUID in `grastate.dat`, as after a crash during DDL.
-    package func bootstrap(withNewUUID: Bool = false) {
+    /// - Parameter withoutCache: The gcache is not recovered, so that the other nodes need a full state transfer.
+    package func bootstrap(withNewUUID: Bool = false, withoutCache: Bool = false) {
         for node in nodes { node.kill() }
         willBootstrap()
         let first = furthest
@@ -103,6 +104,7 @@ package final class ModelGaleraCluster {
         (stateID, seqno) = (first.disk.engine.stateID, first.disk.engine.seqno)
         (members, cache, confID, hasQuorum) = ([], cache.filter { $0.seqno <= seqno }, 0, true)
         for node in [first] + nodes.filter({ $0 !== first }) {
+            if withoutCache { cache = [] }
             node.start()
             admit(node)
         }

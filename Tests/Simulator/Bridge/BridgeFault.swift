@@ -129,7 +129,9 @@ struct BridgeFaultInjector {
             for node in site.nodes { cutPower(of: node) }
             steps.append {
                 if !site.nodes.contains(where: \.isMember) {
-                    site.galera.bootstrap(withNewUUID: mayRunDDL && bridge.world.happens(percent: 20))
+                    site.galera.bootstrap(
+                        withNewUUID: mayRunDDL && bridge.world.happens(percent: 20),
+                        withoutCache: duration < .milliseconds(500))
                 }
             }
             guard withAgents, site.isRunning else { continue }
