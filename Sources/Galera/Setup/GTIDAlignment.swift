@@ -68,13 +68,7 @@ struct GTIDAlignment {
     }
 
     private func counters(of nodes: [SurveyedNode]) throws -> [UInt64] {
-        try nodes.map { node in
-            let session: SQLSession = survey[node].session
-            // A survey allows dirty reads, with which the server ignores `wsrep_sync_wait`.
-            try session.query("SET SESSION wsrep_dirty_reads = OFF")
-            defer { _ = try? session.query("SET SESSION wsrep_dirty_reads = ON") }
-            return try MarkerTransactionTable.lastSequence(session)
-        }
+        try nodes.map { try MarkerTransactionTable.lastSequence(survey[$0].session) }
     }
 
     private func lastLogged(in domain: UInt32) -> UInt64 {
@@ -107,7 +101,6 @@ struct FormerDomainCloser {
         guard let domain = nodes.first?.loggingDomain, nodes.allSatisfy({ $0.loggingDomain == domain }) else {
             return nil
         }
-        for session in sessions { try session.query("SET SESSION wsrep_dirty_reads = OFF") }
         let states = try sessions.map { try GaleraProbe.observeInSync($0, channel: ChannelSource.bridgeChannel) }
         let ends = Set(states.compactMap { $0.binlogPosition[domain] })
         guard ends.count > 1, let last = GTIDPosition(states.flatMap(\.binlogState.gtids))[domain] else { return nil }

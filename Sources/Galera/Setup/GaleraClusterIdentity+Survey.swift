@@ -31,7 +31,9 @@ extension GaleraClusterIdentity {
             defer { runner.close() }
             do {
                 let seen = try await runner.run { session throws(SQLError) in
-                    try GaleraProbe.observeInSync(session, channel: ChannelSource.bridgeChannel)
+                    let seen = try GaleraProbe.observe(session, channel: ChannelSource.bridgeChannel)
+                    guard GaleraNodeAssessment(seen, expected: nil).verdict.isSynced else { return seen }
+                    return try GaleraProbe.observeInSync(session, channel: ChannelSource.bridgeChannel)
                 }
                 let assessment = GaleraNodeAssessment(seen, expected: nil)
                 guard assessment.verdict.isSynced else {

@@ -86,9 +86,9 @@ public enum GaleraProbe {
 
     /// Waits until the node has applied everything that the cluster has certified so far.
     public static func awaitCertified(_ session: SQLSession) throws(SQLError) {
-        try session.query("SET SESSION wsrep_sync_wait=1")
-        try session.query("SELECT COUNT(*) FROM mysql.gtid_slave_pos")
-        try session.query("SET SESSION wsrep_sync_wait=0")
+        // With dirty reads, the server ignores `wsrep_sync_wait`.
+        try session.query(
+            "SET STATEMENT wsrep_sync_wait=1, wsrep_dirty_reads=OFF FOR SELECT COUNT(*) FROM mysql.gtid_slave_pos")
     }
 
     /// Whether the node started with `read_only` on; nil if the setting was changed since.
