@@ -94,8 +94,10 @@ package final class OrphanTransactionService: NodeComponent {
         guard export.count > 0 else { return nil }
         backend.logAbandoned(export)
         history.flush()
+        let cause: String =
+            cluster.isLeader ? "this site cannot apply the end of its log" : "the cluster continued without this node"
         logger.critical(
-            "the cluster continued without this node; transactions that only its log had are exported",
+            "\(cause); transactions that only its log had are exported",
             metadata: ["path": "\(directory)"])
         history.record("recovery", "\(export.count) transactions that only this log had are in \(directory)")
         return nil

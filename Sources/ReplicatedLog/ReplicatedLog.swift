@@ -24,8 +24,8 @@ public final class ReplicatedLog {
     /// (``RaftInput/forceMembership(_:bytes:)``). These entries may have been acknowledged to clients. If it throws,
     /// the log stops and keeps them.
     public var onAbandoned: ((LSN) throws(WALError) -> Void)?
-    /// Called before an elected leader replaces the uncommitted entries from this LSN on.
-    public var onTruncating: ((LSN) -> Void)?
+    /// Called before an elected leader replaces the uncommitted entries from this LSN on. It may throw too.
+    public var onTruncating: ((LSN) throws(WALError) -> Void)?
 
     private let files: RaftMetadataWriter
     private let codec: CompressionCodec
@@ -287,7 +287,7 @@ public final class ReplicatedLog {
                 if let term = entries.term(at: lsn.next), term.era < raft.term.era {
                     try onAbandoned?(lsn.next)
                 } else {
-                    onTruncating?(lsn.next)
+                    try onTruncating?(lsn.next)
                 }
                 try entries.truncate(after: lsn)
             }

@@ -5,6 +5,7 @@ import Logging
 import Orphans
 import Platform
 import Reconciler
+import ReplicatedLog
 import Replication
 
 /// Keeps the uncommitted end of a former primary site's log, which a new leader truncates. (I19)
@@ -27,16 +28,18 @@ final class TruncatedLogKeeper: GaleraSiteComponent {
         consensus.beforeTruncating { [weak self] in self?.keep(from: $0) }
     }
 
-    private func keep(from first: LSN) {
-        guard continuity.record.hasLed, continuity.record.standby == nil else { return }
+    private func keep(from first: LSN) -> WALError? {
+        guard continuity.record.mayHaveUnshippedWrites else { return nil }
         let folder: String = OrphanExportFolder.newDirectory(in: orphanDirectory, prefix: Self.prefix, at: clock.date)
         do {
             _ = try OrphanExport.write(cluster.log, from: first, to: folder, at: clock.date)
             folders.append(folder)
+            return nil
         } catch {
-            logger.error(
-                "cannot save the unshipped end of the log, so only the nodes have those writes; check the disk of node.data_dir",
+            logger.critical(
+                "cannot save the unshipped end of the log, so this agent stops and keeps it; check the disk of node.data_dir",
                 metadata: ["error": "\(error)"])
+            return (error as? WALError) ?? .diskFull(operation: "export", path: folder)
         }
     }
 

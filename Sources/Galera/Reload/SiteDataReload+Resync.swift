@@ -37,7 +37,9 @@ extension SiteDataReload {
         try await target.fence()
         var held: GTIDPosition = try await site.observe(target.endpoint, inSync: true).position
         if !held.covers(cluster.membership.galeraBaseline.position) {
-            let first: LSN = try await readLog { [held] in (try? $0.start(for: held)) ?? $0.first }
+            let first: LSN = try await readLog { [held] log in
+                if case .success(let start) = try log.retainedStart(for: held) { start } else { log.first }
+            }
             try consensus.exportAbandoned(from: first)
             for domain in site.otherDomains { continuity.record.mayLack(after: held.sequence(in: domain), in: domain) }
             held.advance(to: try await site.position(through: cluster.last))

@@ -81,9 +81,12 @@ package final class Consensus: NodeComponent {
         armTicker(at: nextTick)
     }
 
-    /// Calls `save` before an elected leader replaces the uncommitted entries from an LSN on.
-    package func beforeTruncating(_ save: @escaping @NodeLoop (LSN) -> Void) {
-        replica.onTruncating = { first in NodeLoop.assumeIsolated { save(first) } }
+    /// Calls `save` before an elected leader replaces the uncommitted entries from an LSN on. If it returns an
+    /// error, the log stops and keeps them.
+    package func beforeTruncating(_ save: @escaping @NodeLoop (LSN) -> WALError?) {
+        replica.onTruncating = { first throws(WALError) in
+            if let error = NodeLoop.assumeIsolated({ save(first) }) { throw error }
+        }
     }
 
     package func beginShutdown() { cluster.isStopping = true }
