@@ -241,6 +241,21 @@ struct PowerCutTests {
         }
     }
 
+    @Test func aSiteThatSeemsRestoredRecoversWhenTheBootstrappedNodeReturns() async throws {
+        try await ModelBridge.with { bridge, a, _ in
+            try await bridge.commit(1, at: a)
+            try await bridge.sync(a, binlog: false, engine: false)
+            for id in 2...3 { try await bridge.commit(id, at: a) }
+            try await bridge.hideCrash(of: a)
+            try await bridge.wait("status asks for the node") {
+                a.backend.problem?.reason.contains("has stopped, start it") == true
+            }
+            #expect(!a.isWritable)
+            a.nodes[0].start()
+            try await bridge.expectRows([1, 2, 3])
+        }
+    }
+
     @Test func aSecondBootstrapDoesNotHideLostCommits() async throws {
         try await ModelBridge.with { bridge, a, _ in
             try await bridge.commit(1, at: a)
@@ -317,6 +332,34 @@ struct PowerCutTests {
             for id in 6...9 { try a.insert(id) }
             source.start()
             try await bridge.expectRows(Array(1...9))
+            #expect(!bridge.hasResynchronised)
+        }
+    }
+
+    @Test func aRetryDoesNotStartTheChannelDuringAResynchronisation() async throws {
+        try await ModelBridge.with { bridge, a, b in
+            try await bridge.commit(1, at: a)
+            _ = try await b.backend.resyncSite(SiteReloadRequest())
+            try await bridge.wait("the site is fenced") { b.state == .provisioning }
+            _ = try await b.backend.retryBridge(acceptingOrphans: false)
+            #expect(b.state == .provisioning)
+            try a.insert(2)
+            try await bridge.expectRows([1, 2])
+        }
+    }
+
+    @Test func rebuildingEveryNodeInTurnNeedsNoResynchronisation() async throws {
+        try await ModelBridge.with { bridge, a, _ in
+            try await bridge.commit(1, at: a)
+            for node in bridge.sites.flatMap(\.nodes) {
+                node.shutDown()
+                node.forgetState()
+                node.start()
+                try await bridge.expectRows([1])
+                try await bridge.wait("the node is back") { node.canCommit && bridge.isHealthy }
+            }
+            try a.insert(2)
+            try await bridge.expectRows([1, 2])
             #expect(!bridge.hasResynchronised)
         }
     }

@@ -29,6 +29,8 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
     private(set) lazy var replacement: SiteAgentReplacement = .init(consensus, site.reconciler)
     private lazy var strayWrites = StandbyWriteDetector(exporter)
     private lazy var measuring = jobs.makeJob("finding the applied position")
+    /// Whether a reload or a resynchronisation is at work, so that the site must not start to follow.
+    var isReplacingData: Bool = false
     private var attempts = BridgeRetryPolicy()
     private var lastNotice: BridgeNotice?
 
@@ -76,6 +78,7 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
 
     /// Starts over after an administrator's repair, and accepts the cluster's position even if it was once further.
     func retry() {
+        if isReplacingData { return }
         channel.comparator.highWaterMark = GTIDPosition()
         channel.applied = .zero
         site.memory.partialTransaction = nil

@@ -144,8 +144,8 @@ final class CaptureStarter: GaleraSiteComponent {
         let (seen, end) = (route.seen, route.end)
         let held = GTIDPosition(seen.position.gtids + end.position.restricted(to: [end.domain]).gtids)
         if let lack = try await lack(of: held, end) {
-            // An unproven site that has taken over catches up as it is.
-            if continuity.doubt != nil { try await continuity.becomeStandby(holding: held) }
+            // The site has its own writes, and catches up on the others' as it is.
+            try await continuity.becomeStandby(holding: held)
             return .behind(lack)
         }
         if continuity.doubt != nil { return try await openUnproven(route) }
@@ -190,8 +190,10 @@ final class CaptureStarter: GaleraSiteComponent {
             continuity.raiseDoubt("no node's binary log continues the agent's log; \(node.name): \(defect.cause)")
         } else if let lack = try await lack(of: GTIDPosition(readings.flatMap(\.route.seen.position.gtids)), route.end)
         {
+            try await site.confirmSetBack(by: readings)
             return .behind(lack)
         } else if readings.allSatisfy({ $0.node.defect?.cause.kind == .behind }) {
+            try site.requireAllMembers(in: readings)
             continuity.raiseDoubt("its nodes have lost the GTIDs of the agent's own last writes")
         }
         if continuity.doubt != nil { return try await openUnproven(route) }

@@ -231,9 +231,11 @@ extension BinlogRoute {
     fileprivate var recoveredSeqno: UInt64? { crashes.isEmpty ? nil : seen.startPosition?.seqno }
 
     /// Whether InnoDB is ahead because of commits that the binlog has lost, rather than because of a second bootstrap.
-    /// Only a first recovery loses the GTID counter, or finds it past the log.
+    /// Only a first recovery loses the GTID counter, or finds it past the log. A state transfer hides earlier ones.
     fileprivate var hasUnloggedCommits: Bool {
-        guard !syncing.binlog, crashes.count == 1, let counter = seen.startPosition?.sequence else { return false }
+        guard !syncing.binlog, mark != nil, crashes.count == 1, let counter = seen.startPosition?.sequence else {
+            return false
+        }
         return counter == 0 || counter > end.sequence
     }
 

@@ -86,6 +86,13 @@ final class SiteDataReload: UsesBridgeActionExecutor {
             site.reconciler.handle(.reload(reason: reason))
         }
         resumeResync()
+        // A node that returns may show that a site has only crashed, although it seemed to be restored from a backup.
+        if case .needsCopy = site.state, continuity.record.mayHaveUnshippedWrites, !job.isRunning,
+            journal.unfinished == nil,
+            continuity.noteReturnedNodes()
+        {
+            return bridge.retry()
+        }
         guard !job.isRunning, job.state != .failed, case .needsCopy = site.state, obstacle == nil,
             !cluster.isPaused, let endpoint = site.chosen
         else { return }
@@ -158,6 +165,8 @@ final class SiteDataReload: UsesBridgeActionExecutor {
             try journal.begin(plan, isIntact: isIntact)
         }
         job.step = "fencing this site"
+        bridge.isReplacingData = true
+        defer { bridge.isReplacingData = false }
         site.reconciler.handle(.reload(reason: "the data of \(other.id)'s site is being loaded"))
         let target = try await awaitCluster()
         let clearance = try await SiteReloadClearance(for: site, mayErase: mayErase)
@@ -205,6 +214,7 @@ final class SiteDataReload: UsesBridgeActionExecutor {
         try journal.finish()
         // The reload has replaced whatever external sources had written to this site.
         site.memory.foreignBaseline = nil
+        bridge.isReplacingData = false
         bridge.retry()
         logger.notice("the other site's data is loaded", metadata: ["position": "\(position)"])
         history.record(eventKind, "finished, at \(position)")

@@ -20,7 +20,8 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
 
     nonisolated static let unproven: String = "this site must be compared with the primary site before it follows"
     nonisolated static let setBackAdvice: String =
-        "it was restored from an older backup, or bootstrapped from a node that was behind, so it takes no writes. If a "
+        "it was restored from an older backup, or bootstrapped from a node that was behind, so it takes no writes. "
+        + "If the node that you bootstrapped has stopped, start it. If a "
         + "stopped node has a higher seqno, do not start it: stop the others, and bootstrap from that one. Otherwise another "
         + "site must lead (`wolfscale switchover --to NODE`), and this one must be resynchronised"
     private static let partlyLoaded: String =
@@ -80,6 +81,9 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
         let leadsAlone = lsn > .zero && membership.voters.map(\.number) == [identity.number]
         let own = (isUnproven ? end.position : writer.position).restricted(to: [domain])
         seen.provenPosition.advance(to: own)
+        if lsn > .zero, !isStandby, !readings.isEmpty, let last = end.position[domain], !seen.position.covers(last) {
+            try await site.confirmSetBack(by: readings)
+        }
         remember(seen)
         let from = try await site.channelStart(after: seen.position)
         let written = (writer.binlogState.gtids + writer.slavePosition.gtids).filter { $0.domain == domain }

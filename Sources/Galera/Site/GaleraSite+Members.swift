@@ -54,6 +54,12 @@ extension GaleraSite {
         throw ServerControlError.wrongState("waiting for the Galera node \(name), whose binary log may be needed")
     }
 
+    /// Fences a site that seems to lack its own writes, and throws while a member is missing that may show a crash.
+    func confirmSetBack(by readings: [SiteContinuity.Reading]) async throws {
+        try await fenceUsableNodes()
+        try requireAllMembers(in: readings)
+    }
+
     /// Whether a node belongs to another cluster, as after a stretched cluster was split. A new UUID alone does not
     /// show that: this site's own nodes get one from a bootstrap without `grastate.dat`.
     func isForeign(_ seen: GaleraObservation) -> Bool {

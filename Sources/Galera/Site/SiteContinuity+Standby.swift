@@ -22,6 +22,12 @@ extension SiteContinuity {
         let own = GTIDState(end.position.restricted(to: [end.domain]).gtids)
         guard record.standby?.own != own else { return }
         let readings = try await survey(to: end)
+        // The new marks would hide a hole among writes that have yet to be shipped.
+        if cluster.isLeader, readings.contains(where: { $1.seen.lastLogged > end.sequence }),
+            readings.contains(where: { $1.crashAhead != nil })
+        {
+            raiseDoubt("a node crashed while the site had unshipped writes, and another site has led since")
+        }
         try await site.syncToDisk(site.usableNodes)
         let baseline = record.standby?.baseline ?? cluster.membership.galeraBaseline
         record.standby = .init(own: own, baseline: baseline)

@@ -22,6 +22,8 @@ final class SiteContinuity: GaleraSiteComponent {
     /// Whether the site is being checked or repaired, so that its nodes must not be made writable.
     private(set) var isBusy: Bool = false
     var isRenumbering: Bool = false
+    /// The `wsrep_gcomm_uuid` of each node in the last survey. It changes with each start.
+    private var surveyedNodes: Set<String> = []
     private lazy var saving: Job = jobs.makeJob("saving the site's state", backoff: .fixed(.seconds(5)))
 
     private nonisolated static let key: String = "site_continuity"
@@ -89,7 +91,14 @@ final class SiteContinuity: GaleraSiteComponent {
             return readings.sorted { $0.node.id < $1.node.id }
         }
         if readings.isEmpty { throw ServerControlError.wrongState("no Galera node of this site is usable") }
+        surveyedNodes = Set(readings.map(\.route.seen.nodeID))
         return readings
+    }
+
+    /// Returns whether a node has become usable since the last survey, or since the last call.
+    func noteReturnedNodes() -> Bool {
+        let usable: Set<String> = Set(site.usableNodes.compactMap(\.observation?.nodeID))
+        return !exchange(&surveyedNodes, with: usable).isSuperset(of: usable)
     }
 
     func route(of node: MonitoredGaleraNode, _ seen: GaleraObservation, to end: LogEnd) -> BinlogRoute {

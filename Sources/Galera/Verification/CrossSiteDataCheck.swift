@@ -55,7 +55,8 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
     func reconcile() {
         guard case .sourcing(.running, _) = site.state else { return }
         verifier.failInheritedRun()
-        guard !cluster.isPaused, isRequested && !verifier.isRunning || verifier.isDue(everyHours: intervalHours),
+        guard !cluster.isPaused, continuity.doubt == nil,
+            isRequested && !verifier.isRunning || verifier.isDue(everyHours: intervalHours),
             cluster.otherSites.allSatisfy({ cluster.recentReport(of: $0.number)?.database == .replica })
         else { return }
         start(DataVerificationRequest(), isScheduled: true)
@@ -71,6 +72,12 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
         }
         guard case .sourcing(.running, _) = site.state else {
             throw .unavailable(reason: "the bridge does not run; see `wolfscale status`", retryAfterSeconds: 5)
+        }
+        guard continuity.doubt == nil else {
+            throw .refused(
+                reason:
+                    "this site is unproven, and ships nothing until the standby site is resynchronised; see `wolfscale status`"
+            )
         }
         start(request, isScheduled: false)
         return status
