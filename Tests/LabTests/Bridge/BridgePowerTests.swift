@@ -31,10 +31,31 @@ struct BridgePowerTests {
             try cluster.nodes[0].execute("SET GLOBAL innodb_flush_log_at_timeout = 600")
             try lab.load.waitForWrites(10, remote: true)
             try lab.cutPower(nodes: cluster.nodes, agents: [agent])
+            try lab.startNodes(of: cluster)
+            try cluster.nodes[0].execute("SET GLOBAL gtid_strict_mode = ON")
 
             try lab.restart(cluster)
             #expect(lab.dba.interventions == [:])
             #expect(lab.bridge.resynchronisations == 0)
+            #expect(try cluster.nodes[0].execute("SELECT @@gtid_strict_mode").scalar == "1")
+        }
+    }
+
+    @Test func lostCommitsComeBackAlthoughOnlyANodeThatJoinedBySSTIsLeft() throws {
+        try BridgePowerLab.run("power-sst", PowerScenario(a: .init(nodes: 2, syncBinlog: 1, flushLog: 0))) { lab in
+            let site: GaleraCluster = lab.bridge.a
+            for node in site.nodes { try node.execute("SET GLOBAL innodb_flush_log_at_timeout = 600") }
+            try lab.load.waitForWrites(10, remote: true)
+            try lab.cutPower(nodes: site.nodes, agents: [lab.bridge.agentA])
+            try site.nodes[1].wipe()
+            try lab.startNodes(of: site)
+            try site.nodes[0].stop()
+            try lab.startAgents()
+            try Lab.eventually("the agent has judged the site", within: .seconds(60)) {
+                try ["primary", "provisioning"].contains(lab.bridge.agentA.status().database.state)
+            }
+
+            try lab.restart(site)
         }
     }
 
@@ -102,6 +123,8 @@ struct BridgePowerTests {
             }
             for node in bridge.b.nodes.reversed() { try node.stop() }
             try lab.restart(bridge.b)
+            // A cut during DDL can leave a file that makes DROP DATABASE fail.
+            for node in bridge.b.nodes { try Data().write(to: URL(filePath: node.data + "/shop/stray")) }
             try #require(try lab.dba.intervene("bridge reload --yes", at: bridge.agentB))
             try lab.recover()
             try bridge.switchOver(to: bridge.agentB, at: bridge.agentA)

@@ -7,6 +7,7 @@ import MariaDBClient
 import MariaDBWire
 import NIOPosix
 import Platform
+import Probes
 import WANLink
 
 @testable import Config
@@ -70,6 +71,17 @@ nonisolated struct RealContractCluster: ContractCluster {
 
     @discardableResult
     func execute(_ statement: String, at node: Int) throws -> SQLResult { try galera.nodes[node].execute(statement) }
+
+    /// Commits a large transaction on one node, and counts its rows at once on the other, in a session like a probe's.
+    func countAfterSyncWait(rows: Int) throws -> Int? {
+        let table = "\(LabNode.schema).large"
+        try execute("CREATE TABLE \(table) (id INT PRIMARY KEY)", at: 0)
+        let session = try galera.nodes[1].administrator()
+        for statement in GaleraProbe.initStatements { try session.query(statement) }
+        try execute("INSERT INTO \(table) SELECT seq FROM mysql.seq_1_to_\(rows)", at: 0)
+        try GaleraProbe.awaitCertified(session)
+        return try session.query("SELECT COUNT(*) FROM \(LabNode.schema).large").scalar.flatMap { Int($0) }
+    }
 
     func rowIDs(at node: Int) throws -> [Int] {
         try galera.nodes[node].execute("SELECT id FROM shop.t ORDER BY id").rows.compactMap { Int($0[0] ?? "") }

@@ -37,6 +37,8 @@ import WANLink
                     Issue.record("a password of 300 characters was accepted")
                 } catch { #expect("\(error)".contains("too long") && !"\(error)".contains("secret")) }
 
+                #expect(try pair.countAfterSyncWait(rows: 30_000) == 30_000)
+
                 // A channel by file and position must not be left to sync for every event.
                 try single.execute("SET GLOBAL sync_master_info = 70, sync_relay_log_info = 80", at: 0)
                 try single.execute(

@@ -218,6 +218,8 @@ public final class BridgeLab: @unchecked Sendable {
     public var resynchronisations: Int { timesLogged("this site is resynchronised") }
     /// How often a primary site has begun to send its rows, for a reload or a resynchronisation.
     var transfersBegun: Int { timesLogged("sending this site's data to") }
+    /// How often a resynchronisation has begun to change rows.
+    var replacementsBegun: Int { timesLogged("that will be replaced are saved") }
 
     private func timesLogged(_ text: String) -> Int {
         let counts: String? = try? Lab.run("grep", ["-achF", text] + agents.map(\.log), expecting: nil).output

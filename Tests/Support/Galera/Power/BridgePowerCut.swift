@@ -9,7 +9,9 @@ public struct BridgePowerCut: Sendable, CustomStringConvertible {
         case primaryNode, standbyNode, primaryAgent, standbyAgent
         /// All nodes of a site, while its agent keeps running.
         case primaryCluster, standbyCluster
-        case primarySite, standbySite, bothSites
+        case primarySite, standbySite
+        /// With the witness, if there is one.
+        case bothSites
     }
 
     public enum Activity: String, CaseIterable, Sendable {
@@ -20,6 +22,8 @@ public struct BridgePowerCut: Sendable, CustomStringConvertible {
         case binlogBacklog
         /// The standby site is being reloaded.
         case copy
+        /// A resynchronisation is comparing or replacing thousands of rows.
+        case resync
         case switchover
         /// The same hosts have just returned from another cut, and the sites may be resynchronising.
         case recovery
@@ -42,7 +46,8 @@ public struct BridgePowerCut: Sendable, CustomStringConvertible {
             if nextTargets.isEmpty { nextTargets = targets.shuffled(using: &generator) }
             if nextActivities.isEmpty { nextActivities = activities.shuffled(using: &generator) }
             let (target, activity): (Target, Activity) = (nextTargets.removeLast(), nextActivities.removeLast())
-            let canFailOver: Bool = target == .primarySite && ![.copy, .switchover, .recovery].contains(activity)
+            let canFailOver: Bool =
+                target == .primarySite && ![.copy, .resync, .switchover, .recovery].contains(activity)
             return BridgePowerCut(
                 target: target, activity: activity, startsAgentsFirst: generator.pick([false, true]),
                 failsOver: generator.pick([false, true, true]) && canFailOver, seed: generator.next())
@@ -76,17 +81,29 @@ public struct BridgePowerCut: Sendable, CustomStringConvertible {
         let transfers: Int = bridge.transfersBegun
         var command: Child?
         defer { command?.end() }
+        func beginTransfer(_ name: String) throws {
+            try Lab.eventually("the \(name) begins", every: .milliseconds(50)) {
+                // It is refused until the agents have seen every node that has just returned.
+                if command?.isRunning != true { command = try Self.start(["bridge", name, "--yes"], at: standby) }
+                return bridge.transfersBegun > transfers
+            }
+        }
         switch activity {
         case .load: break
         case .ddl: command = try startDDL(on: generator.pick(cluster.nodes))
         case .linkBacklog: bridge.setLink(isUp: false)
         case .binlogBacklog: primary.endAgent()
-        case .copy:
-            try Lab.eventually("the reload begins", every: .milliseconds(50)) {
-                // It is refused until the agents have seen every node that has just returned.
-                if command?.isRunning != true { command = try Self.start(["bridge", "reload", "--yes"], at: standby) }
-                return bridge.transfersBegun > transfers
+        case .copy: try beginTransfer("reload")
+        case .resync:
+            try makeSitesDiffer(primary: cluster, lab)
+            let replacements: Int = bridge.replacementsBegun
+            try beginTransfer("resync")
+            if generator.pick([false, true, true]) {
+                try Lab.eventually("rows are being replaced", within: .seconds(90), every: .milliseconds(20)) {
+                    bridge.replacementsBegun > replacements
+                }
             }
+            wait(ms: 0...300)
         case .switchover: command = try Self.start(["switchover", "--to", standby.id], at: primary)
         case .recovery:
             try lab.cutPower(nodes: nodes, agents: agents)
@@ -99,9 +116,11 @@ public struct BridgePowerCut: Sendable, CustomStringConvertible {
                 }
             }
         }
-        wait(ms: [.switchover, .copy].contains(activity) ? 0...400 : 0...1_200)
-        try lab.load.setPace(.burst)
-        wait(ms: 150...350)
+        if activity != .resync {
+            wait(ms: [.switchover, .copy].contains(activity) ? 0...400 : 0...1_200)
+            try lab.load.setPace(.burst)
+            wait(ms: 150...350)
+        }
         try lab.cutPower(nodes: nodes, agents: agents)
         command?.end()
         bridge.setLink(isUp: true)
@@ -131,7 +150,7 @@ public struct BridgePowerCut: Sendable, CustomStringConvertible {
         case .standbyCluster: return (nodes(standby), [])
         case .primarySite: return (nodes(primary), [primary])
         case .standbySite: return (nodes(standby), [standby])
-        case .bothSites: return (nodes(primary) + nodes(standby), [primary, standby])
+        case .bothSites: return (nodes(primary) + nodes(standby), bridge.agents)
         }
     }
 
@@ -140,6 +159,21 @@ public struct BridgePowerCut: Sendable, CustomStringConvertible {
         return try Child(
             [agent.agent] + arguments + ["--config", agent.configuration], output: .file(agent.folder + "/commands.log")
         )
+    }
+
+    /// Fills a table at the primary site, and changes its rows on each standby node without a trace in the binlog.
+    private func makeSitesDiffer(primary: GaleraCluster, _ lab: BridgePowerLab) throws {
+        try primary.nodes[0].execute(
+            "CREATE TABLE IF NOT EXISTS shop.drift (id INT PRIMARY KEY, version BIGINT UNSIGNED)",
+            "REPLACE INTO shop.drift SELECT seq, \(seed) FROM shop.seq_1_to_10000")
+        for node in lab.bridge.clusters.filter({ $0 !== primary }).flatMap(\.nodes) {
+            try Lab.eventually("\(node.name) has the rows") {
+                try node.execute("SELECT version FROM shop.drift LIMIT 1").scalar == "\(seed)"
+            }
+            try node.execute(
+                "SET SESSION wsrep_on = OFF, sql_log_bin = 0", "UPDATE shop.drift SET version = 0",
+                "FLUSH LOCAL ENGINE LOGS")
+        }
     }
 
     /// Creates, fills, alters, renames and drops tables until the client is ended.

@@ -61,7 +61,7 @@ public final class BridgePowerLab {
     private func install(with program: String) throws {
         PowerOperator.record("installing in \(bridge.folder)")
         for node in nodes { disks[node.name] = try node.moveToDisk(scenario.fileSystem) }
-        for agent in siteAgents {
+        for agent in bridge.agents {
             disks[agent.id] = try PowerDisk(at: agent.dataDirectory, fileSystem: scenario.fileSystem)
         }
         for agent in bridge.agents { agent.agent = program }
@@ -109,7 +109,7 @@ public final class BridgePowerLab {
     }
 
     public func startAgents() throws {
-        for agent in siteAgents where !agent.agentIsRunning {
+        for agent in bridge.agents where !agent.agentIsRunning {
             PowerOperator.record("\(agent.id) starts")
             try agent.start(.again)
         }
