@@ -364,6 +364,19 @@ struct PowerCutTests {
         }
     }
 
+    @Test func aCleanRestartAfterTheBinlogsHaveExpiredNeedsNoResynchronisation() async throws {
+        try await ModelBridge.with(.init(sizes: [1, 1])) { bridge, a, _ in
+            try await bridge.commit(1, at: a)
+            a.nodes[0].purgeBinlogs()
+            try await bridge.wait("the agent has seen the purge") { a.backend.site.chosen?.observation?.restarts == [] }
+            a.nodes[0].shutDown()
+            a.galera.bootstrap()
+            try await bridge.insertWhenWritable(2, at: a)
+            try await bridge.expectRows([1, 2])
+            #expect(!bridge.hasResynchronised)
+        }
+    }
+
     @Test func aReloadKeepsNodesWithMixedIDsAligned() async throws {
         try await ModelBridge.with { bridge, _, b in
             b.nodes[1].disk.engine.lastGTID.server = 7

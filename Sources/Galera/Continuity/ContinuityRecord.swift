@@ -57,7 +57,10 @@ struct ContinuityRecord: Codable, Sendable, Equatable {
 
 /// A point at which a node's binlog was in step with the log.
 struct BinlogMark: Codable, Sendable, Equatable {
+    /// The newest binlog file that the marked run is known to have written.
     var file: Int
+    /// `wsrep_gcomm_uuid` of that run; nil in the marks of an earlier release.
+    var nodeID: String?
     /// The start of the server that wrote ``file``; nil if that is purged.
     var run: BinlogRestart?
     /// The log's GTID sequence number at that point.
@@ -67,12 +70,21 @@ struct BinlogMark: Codable, Sendable, Equatable {
     var syncing: GaleraObservation.Syncing
 
     init(_ seen: GaleraObservation, at sequence: UInt64) {
-        (file, run, syncing) = (seen.binlogEnd.file, seen.restarts.last, seen.syncing)
+        (file, nodeID, run, syncing) = (seen.binlogEnd.file, seen.nodeID, seen.restarts.last, seen.syncing)
         (self.sequence, nodeSequence) = (sequence, min(sequence, seen.lastLogged))
     }
 
-    /// Whether the node still has the marked binlogs. A state transfer or a restore replaces them.
+    /// Follows the marked run to its newest file, so that the expiry of older ones does not void the mark.
+    mutating func follow(_ seen: GaleraObservation) {
+        if seen.isPrimaryComponent, isCurrent(seen) { (file, nodeID) = (seen.binlogEnd.file, seen.nodeID) }
+    }
+
+    /// Whether the node's binlogs show each of its restarts since the mark. A state transfer or a restore replaces them,
+    /// and a purge can remove the traces of a crash.
     func describes(_ seen: GaleraObservation) -> Bool {
+        if let nodeID, nodeID != seen.nodeID {
+            guard seen.oldestBinlogFile <= file, seen.restarts.contains(where: { $0.file > file }) else { return false }
+        }
         guard file <= seen.binlogEnd.file, !seen.restarts.contains(where: { $0.file > file && $0.cause == .unknown })
         else { return false }
         guard let start = seen.restarts.last(where: { $0.file <= file }) else { return true }

@@ -20,6 +20,8 @@ struct RecoveredState: Sendable {
     /// Whether InnoDB is past every seqno that is accounted for, so that it may have transactions that the log lacks.
     private(set) var isAhead: Bool = false
 
+    /// How many seqnos the bootstraps and joins after a crash are assumed to use up.
+    static let membershipChangesMax: UInt64 = 16
     private static let keptMax: Int = 4_096
     private static let keptBytesMax: Int = 16 << 20
 

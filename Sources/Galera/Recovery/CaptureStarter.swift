@@ -232,8 +232,11 @@ final class CaptureStarter: GaleraSiteComponent {
                 throw ServerControlError.wrongState("the primary site is still checking its nodes' binary logs")
             }
             let readings = try await continuity.survey(to: continuity.logEnd())
-            // A node that does not answer may still have the binlogs.
-            if !isOpen { try site.requireAllMembers(in: readings) }
+            if !isOpen {
+                // A node that does not answer may still have the binlogs.
+                try site.requireAllMembers(in: readings)
+                try await recovery.runBeforeGap(readings)
+            }
             defer { site.reconciler.handle(.captureLost(reason: "it restarts for a resynchronisation")) }
             if isOpen, readings.haveAllCrashed {
                 throw ServerControlError.wrongState("the primary site has restarted")

@@ -76,6 +76,16 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
     private static let setBack: String =
         "this cluster is older than a crash can explain: \(SiteGTIDHistoryCheck.setBackAdvice)"
 
+    /// Call this before a gap in the binlogs is given up. If the cluster's seqno has hardly passed the log, the gap may
+    /// hide a crash that has also taken logged commits from InnoDB.
+    func runBeforeGap(_ readings: [SiteContinuity.Reading]) async throws {
+        guard let route = readings.first?.route, let logged = route.end.anchor?.seqno,
+            route.seen.lastCommitted <= logged + RecoveredState.membershipChangesMax,
+            readings.allSatisfy({ $0.route.mark == nil })
+        else { return }
+        if let reason = try await run(readings, of: readings) { throw ServerControlError.wrongState(reason) }
+    }
+
     /// Completes a replay that was interrupted.
     func resume(at node: MonitoredGaleraNode) async throws {
         try await site.fenceUsableNodes()
@@ -217,9 +227,13 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
 }
 
 extension BinlogRoute {
-    /// Whether applications have written nothing since the node started. Its recovery may have logged DDL.
+    /// Whether applications have written nothing since the node started. Its recovery may have logged DDL. If the start is
+    /// purged, only the remaining binlogs count.
     fileprivate var isAsRecovered: Bool {
-        seen.restarts.last.map(seen.logged(since:))?.allSatisfy { $0.domain == 0 && seen.isReadOnly } == true
+        guard let start = seen.restarts.last else {
+            return seen.binlogStart?.sequence(in: end.domain) == seen.lastLogged
+        }
+        return seen.logged(since: start).allSatisfy { $0.domain == 0 && seen.isReadOnly }
     }
 
     /// Whether the node committed nothing between its first crash and its last start.

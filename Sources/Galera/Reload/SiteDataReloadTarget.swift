@@ -72,7 +72,7 @@ struct SiteDataReloadTarget {
     enum GTIDHistoryMatch {
         /// The cluster's binlogs continue where the log ends, so its later writes can be shipped or exported as usual.
         case continuesLog
-        /// The cluster has written nothing since a crash. Only the recovery from that can tell what it has.
+        /// The cluster has crashed. Only the recovery from that can tell what it has.
         case crashed
         /// The cluster's binlogs hold no writes of its own.
         case empty
@@ -85,6 +85,9 @@ struct SiteDataReloadTarget {
         for endpoint in endpoints { nodes.append(try await endpoint.observe(inSync: true)) }
         // Only the bootstrapped node shows the crash, because the others have had a state transfer.
         if nodes.contains(where: { !$0.binlogState.isEmpty && $0.isUnchangedSinceCrash }) { return .crashed }
+        let end: LogEnd = try await bridge.continuity.logEnd()
+        let routes: [BinlogRoute] = zip(endpoints, nodes).map { bridge.continuity.route(of: $0, $1, to: end) }
+        if routes.contains(where: { $0.mark != nil && !$0.crashes.isEmpty }) { return .crashed }
         var result = GTIDHistoryMatch.empty
         for seen in nodes {
             let own = seen.binlogState.position[domain]?.sequence ?? 0

@@ -157,6 +157,7 @@ final class GaleraSite: NodeComponent {
             (endpoint.observation, endpoint.observedAt) = (seen, begun)
             endpoint.roundTripMS = (clock.now - begun) / .milliseconds(1)
             continuity.noteUUID(of: seen)
+            continuity.record.marks[endpoint.name]?.follow(seen)
             rememberReplication(of: endpoint, seen)
             trackProvenPosition(seen)
             quarantineIfNeeded(endpoint, seen)

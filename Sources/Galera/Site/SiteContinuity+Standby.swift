@@ -136,8 +136,7 @@ extension SiteContinuity {
     private func leastOwnSequence(_ readings: [Reading], _ end: LogEnd) async throws -> UInt64 {
         if let start = record.replayStart { return start.position.sequence(in: end.domain) }
         guard readings.haveAllCrashed else { return end.sequence }
-        // Each further bootstrap has used up a few seqnos.
-        let margin: UInt64 = 16
+        let margin: UInt64 = RecoveredState.membershipChangesMax
         let recovered = readings.filter { !$1.crashes.isEmpty }.compactMap(\.route.seen.startPosition?.seqno).max() ?? 0
         let state = try await readLog { try RecoveredState(seqno: max(recovered, margin) - margin, idle: nil, end, $0) }
         return state.firstLost.map { $0.gtid.sequence - 1 } ?? end.sequence

@@ -39,6 +39,8 @@ public struct GaleraObservation: Sendable, Hashable {
     public var binlogState: GTIDState
     /// The GTID position after which the node's oldest binary log begins; nil if unknown.
     public var binlogStart: GTIDPosition?
+    /// The number of that binary log; 0 if unknown.
+    public var oldestBinlogFile: Int = 0
     public var isReadOnly: Bool
     /// `event_scheduler` is ON.
     public var runsEvents = false

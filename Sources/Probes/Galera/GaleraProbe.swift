@@ -35,6 +35,7 @@ public enum GaleraProbe {
         var channels = try session.queryChannels("SHOW ALL SLAVES STATUS").dictionaries
         let channel = channels.firstIndex { $0["Connection_name"] == channel }.map { channels.remove(at: $0) }
         let counter = try session.queryIfAllowed("SELECT WSREP_LAST_SEEN_GTID()")?.scalar.flatMap { GTID($0) }
+        let oldest = try oldestBinlog(session)
         var seen = GaleraObservation(
             isPrimaryComponent: status.text("wsrep_cluster_status") == "Primary",
             clusterStatus: status.text("wsrep_cluster_status"), localState: status.number("wsrep_local_state"),
@@ -52,7 +53,7 @@ public enum GaleraProbe {
             slavePosition: try variables.parsed("gtid_slave_pos") { GTIDPosition($0) },
             binlogPosition: try variables.parsed("gtid_binlog_pos") { GTIDPosition($0) },
             binlogState: try variables.parsed("gtid_binlog_state") { GTIDState($0) },
-            binlogStart: try binlogStart(session), isReadOnly: variables.flag("read_only"),
+            binlogStart: oldest?.start, isReadOnly: variables.flag("read_only"),
             runsEvents: variables.flag("event_scheduler"), channel: channel.map { ReplicaStatusRow($0) },
             localDomain: variables.number("gtid_domain_id"),
             writeSetBytesMax: variables.number("wsrep_max_ws_size"),
@@ -67,6 +68,7 @@ public enum GaleraProbe {
                 channels: channels))
         if let counter { seen.counter = counter }
         if let end = try session.queryIfAllowed("SHOW MASTER STATUS")?.rows.first { seen.binlogEnd = .init(row: end) }
+        seen.oldestBinlogFile = oldest?.file ?? 0
         seen.startPosition = RecoveredPosition(variables.text("start_position"))
         seen.syncing = .init(binlog: variables.flag("syncs_binlog"), engine: variables.flag("syncs_engine"))
         return seen
@@ -102,10 +104,13 @@ public enum GaleraProbe {
     }
 
     /// Reads the `Gtid_list` event of the oldest binary log, which gives the position before that file.
-    private static func binlogStart(_ session: SQLSession) throws(SQLError) -> GTIDPosition? {
+    private static func oldestBinlog(_ session: SQLSession) throws(SQLError) -> (file: Int, start: GTIDPosition?)? {
         let events = try session.queryIfAllowed("SHOW BINLOG EVENTS LIMIT 3")?.dictionaries
-        guard let list = events?.first(where: { $0["Event_type"] == "Gtid_list" })?["Info"] else { return nil }
-        return GTIDPosition(list.trimmingCharacters(in: CharacterSet(charactersIn: "[] ")))
+        guard let event = events?.first(where: { $0["Event_type"] == "Gtid_list" }), let name = event["Log_name"],
+            let list = event["Info"]
+        else { return nil }
+        let start: GTIDPosition? = GTIDPosition(list.trimmingCharacters(in: CharacterSet(charactersIn: "[] ")))
+        return (NodeBinlogOffset(name: name, offset: 0).file, start)
     }
 
     /// The cluster's members; nil if the table is unreadable, as during a state transfer.

@@ -104,6 +104,7 @@ package final class ModelSiteNode: SiteNode {
         }
         (seen.native.serverID, seen.native.loggedServerID) = (server.serverID, engine.lastGTID.server)
         (seen.counter, seen.restarts) = (engine.lastGTID, binlog.restarts)
+        seen.oldestBinlogFile = binlog.files.first?.number ?? 0
         seen.startPosition = server.startPosition
         seen.binlogEnd = NodeBinlogOffset(name: "binlog.\(binlog.currentFile)", offset: engine.seqno)
         seen.syncing = .init(binlog: node.options.syncsBinlog, engine: node.options.syncsEngine)

@@ -41,21 +41,22 @@ struct BridgePowerTests {
         }
     }
 
-    @Test func lostCommitsComeBackAlthoughOnlyANodeThatJoinedBySSTIsLeft() throws {
-        try BridgePowerLab.run("power-sst", PowerScenario(a: .init(nodes: 2, syncBinlog: 1, flushLog: 0))) { lab in
-            let site: GaleraCluster = lab.bridge.a
-            for node in site.nodes { try node.execute("SET GLOBAL innodb_flush_log_at_timeout = 600") }
+    @Test(arguments: [false, true])
+    func lostCommitsComeBackAlthoughAPurgeHidesTheCrash(hasGap: Bool) throws {
+        try BridgePowerLab.run("power-purge", PowerScenario(a: .init(syncBinlog: 1, flushLog: 0))) { lab in
+            let bridge: BridgeLab = lab.bridge
+            try bridge.a.nodes[0].execute("SET GLOBAL innodb_flush_log_at_timeout = 600")
             try lab.load.waitForWrites(10, remote: true)
-            try lab.cutPower(nodes: site.nodes, agents: [lab.bridge.agentA])
-            try site.nodes[1].wipe()
-            try lab.startNodes(of: site)
-            try site.nodes[0].stop()
-            try lab.startAgents()
-            try Lab.eventually("the agent has judged the site", within: .seconds(60)) {
-                try ["primary", "provisioning"].contains(lab.bridge.agentA.status().database.state)
-            }
+            try lab.load.setPace(.paused)
+            try bridge.waitUntilEqualPositions(from: bridge.a)
+            bridge.agentA.endAgent()
+            if hasGap { try lab.load.write(on: bridge.a.nodes[0]) }
+            try lab.cutPower(nodes: bridge.a.nodes)
+            try lab.startNodes(of: bridge.a)
+            try bridge.a.expireBinlogs()
 
-            try lab.restart(site)
+            try lab.restart(bridge.a)
+            #expect(bridge.resynchronisations > 0)
         }
     }
 

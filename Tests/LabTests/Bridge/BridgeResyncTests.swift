@@ -20,7 +20,7 @@ extension BridgeTests {
         try lab.a.nodes[0].execute(
             "USE \(LabNode.schema)", "REPLACE INTO appends VALUES (1, 'a1', 'in the gap')",
             "CREATE TABLE added (id INT PRIMARY KEY)", "INSERT INTO added VALUES (1)", "CREATE USER anna")
-        try Self.expireBinlogs(of: lab.a)
+        try lab.a.expireBinlogs()
         try lab.b.nodes[1].stop()
         // A power cut during DDL can leave an .frm file without its InnoDB table.
         let folder: String = "\(lab.b.nodes[0].data)/\(LabNode.schema)"
@@ -51,7 +51,7 @@ extension BridgeTests {
     private func resyncAFormerPrimary(_ lab: BridgeLab) throws {
         lab.agentA.endAgent(SIGKILL)
         try lab.a.nodes[0].client().query("REPLACE INTO appends VALUES (2, 'a1', 'orphan'), (3, 'a1', 'orphan')")
-        try Self.expireBinlogs(of: lab.a)
+        try lab.a.expireBinlogs()
         try Lab.eventually("site B takes over", every: .milliseconds(300)) {
             try Self.output(of: "switchover --force --yes", at: lab.agentB, expecting: nil)
             return try lab.agentB.status().database.writable
@@ -76,22 +76,25 @@ extension BridgeTests {
             ])
     }
 
-    private static func expireBinlogs(of cluster: GaleraCluster) throws {
-        for node in cluster.nodes {
+    @discardableResult
+    private static func output(of command: String, at agent: LabNode, expecting status: Int32? = 0) throws -> String {
+        try Lab.run(
+            Lab.agent, command.components(separatedBy: " ") + ["--config", agent.configuration], expecting: status
+        ).output
+    }
+}
+
+extension GaleraCluster {
+    /// Leaves each node with one empty binlog.
+    func expireBinlogs() throws {
+        for node in nodes {
             let files: SQLResult = try node.execute(
-                "SET SESSION wsrep_sync_wait = 1", "SELECT 1 FROM \(LabNode.schema).appends", "FLUSH LOCAL BINARY LOGS",
+                "SET SESSION wsrep_sync_wait = 1", "SELECT 1 FROM mysql.gtid_slave_pos", "FLUSH LOCAL BINARY LOGS",
                 "SHOW MASTER STATUS")
             let newest: String = try #require(files.scalar)
             try Lab.eventually("\(node.name) has only its newest binlog") {
                 try node.execute("PURGE BINARY LOGS TO '\(newest)'", "SHOW BINARY LOGS").rows.count == 1
             }
         }
-    }
-
-    @discardableResult
-    private static func output(of command: String, at agent: LabNode, expecting status: Int32? = 0) throws -> String {
-        try Lab.run(
-            Lab.agent, command.components(separatedBy: " ") + ["--config", agent.configuration], expecting: status
-        ).output
     }
 }

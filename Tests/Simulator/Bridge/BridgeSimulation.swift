@@ -179,13 +179,21 @@ final class BridgeSimulation {
         case _ where problem.code == .needsResync && problem.advice == nil: break
         case _ where problem.code == .clusterUUIDChanged:
             note("bridge retry")
-            _ = try await site.backend.retryBridge(acceptingOrphans: false)
+            do { _ = try await site.backend.retryBridge(acceptingOrphans: false) } catch {
+                guard "\(error)".contains("wolfscale bridge resync") else { throw error }
+                note("bridge resync")
+                _ = try await site.backend.resyncSite(SiteReloadRequest())
+            }
         case .diverged where problem.advice?.contains("orphans discard") == true:
             note("orphans discard")
             try await site.discardOrphans()
         case .diverged, .provisioning:
             note(site.cluster.isLeader ? "switchover" : "bridge resync")
             if site.cluster.isLeader {
+                // Status first advises starting the nodes, which may be enough.
+                try await advance(by: .seconds(3))
+                guard site.backend.problem == problem, site.nodes.allSatisfy(\.canCommit) else { return }
+                if clients.hasPurgedBinlogs { clients.expectsFailover = true }
                 try await bridge.switchOver(SwitchoverRequest(), at: site)
             } else {
                 _ = try await site.backend.resyncSite(SiteReloadRequest())
