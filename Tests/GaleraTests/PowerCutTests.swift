@@ -348,16 +348,23 @@ struct PowerCutTests {
         }
     }
 
-    @Test func rebuildingEveryNodeInTurnNeedsNoResynchronisation() async throws {
-        try await ModelBridge.with { bridge, a, _ in
+    @Test func aDonorThatStopsRightAfterAStateTransferCausesNoResynchronisation() async throws {
+        try await ModelBridge.with(.init(sizes: [2, 1])) { bridge, a, _ in
             try await bridge.commit(1, at: a)
-            for node in bridge.sites.flatMap(\.nodes) {
-                node.shutDown()
-                node.forgetState()
-                node.start()
-                try await bridge.expectRows([1])
-                try await bridge.wait("the node is back") { node.canCommit && bridge.isHealthy }
+            let (donor, joiner) = (a.nodes[0], a.nodes[1])
+            joiner.shutDown()
+            joiner.forgetState()
+            joiner.isCutOffFromAgent = true
+            joiner.start()
+            for size in 1...2 {
+                try await bridge.wait("the donor lists \(size) members") {
+                    a.backend.site.endpoints[0].observation?.members?.count == size
+                }
             }
+            donor.shutDown()
+            joiner.isCutOffFromAgent = false
+            try await bridge.wait("the joiner takes writes") { joiner.takesClientWrites }
+            donor.start()
             try a.insert(2)
             try await bridge.expectRows([1, 2])
             #expect(!bridge.hasResynchronised)
@@ -374,6 +381,26 @@ struct PowerCutTests {
             try await bridge.insertWhenWritable(2, at: a)
             try await bridge.expectRows([1, 2])
             #expect(!bridge.hasResynchronised)
+        }
+    }
+
+    @Test func aSiteThatCrashesWhileItDrainsIsRecoveredBeforeItTakesWritesAgain() async throws {
+        try await ModelBridge.with(.init(sizes: [1, 1])) { bridge, a, _ in
+            try await bridge.sync(a, binlog: true, engine: false)
+            try await bridge.commit(1, at: a)
+            try await bridge.settle()
+            // The dump connection falls silent, and stays open.
+            let delay = exchange(&a.nodes[0].dumpDelayMax, with: .seconds(36_000))
+            try a.insert(2)
+            a.nodes[0].dumpDelayMax = delay
+            let switchover = Task { try await bridge.switchOver(SwitchoverRequest(), at: a) }
+            try await bridge.wait("the site is fenced") { !a.isWritable }
+            a.galera.cutPower()
+            a.galera.bootstrap()
+            try await bridge.wait("the site takes writes") { a.isWritable }
+            #expect(a.galera.rows[1] != nil)
+            await #expect(throws: (any Error).self) { try await switchover.value }
+            try await bridge.expectRows([1, 2])
         }
     }
 

@@ -52,6 +52,7 @@ extension BridgeRoleMachine {
 
     /// Starts the capture. The site becomes writable only afterwards, because this step detects lost transactions.
     mutating func connect(_ id: GaleraNodeID, promoting term: Term) {
+        lostCaptureInHandover = false
         leaveAsFound()
         enter(.promoting(.connecting(id), term: term), .startCapture(id, term: term))
     }
@@ -100,7 +101,8 @@ extension BridgeRoleMachine {
             .draining(.reopening(let id), let term, _):
             note(.drainFailed, "the capture was lost: \(reason)")
             connect(endpoint ?? id, promoting: term)
-        case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .diverged, .needsCopy, .stopped: break
+        case .draining(.handingOver, _, _): lostCaptureInHandover = true
+        case .waiting, .following, .promoting, .sourcing, .fenced, .diverged, .needsCopy, .stopped: break
         }
     }
 
@@ -151,7 +153,7 @@ extension BridgeRoleMachine {
 
     mutating func reopen(_ id: GaleraNodeID, _ term: Term, _ target: NodeNumber?, _ reason: String) {
         note(.drainFailed, reason)
-        if isAbandoned {
+        if isAbandoned || lostCaptureInHandover {
             // The site may have lost transactions, so it becomes writable only after the capture has started.
             isAbandoned = false
             return connect(endpoint ?? id, promoting: term)

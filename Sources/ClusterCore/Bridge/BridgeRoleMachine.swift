@@ -27,6 +27,8 @@ public struct BridgeRoleMachine: RoleMachine, EffectBufferingRoleMachine, Hashab
     var output = RoleEffectsBuffer<BridgeAction, BridgeNoticeKind>()
     /// Whether an administrator abandoned the uncaptured writes, so that no unreachable node blocks the switchover.
     public internal(set) var isAbandoned = false
+    /// Whether the capture has ended during the current handover, as it does when the site crashes.
+    var lostCaptureInHandover: Bool = false
     /// The number of consecutive pauses during which the primary site had no usable Galera node.
     var pausesWithoutEndpoint = 0
     /// How many pauses a primary site without a usable node stays eligible to lead. They last some seconds, enough for

@@ -74,11 +74,6 @@ struct BinlogMark: Codable, Sendable, Equatable {
         (self.sequence, nodeSequence) = (sequence, min(sequence, seen.lastLogged))
     }
 
-    /// Follows the marked run to its newest file, so that the expiry of older ones does not void the mark.
-    mutating func follow(_ seen: GaleraObservation) {
-        if seen.isPrimaryComponent, isCurrent(seen) { (file, nodeID) = (seen.binlogEnd.file, seen.nodeID) }
-    }
-
     /// Whether the node's binlogs show each of its restarts since the mark. A state transfer or a restore replaces them,
     /// and a purge can remove the traces of a crash.
     func describes(_ seen: GaleraObservation) -> Bool {

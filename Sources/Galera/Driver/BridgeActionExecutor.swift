@@ -185,6 +185,7 @@ extension BridgeActionExecutor: GaleraSiteDelegate {
     }
 
     func didProbe(_ endpoint: MonitoredGaleraNode, _ seen: GaleraObservation) {
+        capture.endIfRestarted(endpoint, seen)
         if endpoint.id == site.choice.id {
             if !site.overstatesPosition(seen) { updateApplied(seen.position) }
             if let start = endpoint.probedAt, seen.isPrimaryComponent { capture.didProbe(at: start) }

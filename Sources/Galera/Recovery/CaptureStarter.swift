@@ -19,7 +19,7 @@ final class CaptureStarter: GaleraSiteComponent {
 
     private static let stuckAdvice: String =
         "If another node of this site is down, start it: it may have the missing binlogs. Otherwise run `wolfscale bridge resync` "
-        + "at the other site"
+        + "at the other site. That gives up any commit that only those binlogs have"
 
     init(_ capture: BridgeBinlogCapture, _ channel: BridgeReplicaChannel) {
         self.capture = capture

@@ -38,6 +38,8 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
 
     /// The node that is read, or was read last.
     private var node: MonitoredGaleraNode?
+    /// Its `wsrep_gcomm_uuid` when the stream began.
+    private var nodeID: String = ""
     private var check: BinlogStreamCheck?
     /// Why the latest stream has ended.
     private var failure: (any Error)?
@@ -90,6 +92,7 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
     func attach(to node: MonitoredGaleraNode, along route: BinlogRoute) async throws -> Bool {
         detach()
         (shippedDomain, self.node, check, failure) = (route.end.domain, node, BinlogStreamCheck(route), nil)
+        nodeID = route.seen.nodeID
         let start = route.startPosition
         do {
             // The stream check decides what is a duplicate, so the gate is told only of the log.
@@ -126,6 +129,11 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
         return isShipped
     }
 
+    /// A dump connection to a host that lost power stays open. The node must not be taken as captured when it returns.
+    func endIfRestarted(_ endpoint: MonitoredGaleraNode, _ seen: GaleraObservation) {
+        if isAttached, endpoint === node, seen.nodeID != nodeID { intake.end("\(endpoint.name) has restarted") }
+    }
+
     /// Stops at a transaction that does not continue the log, so that the capture moves to another node.
     private func end(with defect: BinlogDefect) {
         blame(defect)
@@ -154,6 +162,8 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
         var members: [GaleraMember] = []
         for endpoint in site.endpoints where endpoint.isReachable && !site.isOutside(endpoint) {
             let seen = try await site.observe(endpoint, inSync: true)
+            endIfRestarted(endpoint, seen)
+            try Task.checkCancellation()
             guard seen.isReadOnly else { throw ServerControlError.wrongState("\(endpoint.name) takes writes again") }
             if endpoint === node || continuity.isInStep(endpoint) {
                 reached.advance(to: seen.binlogPosition.restricted(to: [domain]))

@@ -147,7 +147,7 @@ final class GaleraSite: NodeComponent {
             if startedReadOnly == true { memory.startedWritable.remove(endpoint.name) }
             if startedReadOnly == false { memory.startedWritable.insert(endpoint.name) }
             if hasRestarted { endpoint.defect = nil }
-            // A dump connection to a host that lost power stays open. The node must not be made writable meanwhile.
+            // The node must be checked before it is made writable, also at an unproven site, which has no capture.
             if hasRestarted, case .sourcing(.running(endpoint.id), _) = state {
                 reconciler.handle(.captureLost(reason: "\(endpoint.name) has restarted"))
             }
@@ -157,7 +157,7 @@ final class GaleraSite: NodeComponent {
             (endpoint.observation, endpoint.observedAt) = (seen, begun)
             endpoint.roundTripMS = (clock.now - begun) / .milliseconds(1)
             continuity.noteUUID(of: seen)
-            continuity.record.marks[endpoint.name]?.follow(seen)
+            continuity.followMarkedRun(of: endpoint, seen)
             rememberReplication(of: endpoint, seen)
             trackProvenPosition(seen)
             quarantineIfNeeded(endpoint, seen)

@@ -24,6 +24,8 @@ final class SiteContinuity: GaleraSiteComponent {
     var isRenumbering: Bool = false
     /// The `wsrep_gcomm_uuid` of each node in the last survey. It changes with each start.
     private var surveyedNodes: Set<String> = []
+    /// The same for the members that a marked node listed last. The cluster has not crashed while one of them runs.
+    private var knownMembers: Set<String> = []
     private lazy var saving: Job = jobs.makeJob("saving the site's state", backoff: .fixed(.seconds(5)))
 
     private nonisolated static let key: String = "site_continuity"
@@ -107,7 +109,7 @@ final class SiteContinuity: GaleraSiteComponent {
         if seen.startPosition?.stateID != uuidChange?.old ?? seen.stateID { seen.startPosition = nil }
         let mark: BinlogMark? = record.marks[node.name]
         var route: BinlogRoute = BinlogRoute(seen, mark: mark, to: end)
-        if mark?.describes(seen) != true {
+        if mark?.describes(seen) != true, !knownMembers.contains(seen.nodeID) {
             // An agent without marks has never seen other binlogs, and takes these as they are.
             route.mayHideCrash =
                 uuidChange != nil || !record.marks.isEmpty && route.anchor == nil && route.defect == nil
@@ -119,6 +121,14 @@ final class SiteContinuity: GaleraSiteComponent {
     func mark(_ node: MonitoredGaleraNode, _ seen: GaleraObservation, at sequence: UInt64) {
         record.marks[node.name] = BinlogMark(seen, at: sequence)
         (node.defect, node.markedAt) = (nil, clock.now)
+    }
+
+    /// Moves a mark to its run's newest binlog file, so that the expiry of older ones does not void it.
+    func followMarkedRun(of node: MonitoredGaleraNode, _ seen: GaleraObservation) {
+        guard seen.isPrimaryComponent, var mark = record.marks[node.name], mark.isCurrent(seen) else { return }
+        (mark.file, mark.nodeID) = (seen.binlogEnd.file, seen.nodeID)
+        record.marks[node.name] = mark
+        if let members = seen.members { knownMembers = Set(members.map(\.id)) }
     }
 
     /// Whether the node has been compared with the log since it started, and numbers transactions as the log does.

@@ -70,8 +70,7 @@ import Testing
 @Suite struct AbandonedSiteTests {
     private let term = Term(3)
 
-    /// Leads, and its only endpoint is gone.
-    private func lostSite() throws -> (bridge: BridgeRoleMachine, pause: RoleActionRequest<BridgeAction>?) {
+    private func primarySite() throws -> BridgeRoleMachine {
         var bridge = BridgeRoleMachine()
         _ = bridge.begin()
         _ = bridge.handle(.endpoint(GaleraNodeID(0), reason: ""))
@@ -80,6 +79,12 @@ import Testing
             order = bridge.handle(.finished(order.id, outcome)).order ?? order
         }
         guard case .sourcing(.running, _) = bridge.state else { throw Failure(state: "\(bridge.state)") }
+        return bridge
+    }
+
+    /// Leads, and its only endpoint is gone.
+    private func lostSite() throws -> (bridge: BridgeRoleMachine, pause: RoleActionRequest<BridgeAction>?) {
+        var bridge = try primarySite()
         _ = bridge.handle(.captureLost(reason: "the node is gone"))
         let effects = bridge.handle(.endpoint(nil, reason: "all nodes are gone"))
         return (bridge, effects.order)
@@ -108,6 +113,15 @@ import Testing
         let effects = bridge.handle(.handOverFailed(reason: "no answer"))
         #expect(effects.order?.action == .startCapture(GaleraNodeID(0), term: term) && !bridge.isAbandoned)
         #expect(bridge.site == .closed, "it may have been set back")
+    }
+
+    @Test func aSiteThatIsLostDuringAFailedHandoverStaysFencedUntilItIsChecked() throws {
+        var bridge = try primarySite()
+        var order = bridge.handle(.stepDown(target: nil)).order
+        while let present = order { order = bridge.handle(.finished(present.id, .done)).order }
+        _ = bridge.handle(.captureLost(reason: "the node is gone"))
+        let effects = bridge.handle(.handOverFailed(reason: "no answer"))
+        #expect(effects.order?.action == .startCapture(GaleraNodeID(0), term: term) && bridge.site == .closed)
     }
 
     /// With a witness another site then takes over by itself. A cluster that only forms its component anew must not cost the primary site.
