@@ -63,7 +63,7 @@ struct BinlogRoute {
     }
 
     /// Whether there is more evidence than a GTID that the binlog meets the log.
-    var hasEvidence: Bool { anchor != nil || mark != nil }
+    var hasEvidence: Bool { mark != nil || anchor.map { seen.binlogState.position.covers($0.gtid) } == true }
 
     /// What the node synced both before and after its restarts.
     var syncing: GaleraObservation.Syncing {

@@ -112,7 +112,7 @@ final class SiteContinuity: GaleraSiteComponent {
         if mark?.describes(seen) != true, !knownMembers.contains(seen.nodeID) {
             // An agent without marks has never seen other binlogs, and takes these as they are.
             route.mayHideCrash =
-                uuidChange != nil || !record.marks.isEmpty && route.anchor == nil && route.defect == nil
+                uuidChange != nil || !record.marks.isEmpty && !route.hasEvidence && route.defect == nil
         }
         return route
     }
