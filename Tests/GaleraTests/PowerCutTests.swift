@@ -404,6 +404,26 @@ struct PowerCutTests {
         }
     }
 
+    @Test func aSiteTakesWritesAfterBothHaveCrashedDuringASwitchover() async throws {
+        try await ModelBridge.with(.init(sizes: [1, 1], hasWitness: true)) { bridge, a, b in
+            try await bridge.commit(1, at: a)
+            try await bridge.settle()
+            // The old primary site has not begun to follow, and the new one has no lease yet.
+            let switchover = Task { try await bridge.switchOver(SwitchoverRequest(), at: a) }
+            defer { switchover.cancel() }
+            while a.cluster.isLeader { try await bridge.clock.sleep(for: .microseconds(100)) }
+            a.galera.cutPower()
+            while !b.backend.site.continuity.record.hasLed { try await bridge.clock.sleep(for: .microseconds(100)) }
+            b.galera.cutPower()
+            try await b.backend.site.continuity.save()
+            for site in [a, b] { site.cutPower() }
+            for site in [a, b] { try site.start() }
+            try await bridge.wait("an agent leads") { bridge.agents.contains { $0.cluster.isLeader } }
+            for site in [a, b] { site.galera.bootstrap() }
+            try await bridge.expectRows([1])
+        }
+    }
+
     @Test func aReloadKeepsNodesWithMixedIDsAligned() async throws {
         try await ModelBridge.with { bridge, _, b in
             b.nodes[1].disk.engine.lastGTID.server = 7

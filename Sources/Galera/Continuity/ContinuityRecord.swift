@@ -33,6 +33,8 @@ struct ContinuityRecord: Codable, Sendable, Equatable {
     var standby: Standby?
     /// Whether this agent has ever made the site the primary.
     var hasLed: Bool = false
+    /// The log's position when it last did.
+    var ledFrom: GTIDState?
     /// By `host:port`.
     var marks: [String: BinlogMark] = [:]
     /// A moment at which the log had all of the site's writes. It accounts for seqnos that no transaction has.

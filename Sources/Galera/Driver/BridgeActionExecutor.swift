@@ -32,6 +32,7 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
     /// Whether a reload or a resynchronisation is at work, so that the site must not start to follow.
     var isReplacingData: Bool = false
     private var attempts = BridgeRetryPolicy()
+    private var retriedTerm: Term?
     private var lastNotice: BridgeNotice?
 
     init(_ leadership: LeadershipCoordinator, connector: any SiteConnector, relayServer: any RelayListener) throws {
@@ -62,11 +63,20 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
             continuity.watchStandby(hasStrayWrites: strayWrites.strayWrite != nil)
         }
         continuity.saveIfChanged()
-        // After a forced takeover, there is no primary site to compare with.
-        if cluster.isLeader, site.state.awaitsComparison, cluster.membership.voters.count == 1 { retry() }
+        if cluster.isLeader, site.state.awaitsComparison { promoteIfNoOtherSiteCan() }
         unshipped.update()
         monitor.update(lastFailure: attempts.lastReason, strayWrite: strayWrites.strayWrite)
         events.reconcile()
+    }
+
+    /// There is no primary site to compare with after a forced takeover, or after all sites crashed during a switchover.
+    private func promoteIfNoOtherSiteCan() {
+        if cluster.membership.voters.count == 1 { return retry() }
+        guard retriedTerm != cluster.term,
+            cluster.otherSites.allSatisfy({ cluster.recentReport(of: $0.number)?.database == .provisioning })
+        else { return }
+        retriedTerm = cluster.term
+        retry()
     }
 
     /// Leaves the Galera cluster running as it is. Its replica channel still applies what it has fetched.

@@ -65,7 +65,7 @@ final class CaptureStarter: GaleraSiteComponent {
             return .again
         }
         if continuity.isStandby(at: end) { return try await leaveStandby(at: node, end) }
-        try await continuity.beginLeading()
+        try await continuity.beginLeading(at: end)
         // A change of node must not wait for the cluster, which may be stalled by the node that was lost.
         let route = continuity.route(of: node, try await site.observe(node, inSync: false), to: end)
         if continuity.doubt == nil, node.defect == nil, route.defect == nil, route.isInMarkedRun,
@@ -94,7 +94,7 @@ final class CaptureStarter: GaleraSiteComponent {
         if readings.allSatisfy({ $0.route.seen.lastLogged <= end.sequence }) {
             continuity.record.idle = NumberedSeqno(seqno: readings[0].route.seen.lastCommitted, sequence: end.sequence)
         }
-        try await continuity.beginLeading()
+        try await continuity.beginLeading(at: end)
         renumberingFloor = readings.haveAlignedCounters ? nil : end.sequence
         return try await proceed(at: node, continuity.route(of: node, seen, to: end))
     }

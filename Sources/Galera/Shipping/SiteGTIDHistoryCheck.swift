@@ -72,7 +72,10 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
         let wroteLast =
             try await readLog { try Self.lastDomain($0.state(through: committed).position, $0) ?? domain } == domain
         let needsRecovery = !isStandby && (continuity.doubt != nil || readings.haveAllCrashed)
-        if needsRecovery, lsn > .zero, wasLastPrimary || wroteLast, seen.position.covers(baseline.excluding(domain)) {
+        let ledLast: Bool = continuity.record.ledFrom?.position.covers(wanted.excluding(domain)) == true
+        if needsRecovery, lsn > .zero, wasLastPrimary || wroteLast || ledLast,
+            seen.position.covers(baseline.excluding(domain))
+        {
             // The start of the capture finds out what the site has.
             return .contained(complete: true)
         }

@@ -54,7 +54,8 @@ extension SiteContinuity {
     }
 
     /// Records that the site may have unshipped writes from now on.
-    func beginLeading() async throws {
+    func beginLeading(at end: LogEnd) async throws {
+        if record.standby != nil { record.ledFrom = GTIDState(end.position.gtids) }
         (record.standby, record.hasLed) = (nil, true)
         try await save()
     }

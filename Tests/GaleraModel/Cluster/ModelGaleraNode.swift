@@ -38,6 +38,8 @@ package final class ModelGaleraNode {
     private(set) var receiveQueue: [ModelWriteSet] = []
     private var hasLostCounter: Bool = false
     private var startCount: Int = 0
+    /// Whether the cluster was last bootstrapped from this node, and its binlogs still show that.
+    package private(set) var hasBinlogOfBootstrap: Bool = false
 
     /// `pc.weight`
     package var weight: Int = 1
@@ -103,6 +105,7 @@ package final class ModelGaleraNode {
     /// Starts the server with `--wsrep-new-cluster`. Only then does it log under the configured `server_id`, and it
     /// continues after the last GTID that its binlog has under that id.
     func startNewCluster() {
+        for node in cluster.nodes { node.hasBinlogOfBootstrap = node === self }
         let counter = hasLostCounter ? 0 : disk.engine.lastGTID.sequence
         start()
         let logged = disk.binlog.state.gtids.last { $0.domain == cluster.domain && $0.server == options.serverID }
@@ -184,12 +187,13 @@ package final class ModelGaleraNode {
     /// Starts a new binlog file, and purges all others.
     package func purgeBinlogs() {
         disk.binlog.purge()
+        hasBinlogOfBootstrap = false
         sync()
     }
 
     func replaceDisk(by copy: ModelDisk) {
         for channel in exchange(&channels, with: []) { channel.reset() }
-        disk = copy
+        (disk, hasBinlogOfBootstrap) = (copy, false)
         if server != nil { disk.binlog.openFile(beginsRun: true) }
         sync()
     }

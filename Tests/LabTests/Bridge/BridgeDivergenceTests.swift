@@ -78,8 +78,11 @@ struct BridgeDivergenceTests {
             // The primary lost what the other site has, under GTIDs that it would give anew.
             try lab.a.restore(backups[0])
             try lab.waitUntil(lab.agentA, is: "provisioning")
-            let trouble = try lab.site(lab.agentA)["trouble"] as? String ?? ""
-            #expect(trouble.contains("older backup") && trouble.contains("switchover --to"), "\(trouble)")
+            // The site is checked again for each node that joins.
+            try Lab.eventually("status names the cause and the remedy") {
+                let trouble = try lab.site(lab.agentA)["trouble"] as? String ?? ""
+                return trouble.contains("older backup") && trouble.contains("switchover --to")
+            }
             for node in lab.a.nodes {
                 try Lab.eventually("\(node.name) takes no writes") {
                     try node.client().query("SELECT @@read_only").scalar == "1"

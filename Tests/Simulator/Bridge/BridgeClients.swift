@@ -33,8 +33,6 @@ final class BridgeClients {
     var expectsFailover: Bool = false
     /// Whether an administrator has forced a takeover since the last check, so that two sites may be writable.
     var expectsTwoWriters: Bool = false
-    /// Whether binlogs were purged since the last check. A crashed site may then look like a restored one.
-    var hasPurgedBinlogs: Bool = false
 
     var writeCount: Int { lastID }
     private var world: ModelWorld { bridge.world }
@@ -157,6 +155,6 @@ final class BridgeClients {
         }
         exportedCount += missing.count
         durable.formUnion(unsettled.filter { rows[$0] != nil })
-        (unsettled, expectsFailover, expectsTwoWriters, hasPurgedBinlogs) = ([], false, false, false)
+        (unsettled, expectsFailover, expectsTwoWriters) = ([], false, false)
     }
 }

@@ -76,9 +76,7 @@ struct BridgeFaultInjector {
             try await hold(fault, at: "\(agent.id) → \(peer.id)", until: repair)
         case .channelStopped: await command(fault, at: node.name) { for channel in node.channels { channel.stop() } }
         case .captureKilled: await command(fault, at: node.name) { node.server?.killBinlogReaders() }
-        case .binlogsPurged:
-            clients.hasPurgedBinlogs = true
-            await command(fault, at: node.name, node.purgeBinlogs)
+        case .binlogsPurged: await command(fault, at: node.name, node.purgeBinlogs)
         case .strayWrite: await command(fault, at: node.name) { clients.writeIgnoringFence(at: node) }
         case .maintenance:
             await command(fault, at: node.name) { try node.commit(ModelWriteSet(statement: "ANALYZE TABLE shop.t")) }

@@ -193,7 +193,8 @@ final class BridgeSimulation {
                 // Status first advises starting the nodes, which may be enough.
                 try await advance(by: .seconds(3))
                 guard site.backend.problem == problem, site.nodes.allSatisfy(\.canCommit) else { return }
-                if clients.hasPurgedBinlogs { clients.expectsFailover = true }
+                // Without those binlogs, a crashed site looks like a restored one, and its unshipped writes are exported.
+                if !site.nodes.contains(where: \.hasBinlogOfBootstrap) { clients.expectsFailover = true }
                 try await bridge.switchOver(SwitchoverRequest(), at: site)
             } else {
                 _ = try await site.backend.resyncSite(SiteReloadRequest())
