@@ -17,7 +17,11 @@ struct RegressionSeed: Sendable {
         let divergedLeader = RegressionSeed(name: "databases", seed: 384_017_940) {
             try await SimulatedSystem.databases.run(seed: $0)
         }
-        return logs + withoutRebuilds + [divergedLeader]
+        // Another site's markers lie between the lost commits of a crashed site.
+        let splitTail = RegressionSeed(name: "blackouts", seed: 1_900) {
+            try await SimulatedSystem.blackouts.run(seed: $0)
+        }
+        return logs + withoutRebuilds + [divergedLeader, splitTail]
     }
 
     static func allPass() async -> Bool {

@@ -47,7 +47,7 @@ struct LoggedTransaction: Sendable {
     var isStatement: Bool { events.flatMap { GTIDEvent($0) }?.flags.isDisjoint(with: [.standalone, .ddl]) == false }
 }
 
-/// Reads the transactions of one GTID domain backwards, until one of another domain comes. It blocks.
+/// Reads the transactions of one GTID domain backwards, until another site's write comes. It blocks.
 struct ReverseLogReader {
     private let log: Log
     private let newest: GTID?
@@ -63,11 +63,20 @@ struct ReverseLogReader {
     mutating func next() throws -> LoggedTransaction? {
         while let newest, let entry = try previousEntry() {
             guard let gtid = entry.gtid, entry.part == nil || entry.part == .last else { continue }
+            // A site that led without ever opening may have put its markers between another site's transactions.
+            if gtid.domain != newest.domain, entry.part == nil, Self.isMarker(entry.body) { continue }
             guard gtid.domain == newest.domain, gtid.sequence > floor else { return nil }
             if gtid.sequence > newest.sequence { continue }
             return LoggedTransaction(gtid, endingWith: entry.body, isWhole: entry.part == nil)
         }
         return nil
+    }
+
+    private static func isMarker(_ events: ByteBuffer) -> Bool {
+        let table: String = "wolfscale_marks"
+        let transaction: DecodedBinlogTransaction = DecodedBinlogTransaction(events)
+        return transaction.problem == nil && transaction.changes.allSatisfy { $0.table.name.name == table }
+            && transaction.statements.allSatisfy { $0.contains(table) }
     }
 
     private mutating func previousEntry() throws -> RaftLogEntry? {
