@@ -194,82 +194,6 @@ struct PowerCutTests {
         }
     }
 
-    @Test func lostCommitsAreReplayedAlthoughTheBootstrappedNodeHasLeft() async throws {
-        try await ModelBridge.with { bridge, a, _ in
-            try await bridge.commit(1, at: a)
-            a.sync(binlog: false, engine: false)
-            try await bridge.commit(2, at: a)
-            a.nodes[0].syncEngine()
-            try await bridge.commit(3, at: a)
-            try await bridge.cyclePower(of: a)
-            a.nodes[0].shutDown()
-            try await bridge.wait("the site takes writes") { a.isWritable }
-            a.nodes[0].start()
-            try await bridge.expectRows([1, 2, 3])
-        }
-    }
-
-    @Test(arguments: [(false, true), (true, true), (true, false)])
-    func stateTransfersDoNotHideLostCommits(hasNewUUID: Bool, syncsBinlog: Bool) async throws {
-        try await ModelBridge.with { bridge, a, _ in
-            try await bridge.commit(1, at: a)
-            try await bridge.sync(a, binlog: syncsBinlog, engine: false)
-            for id in 2...300 { try await bridge.commit(id, at: a) }
-            try await bridge.hideCrash(of: a, withNewUUID: hasNewUUID)
-            try await bridge.wait("the site takes writes") { a.isWritable }
-            #expect(a.galera.rows[300] != nil)
-            a.nodes[0].start()
-            try await bridge.expectRows(Array(1...300))
-        }
-    }
-
-    @Test(arguments: [false, true])
-    func stateTransfersDoNotHideUnloggedCommits(failsOver: Bool) async throws {
-        try await ModelBridge.with(.init(hasWitness: failsOver)) { bridge, a, b in
-            try await bridge.commit(1, at: a)
-            try await bridge.sync(a, binlog: false, engine: true)
-            a.kill()
-            for id in 2...3 { try a.insert(id) }
-            for node in a.nodes where node.catchUp() { node.syncEngine() }
-            a.galera.cutPower()
-            if failsOver { try await bridge.wait("the standby site takes over") { b.isWritable } }
-            try await bridge.hideCrash(of: a)
-            try await bridge.wait("the sites are equal") { a.galera.rows == b.galera.rows }
-            a.nodes[0].start()
-            try await bridge.expectRows(failsOver ? [1] : [1, 2, 3])
-            #expect(try a.exportedRows() == (failsOver ? [2, 3] : []))
-        }
-    }
-
-    @Test func aSiteThatSeemsRestoredRecoversWhenTheBootstrappedNodeReturns() async throws {
-        try await ModelBridge.with { bridge, a, _ in
-            try await bridge.commit(1, at: a)
-            try await bridge.sync(a, binlog: false, engine: false)
-            for id in 2...3 { try await bridge.commit(id, at: a) }
-            try await bridge.hideCrash(of: a)
-            try await bridge.wait("status asks for the node") {
-                a.backend.problem?.reason.contains("has stopped, start it") == true
-            }
-            #expect(!a.isWritable)
-            a.nodes[0].start()
-            try await bridge.expectRows([1, 2, 3])
-        }
-    }
-
-    @Test func aSecondBootstrapDoesNotHideLostCommits() async throws {
-        try await ModelBridge.with { bridge, a, _ in
-            try await bridge.commit(1, at: a)
-            a.sync(binlog: true, engine: false)
-            for id in 2...3 { try await bridge.commit(id, at: a) }
-            a.kill()
-            a.galera.cutPower()
-            a.galera.bootstrap()
-            for node in a.nodes { node.shutDown() }
-            try await bridge.cyclePower(of: a)
-            try await bridge.expectRows(Array(1...3))
-        }
-    }
-
     @Test func aStandbyResumesWhereInnoDBIs() async throws {
         try await ModelBridge.with { bridge, a, b in
             try a.insert(1)
@@ -348,42 +272,6 @@ struct PowerCutTests {
         }
     }
 
-    @Test func aDonorThatStopsRightAfterAStateTransferCausesNoResynchronisation() async throws {
-        try await ModelBridge.with(.init(sizes: [2, 1])) { bridge, a, _ in
-            try await bridge.commit(1, at: a)
-            let (donor, joiner) = (a.nodes[0], a.nodes[1])
-            joiner.shutDown()
-            joiner.forgetState()
-            joiner.isCutOffFromAgent = true
-            joiner.start()
-            for size in 1...2 {
-                try await bridge.wait("the donor lists \(size) members") {
-                    a.backend.site.endpoints[0].observation?.members?.count == size
-                }
-            }
-            donor.shutDown()
-            joiner.isCutOffFromAgent = false
-            try await bridge.wait("the joiner takes writes") { joiner.takesClientWrites }
-            donor.start()
-            try a.insert(2)
-            try await bridge.expectRows([1, 2])
-            #expect(!bridge.hasResynchronised)
-        }
-    }
-
-    @Test func aCleanRestartAfterTheBinlogsHaveExpiredNeedsNoResynchronisation() async throws {
-        try await ModelBridge.with(.init(sizes: [1, 1])) { bridge, a, _ in
-            try await bridge.commit(1, at: a)
-            a.nodes[0].purgeBinlogs()
-            try await bridge.wait("the agent has seen the purge") { a.backend.site.chosen?.observation?.restarts == [] }
-            a.nodes[0].shutDown()
-            a.galera.bootstrap()
-            try await bridge.insertWhenWritable(2, at: a)
-            try await bridge.expectRows([1, 2])
-            #expect(!bridge.hasResynchronised)
-        }
-    }
-
     @Test func aSiteThatCrashesWhileItDrainsIsRecoveredBeforeItTakesWritesAgain() async throws {
         try await ModelBridge.with(.init(sizes: [1, 1])) { bridge, a, _ in
             try await bridge.sync(a, binlog: true, engine: false)
@@ -411,9 +299,9 @@ struct PowerCutTests {
             // The old primary site has not begun to follow, and the new one has no lease yet.
             let switchover = Task { try await bridge.switchOver(SwitchoverRequest(), at: a) }
             defer { switchover.cancel() }
-            while a.cluster.isLeader { try await bridge.clock.sleep(for: .microseconds(100)) }
+            try await bridge.catchMoment { !a.cluster.isLeader }
             a.galera.cutPower()
-            while !b.backend.site.continuity.record.hasLed { try await bridge.clock.sleep(for: .microseconds(100)) }
+            try await bridge.catchMoment { b.backend.site.continuity.record.hasLed }
             b.galera.cutPower()
             try await b.backend.site.continuity.save()
             for site in [a, b] { site.cutPower() }
@@ -447,60 +335,6 @@ struct PowerCutTests {
             for node in a.nodes where node.catchUp() { node.server?.lacksGTIDSettings = false }
             try a.insert(5)
             try await bridge.expectRows(Array(1...5))
-        }
-    }
-}
-
-extension ModelBridge {
-    fileprivate var hasResynchronised: Bool { hasLogged("is unproven") }
-
-    /// Cuts the power of a site's nodes and its agent, and starts them as the runbook says.
-    fileprivate func cyclePower(of site: ModelSite, withNewUUID: Bool = false) async throws {
-        site.galera.cutPower()
-        site.cutPower()
-        try await clock.sleep(for: .seconds(6))
-        site.galera.bootstrap(withNewUUID: withNewUUID)
-        try site.start()
-    }
-
-    /// Cuts a site's power, and stops the bootstrapped node after the others have had state transfers from it.
-    fileprivate func hideCrash(of site: ModelSite, withNewUUID: Bool = false) async throws {
-        site.galera.cutPower()
-        site.cutPower()
-        site.galera.bootstrap(withNewUUID: withNewUUID, withoutCache: true)
-        site.nodes[0].shutDown()
-        try site.start()
-        guard withNewUUID else { return }
-        try await wait("status reports the UUID") { site.backend.problem?.code == .clusterUUIDChanged }
-        _ = try await site.backend.retryBridge(acceptingOrphans: false)
-    }
-
-    /// Changes what a site's nodes sync, and waits until its agent has stored that.
-    fileprivate func sync(_ site: ModelSite, binlog: Bool, engine: Bool) async throws {
-        site.sync(binlog: binlog, engine: engine)
-        let continuity = site.backend.site.continuity
-        try await wait("the agent knows the settings") {
-            continuity.record.marks.values.count { $0.syncing == .init(binlog: binlog, engine: engine) }
-                == site.nodes.count
-        }
-        try await continuity.save()
-    }
-
-    fileprivate func insertWhenWritable(_ id: Int, at site: ModelSite) async throws {
-        try await wait("\(site.id) takes writes") { site.nodes.allSatisfy(\.takesClientWrites) }
-        try site.insert(id)
-    }
-}
-
-extension ModelSite {
-    fileprivate var hasAlignedGTIDs: Bool { Set(nodes.map(\.disk.engine.lastGTID.sequence)).count == 1 }
-
-    /// Syncs the nodes' disks, and sets what they sync from now on.
-    fileprivate func sync(binlog: Bool, engine: Bool) {
-        for node in nodes {
-            node.catchUp()
-            node.sync()
-            (node.options.syncsBinlog, node.options.syncsEngine) = (binlog, engine)
         }
     }
 }

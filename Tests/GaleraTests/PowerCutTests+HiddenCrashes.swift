@@ -1,0 +1,126 @@
+import APIModel
+import ClusterCore
+import ControlPlaneSupport
+import GaleraModel
+import Platform
+import Probes
+import Reconciler
+import Replication
+import Testing
+
+@testable import Galera
+
+/// Crashes whose traces a state transfer, a purge or another bootstrap has erased, and routine work that looks alike.
+extension PowerCutTests {
+    @Test func lostCommitsAreReplayedAlthoughTheBootstrappedNodeHasLeft() async throws {
+        try await ModelBridge.with { bridge, a, _ in
+            try await bridge.commit(1, at: a)
+            a.sync(binlog: false, engine: false)
+            try await bridge.commit(2, at: a)
+            a.nodes[0].syncEngine()
+            try await bridge.commit(3, at: a)
+            try await bridge.cyclePower(of: a)
+            a.nodes[0].shutDown()
+            try await bridge.wait("the site takes writes") { a.isWritable }
+            a.nodes[0].start()
+            try await bridge.expectRows([1, 2, 3])
+        }
+    }
+
+    @Test(arguments: [(false, true), (true, true), (true, false)])
+    func stateTransfersDoNotHideLostCommits(hasNewUUID: Bool, syncsBinlog: Bool) async throws {
+        try await ModelBridge.with { bridge, a, _ in
+            try await bridge.commit(1, at: a)
+            try await bridge.sync(a, binlog: syncsBinlog, engine: false)
+            for id in 2...300 { try await bridge.commit(id, at: a) }
+            try await bridge.hideCrash(of: a, withNewUUID: hasNewUUID)
+            try await bridge.wait("the site takes writes") { a.isWritable }
+            #expect(a.galera.rows[300] != nil)
+            a.nodes[0].start()
+            try await bridge.expectRows(Array(1...300))
+        }
+    }
+
+    @Test(arguments: [false, true])
+    func stateTransfersDoNotHideUnloggedCommits(failsOver: Bool) async throws {
+        try await ModelBridge.with(.init(hasWitness: failsOver)) { bridge, a, b in
+            try await bridge.commit(1, at: a)
+            try await bridge.sync(a, binlog: false, engine: true)
+            a.kill()
+            for id in 2...3 { try a.insert(id) }
+            for node in a.nodes where node.catchUp() { node.syncEngine() }
+            a.galera.cutPower()
+            if failsOver { try await bridge.wait("the standby site takes over") { b.isWritable } }
+            try await bridge.hideCrash(of: a)
+            try await bridge.wait("the sites are equal") { a.galera.rows == b.galera.rows }
+            a.nodes[0].start()
+            try await bridge.expectRows(failsOver ? [1] : [1, 2, 3])
+            #expect(try a.exportedRows() == (failsOver ? [2, 3] : []))
+        }
+    }
+
+    @Test func aSiteThatSeemsRestoredRecoversWhenTheBootstrappedNodeReturns() async throws {
+        try await ModelBridge.with { bridge, a, _ in
+            try await bridge.commit(1, at: a)
+            try await bridge.sync(a, binlog: false, engine: false)
+            for id in 2...3 { try await bridge.commit(id, at: a) }
+            try await bridge.hideCrash(of: a)
+            try await bridge.wait("status asks for the node") {
+                a.backend.problem?.reason.contains("has stopped, start it") == true
+            }
+            #expect(!a.isWritable)
+            a.nodes[0].start()
+            try await bridge.expectRows([1, 2, 3])
+        }
+    }
+
+    @Test func aSecondBootstrapDoesNotHideLostCommits() async throws {
+        try await ModelBridge.with { bridge, a, _ in
+            try await bridge.commit(1, at: a)
+            a.sync(binlog: true, engine: false)
+            for id in 2...3 { try await bridge.commit(id, at: a) }
+            a.kill()
+            a.galera.cutPower()
+            a.galera.bootstrap()
+            for node in a.nodes { node.shutDown() }
+            try await bridge.cyclePower(of: a)
+            try await bridge.expectRows(Array(1...3))
+        }
+    }
+
+    @Test func aDonorThatStopsRightAfterAStateTransferCausesNoResynchronisation() async throws {
+        try await ModelBridge.with(.init(sizes: [2, 1])) { bridge, a, _ in
+            try await bridge.commit(1, at: a)
+            let (donor, joiner) = (a.nodes[0], a.nodes[1])
+            joiner.shutDown()
+            joiner.forgetState()
+            joiner.isCutOffFromAgent = true
+            joiner.start()
+            for size in 1...2 {
+                try await bridge.wait("the donor lists \(size) members") {
+                    a.backend.site.endpoints[0].observation?.members?.count == size
+                }
+            }
+            donor.shutDown()
+            joiner.isCutOffFromAgent = false
+            try await bridge.wait("the joiner takes writes") { joiner.takesClientWrites }
+            donor.start()
+            try a.insert(2)
+            try await bridge.expectRows([1, 2])
+            #expect(!bridge.hasResynchronised)
+        }
+    }
+
+    @Test func aCleanRestartAfterTheBinlogsHaveExpiredNeedsNoResynchronisation() async throws {
+        try await ModelBridge.with(.init(sizes: [1, 1])) { bridge, a, _ in
+            try await bridge.commit(1, at: a)
+            a.nodes[0].purgeBinlogs()
+            try await bridge.wait("the agent has seen the purge") { a.backend.site.chosen?.observation?.restarts == [] }
+            a.nodes[0].shutDown()
+            a.galera.bootstrap()
+            try await bridge.insertWhenWritable(2, at: a)
+            try await bridge.expectRows([1, 2])
+            #expect(!bridge.hasResynchronised)
+        }
+    }
+}
