@@ -60,6 +60,29 @@ struct BridgePowerTests {
         }
     }
 
+    /// After the purge, only a new `wsrep_gcomm_uuid` shows that a node has restarted.
+    @Test func aClusterThatReformsWithoutABootstrapGetsItsLostCommitsBack() throws {
+        let site: PowerScenario.Site = PowerScenario.Site(nodes: 2, syncBinlog: 1, flushLog: 0)
+        try BridgePowerLab.run("power-reform", PowerScenario(a: site)) { lab in
+            let bridge: BridgeLab = lab.bridge
+            func nodeIDs() throws -> Set<String?> {
+                Set(try bridge.a.nodes.map { try $0.execute("SHOW STATUS LIKE 'wsrep_gcomm_uuid'").rows.first?[1] })
+            }
+            let oldIDs: Set<String?> = try nodeIDs()
+            for node in bridge.a.nodes { try node.execute("SET GLOBAL innodb_flush_log_at_timeout = 600") }
+            try lab.load.waitForWrites(10, remote: true)
+            try lab.load.setPace(.paused)
+            try bridge.waitUntilEqualPositions(from: bridge.a)
+            try lab.cutPower(nodes: bridge.a.nodes, agents: [bridge.agentA])
+            try lab.dba.startTogether(bridge.a)
+            #expect(try nodeIDs().isDisjoint(with: oldIDs))
+            try bridge.a.expireBinlogs()
+
+            try lab.restart(bridge.a)
+            #expect(bridge.resynchronisations > 0)
+        }
+    }
+
     @Test func aHoleInOneBinlogIsReadFromAnotherNode() throws {
         try BridgePowerLab.run("power-hole", PowerScenario(a: .init(nodes: 2))) { lab in
             lab.bridge.agentA.endAgent()

@@ -44,6 +44,16 @@ public final class PowerOperator {
         return node
     }
 
+    /// Starts all nodes without a bootstrap. They re-form their last primary component (`pc.recovery`).
+    public func startTogether(_ cluster: GaleraCluster) throws {
+        for node in cluster.nodes {
+            let position: String? = try cluster.recoverPosition(of: node)?.position
+            Self.record("\(node.name) starts at \(position ?? "no position")")
+            try node.start(joining: cluster.nodes, from: position)
+        }
+        for node in cluster.nodes { try node.waitUntilSynced() }
+    }
+
     /// Starts a node of a running cluster.
     func rejoin(_ node: GaleraNode, to cluster: GaleraCluster) throws {
         func attempt() throws {
