@@ -236,6 +236,10 @@ public struct SiteDataReloadStatus: Sendable, Hashable, Codable {
 
     public var description: String {
         guard copiedBytes > 0 else { return step }
+        if let resync, resync.sentBytes > 0 {
+            return "\(step) (rows to remove: \(resync.removedRows), rows to write: \(resync.writtenRows), "
+                + "over the link: \((resync.sentBytes + receivedBytes) >> 20) MB)"
+        }
         let total = max(totalBytes, copiedBytes)
         return "\(step): \(copiedBytes >> 20) of about \(total >> 20) MB (\(receivedBytes >> 20) MB over the link)"
     }

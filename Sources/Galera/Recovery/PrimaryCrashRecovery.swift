@@ -61,8 +61,9 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
         try await continuity.renumber(.accepted) {
             if !isComplete, !mayReplay { return try await exportRest(after: GTIDPosition(held.gtids + others.gtids)) }
             if !isComplete {
-                let text =
-                    "a crash took the last \(state.lostCount) transactions from this site; replaying them from the log"
+                let lost: String =
+                    state.lostCount > 0 ? "the last \(state.lostCount) transactions" : "replicated transactions"
+                let text: String = "a crash took \(lost) from this site; replaying them from the log"
                 logger.warning("\(text)")
                 history.record("site.recovery", text)
                 doubt = try await replay(at: node) ?? doubt
@@ -126,6 +127,7 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
         case false?: break
         }
         if state.isAhead, route.hasUnloggedCommits { return false }
+        logger.notice("comparing the log's last \(kept.count) transactions with the rows, to find what a crash took")
         for count in 1...kept.count {
             guard try await fits(kept.dropLast(count).suffix(Self.comparedMax), .after, at: node) != false,
                 try await fits(kept.suffix(count), .before, at: node) != false
