@@ -76,30 +76,6 @@ struct PowerCutTests {
         }
     }
 
-    @Test func aStandbyCanTakeOverWhileItIsBeingCompared() async throws {
-        try await ModelBridge.with { bridge, a, b in
-            try await bridge.commit(1, at: a)
-            a.sync(binlog: false, engine: true)
-            a.kill()
-            for id in 2...4 { try a.insert(id) }
-            for node in a.nodes where node.catchUp() { node.syncEngine() }
-            b.isComparisonStalled = true
-            try await bridge.cyclePower(of: a)
-            try await bridge.wait("the capture runs again") {
-                a.backend.details.bridge?.sites[0].capture?.endpoint != nil
-            }
-            try await bridge.commit(5, at: a)
-            try await bridge.wait("the standby's log has row 5") { b.cluster.last == a.cluster.last }
-            #expect(b.backend.problem?.code == .needsResync)
-            let repair = try await bridge.lose(a)
-            try await bridge.switchOver(SwitchoverRequest(force: true), at: b)
-            try await bridge.insertWhenWritable(6, at: b)
-            repair()
-            try await bridge.expectRows([1, 6])
-            #expect(try a.exportedRows() == [2, 3, 4, 5])
-        }
-    }
-
     @Test(arguments: [0, 1])
     func aSiteThatGetsANewUUIDComesBackByItself(site index: Int) async throws {
         try await ModelBridge.with { bridge, a, _ in

@@ -57,6 +57,7 @@ public struct SiteSwitchoverPolicy: Sendable, Hashable {
                     "\(from) does not answer, so nobody knows what was written last at its site. Start its agent, or restore "
                     + "the link. If that site is lost, run `wolfscale switchover --force` on \(to)")
         case (_, .silent): .refuse(reason: "\(unreachableTarget) Nothing has to move: \(from) keeps the writes for it")
+        case (.closed, .troubled(let reason)): .refuse(reason: bothTroubled(reason))
         case (_, .troubled(let reason)): .refuse(reason: unready(reason))
         case (.busy(let state), _): .refuse(reason: busy(state))
         case (.troubled(let reason), .ready):
@@ -72,6 +73,7 @@ public struct SiteSwitchoverPolicy: Sendable, Hashable {
     /// The decision for `wolfscale switchover --force`, which may lose writes where that is unavoidable.
     public var forced: Decision {
         switch (source, target) {
+        case (.closed, .troubled(let reason)), (.troubled, .troubled(let reason)): .refuse(reason: bothTroubled(reason))
         case (_, .troubled(let reason)): .refuse(reason: unready(reason))
         case (_, .silent):
             .refuse(
@@ -95,6 +97,11 @@ public struct SiteSwitchoverPolicy: Sendable, Hashable {
     private func busy(_ state: String) -> String { "the site of \(from) is \(state) just now; try again in a moment" }
 
     private func unready(_ reason: String) -> String { "the site of \(to) cannot take the writes: \(reason)" }
+
+    private func bothTroubled(_ reason: String) -> String {
+        "\(unready(reason)). If neither site can be repaired, stop the agent of the site that you give up, and run "
+            + "`wolfscale switchover --force` at the other"
+    }
 
     private func lagging(_ behind: UInt64) -> String {
         "\(to) is \(behind) entries behind; wait until `wolfscale status` shows that it has caught up"

@@ -33,6 +33,16 @@ final class SiteSwitchover: GaleraSiteComponent {
     private var state: BridgeRoleState { reconciler.machine.state }
     private var isHandingOver: Bool { if case .draining(.handingOver, _, _) = state { true } else { false } }
 
+    /// Whether this site's data is whole, but no other site is left to compare it with. A witness may elect its agent, but
+    /// only an administrator may let it take writes as it is.
+    var needsForcedTakeover: Bool {
+        isWholeButUncompared && cluster.otherSites.allSatisfy { cluster.recentReport(of: $0.number) == nil }
+    }
+
+    private var isWholeButUncompared: Bool {
+        state.awaitsComparison || state.serving == .provisioning && isOnlyComparing()
+    }
+
     /// Why a member of the Galera cluster cannot be fenced; nil if all can.
     private var fencingObstacle: String? {
         site.unreachableMembers.first
@@ -70,11 +80,11 @@ final class SiteSwitchover: GaleraSiteComponent {
             request.to = member.id
         }
         await cluster.awaitFirstReports()
-        let leads = cluster.leadsForOwnSite
-        if !leads, let leader = cluster.leader, cluster.recentReport(of: leader) != nil { return nil }
+        let leads = cluster.leadsForOwnSite && !needsForcedTakeover
+        if !cluster.leadsForOwnSite, let leader = cluster.leader, cluster.recentReport(of: leader) != nil { return nil }
         let isForced = request.force == true
         let target = try moveTarget(request.to, leads: leads, isForced: isForced)
-        let move = siteMove(to: target)
+        let move = siteMove(to: target, leads: leads)
         if isForced, move.source == .running, move.target == .silent {
             throw .refused(
                 reason: "the site of \(move.from) is the primary already, and takes writes; nothing has to move")
@@ -119,11 +129,11 @@ final class SiteSwitchover: GaleraSiteComponent {
         return target
     }
 
-    private func siteMove(to target: Member) -> SiteSwitchoverPolicy {
+    private func siteMove(to target: Member, leads: Bool) -> SiteSwitchoverPolicy {
         SiteSwitchoverPolicy(
-            source: cluster.leadsForOwnSite ? asSource : .silent,
+            source: leads ? asSource : .silent,
             target: target.number == identity.number ? asTarget : targetSite(target),
-            from: cluster.leadsForOwnSite ? identity.nodeID : cluster.sourceSite?.id ?? "the leader", to: target.id)
+            from: leads ? identity.nodeID : cluster.sourceSite?.id ?? "the leader", to: target.id)
     }
 
     /// This site's condition as the primary that gives up the writes.
@@ -143,7 +153,7 @@ final class SiteSwitchover: GaleraSiteComponent {
     /// This site's condition as the target of a takeover while no leader answers.
     private var asTarget: SiteSwitchoverPolicy.TargetSiteCondition {
         switch state {
-        case .needsCopy where state.awaitsComparison || isOnlyComparing(): .ready(behind: 0)
+        case .needsCopy where isWholeButUncompared: .ready(behind: 0)
         case .needsCopy(let reason): .troubled(reason: site.named(reason))
         case .stopped: .troubled(reason: "its agent is stopping")
         // A faulted or diverged site can be repaired only under a leader, so it must be allowed to take over.

@@ -58,6 +58,14 @@ final class AutomaticResync: UsesBridgeActionExecutor {
             return Problem(
                 .diverged, reason: "this site cannot undo its orphans", advice: "run `wolfscale bridge resync` there")
         }
+        if bridge.switchover.needsForcedTakeover {
+            return Problem(
+                .needsResync, reason: "this site must be compared with the primary site, whose agent does not answer",
+                action: "waiting for that agent",
+                advice:
+                    "start it, or restore the link; if that site is lost, run `wolfscale switchover --force` on \(identity.nodeID)"
+            )
+        }
         let status = reload.status
         let isUnfinished = status.resync != nil && [.running, .failed].contains(status.state) && !site.state.isRunning
         guard let reason = reason ?? (isUnfinished ? "this site is being compared with the primary site" : nil)

@@ -1,0 +1,103 @@
+import APIModel
+import ClusterCore
+import ControlPlaneSupport
+import GaleraModel
+import Platform
+import Probes
+import Reconciler
+import Replication
+import Testing
+
+@testable import Galera
+
+/// The primary site is lost before the sites have been resynchronised.
+extension PowerCutTests {
+    @Test(arguments: [false, true])
+    func aStandbyCanTakeOverWhileItIsBeingCompared(hasWitness: Bool) async throws {
+        try await ModelBridge.with(.init(hasWitness: hasWitness)) { bridge, a, b in
+            try await bridge.commit(1, at: a)
+            a.sync(binlog: false, engine: true)
+            for site in [a, b] { site.kill() }
+            for id in 2...4 { try a.insert(id) }
+            for node in a.nodes where node.catchUp() { node.syncEngine() }
+            b.isComparisonStalled = true
+            try await bridge.cyclePower(of: a)
+            try await bridge.wait("the primary site takes writes") { a.isWritable }
+            let refusal = #expect(throws: (any Error).self) {
+                try a.backend.verification.begin(DataVerificationRequest())
+            }
+            #expect(String(describing: refusal).contains("this site is unproven"))
+            try b.start()
+            try await bridge.wait("the capture runs again") {
+                a.backend.details.bridge?.sites[0].capture?.endpoint != nil
+            }
+            try await bridge.commit(5, at: a)
+            try await bridge.wait("the standby's log has row 5") { b.cluster.last == a.cluster.last }
+            #expect(b.backend.problem?.code == .needsResync)
+            let repair = try await bridge.lose(a)
+            try await bridge.takeOverAsAdvised(at: b)
+            try await bridge.insertWhenWritable(6, at: b)
+            repair()
+            try await bridge.expectRows([1, 6])
+            #expect(try a.exportedRows() == [2, 3, 4, 5])
+        }
+    }
+
+    @Test(arguments: [false, true])
+    func aFormerPrimaryCanTakeOverAgainBeforeItIsResynchronised(hasBegun: Bool) async throws {
+        try await ModelBridge.with(.init(hasWitness: true)) { bridge, a, b in
+            try await bridge.commit(1, at: a)
+            try await bridge.sync(a, binlog: false, engine: true)
+            a.kill()
+            try a.insert(2)
+            for node in a.nodes where node.catchUp() { node.syncEngine() }
+            a.galera.cutPower()
+            try await bridge.insertWhenWritable(3, at: b)
+            try await bridge.commit(4, at: b)
+            a.isComparisonStalled = true
+            try await bridge.cyclePower(of: a)
+            try await bridge.catchMoment {
+                hasBegun ? a.backend.reload.status.step == "copying" : a.backend.site.state.awaitsComparison
+            }
+            let repair = try await bridge.lose(b)
+            try await bridge.wait("the witness elects the agent") { a.cluster.isLeader }
+            try await bridge.takeOverAsAdvised(at: a)
+            try await bridge.insertWhenWritable(5, at: a)
+            repair()
+            try await bridge.expectRows(Array(1...5))
+        }
+    }
+
+    @Test(arguments: [false, true])
+    func aRefusedSwitchoverSaysHowToLeaveARestoredPrimary(hasWitness: Bool) async throws {
+        try await ModelBridge.with(.init(sizes: [1, 1], hasWitness: hasWitness)) { bridge, a, b in
+            let backup = a.nodes[0].disk
+            try a.insert(1)
+            try await bridge.expectRows([1])
+            b.isComparisonStalled = true
+            _ = try await b.backend.resyncSite(SiteReloadRequest())
+            try await bridge.wait("the sites are being compared") { b.backend.reload.status.step == "copying" }
+            a.galera.restore(backup)
+            try await bridge.wait("the primary site is set back") { a.state == .provisioning && a.cluster.isLeader }
+            let refusal = await #expect(throws: (any Error).self) {
+                try await bridge.switchOver(SwitchoverRequest(to: b.id), at: a)
+            }
+            #expect(String(describing: refusal).contains("stop the agent of the site that you give up"))
+            a.kill()
+            try await bridge.takeOverAsAdvised(at: b)
+            try await bridge.insertWhenWritable(2, at: b)
+            try a.start()
+            try await bridge.expectRows([1, 2])
+        }
+    }
+}
+
+extension ModelBridge {
+    fileprivate func takeOverAsAdvised(at site: ModelSite) async throws {
+        try await wait("status advises a forced takeover") {
+            site.backend.problem?.advice?.contains("`wolfscale switchover --force` on \(site.id)") == true
+        }
+        #expect(!site.isWritable)
+        try await switchOver(SwitchoverRequest(force: true), at: site)
+    }
+}
