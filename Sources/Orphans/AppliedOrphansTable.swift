@@ -60,7 +60,7 @@ extension DecodedBinlogTransaction {
     }
 
     /// The changes without those to the agent's tables in `mysql`, which describe one site only.
-    var applicationChanges: [RowChange] {
+    package var applicationChanges: [RowChange] {
         changes.filter { !($0.table.name.schema == "mysql" && $0.table.name.name.hasPrefix("wolfscale_")) }
     }
 

@@ -30,8 +30,12 @@ extension ModelBridge {
         site.nodes[0].shutDown()
         try site.start()
         guard withNewUUID else { return }
-        try await wait("status reports the UUID") { site.backend.problem?.code == .clusterUUIDChanged }
+        try await waitForNewUUID(at: site)
         _ = try await site.backend.retryBridge(acceptingOrphans: false)
+    }
+
+    func waitForNewUUID(at site: ModelSite) async throws {
+        try await wait("status reports the UUID") { site.backend.problem?.code == .clusterUUIDChanged }
     }
 
     /// Changes what a site's nodes sync, and waits until its agent has stored that.

@@ -74,6 +74,27 @@ extension PowerCutTests {
         }
     }
 
+    @Test func aLossThatIsTooLongToFindIsNotReplayedInPart() async throws {
+        try await ModelBridge.with(.init(sizes: [2, 1])) { bridge, a, _ in
+            try await bridge.sync(a, binlog: true, engine: false)
+            let ids = Array(1...RecoveredState.keptMax + 10)
+            for id in ids {
+                try a.insert(id)
+                for node in a.nodes { node.catchUp() }
+            }
+            try await bridge.settle()
+            try await bridge.hideCrash(of: a)
+            try await bridge.wait("status advises a switchover") {
+                a.backend.problem?.reason.contains("wolfscale switchover") == true
+            }
+            #expect(!a.isWritable)
+            a.nodes[0].forgetState()
+            a.nodes[0].start()
+            try await bridge.switchOver(SwitchoverRequest(), at: a)
+            try await bridge.expectRows(ids)
+        }
+    }
+
     @Test func aSecondBootstrapDoesNotHideLostCommits() async throws {
         try await ModelBridge.with { bridge, a, _ in
             try await bridge.commit(1, at: a)

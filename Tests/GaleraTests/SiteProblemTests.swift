@@ -93,6 +93,9 @@ import Testing
         let silent = GaleraNodeAssessment(.unreachable, "cannot connect")
         #expect(SiteProblem.list([("a1", silent)]) == "a1 is unreachable")
         #expect(SiteProblem.list([("a1", silent), ("a2", silent)]) == "a1 and a2 are unreachable")
+        let denied = GaleraNodeAssessment(.unreachable, "Access denied for user 'wolfscale'")
+        #expect(
+            SiteProblem.list([("a1", silent), ("a2", denied)]).hasPrefix("a1 is unreachable; a2 runs, but refuses"))
         let mixed = SiteProblem.list([("a1", silent), ("a2", GaleraNodeAssessment(.joining, "it is starting"))])
         #expect(mixed == "a1 is unreachable; a2 is joining: it is starting")
     }

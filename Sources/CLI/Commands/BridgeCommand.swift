@@ -37,13 +37,13 @@ struct BridgeCommand: AsyncParsableCommand {
         )
 
         @OptionGroup var options: CLIRequestOptions
-        @Flag(help: "Keep the transactions that only this site has. They are never sent to the other site.")
+        @Flag(help: "Keep the transactions that only this site has. A standby site never sends them to the other site.")
         var acceptOrphans = false
 
         func run() async throws {
             try await options.show(
                 .post, "/bridge/retry", body: BridgeRetryRequest(acceptOrphans: acceptOrphans ? true : nil),
-                timeout: .seconds(acceptOrphans ? 3_600 : 30)
+                timeout: .seconds(acceptOrphans ? 3_600 : 300)
             ) { (result: BridgeRetryResult) in
                 "the site was \(result.before); it tries again now, see `wolfscale status`"
             }

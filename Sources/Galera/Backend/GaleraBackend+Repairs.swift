@@ -47,9 +47,20 @@ extension GaleraBackend: SiteRepairOperations {
                 throw AgentError("this agent is not a member of the bridge; run `wolfscale join` first")
             }
             let logged = try await site.position(through: cluster.last)
-            switch try await found.history(after: logged) {
+            let match: SiteDataReloadTarget.GTIDHistoryMatch = try await found.history(after: logged)
+            let wasPrimary: Bool =
+                continuity.record.mayHaveUnshippedWrites || cluster.isLeader && continuity.record.standby == nil
+            if wasPrimary, match != .continuesLog {
+                try await NewClusterCheck(site: site, node: found.endpoint.connection).run()
+            }
+            if match == .unrelated {
+                guard acceptingOrphans else { throw AgentError(Self.unrelatedHistory) }
+                try await reload.exportOwnWrites(of: found)
+                continuity.record.marks = [:]
+            }
+            switch match {
             // A diverged log would never get the new membership. Only a primary site's rows can tell what it has.
-            case .continuesLog where cluster.divergedAt != nil, .empty where continuity.record.mayHaveUnshippedWrites,
+            case .continuesLog where cluster.divergedAt != nil, .empty where wasPrimary, .unrelated where wasPrimary,
                 .crashed:
                 continuity.changeUUID(to: found.stateID)
                 return try await continuity.save()
@@ -57,9 +68,7 @@ extension GaleraBackend: SiteRepairOperations {
                 known.stateID = found.stateID
                 return try await reload.setGalera(known)
             case .empty: try await requireOwnWrites(in: found)
-            case .unrelated:
-                guard acceptingOrphans else { throw AgentError(Self.unrelatedHistory) }
-                try await reload.exportOwnWrites(of: found)
+            case .unrelated: break
             }
             try await found.alignCounters(above: logged.sequence(in: found.domain))
             try await reload.setGalera(found.identity(accepting: nil))
@@ -78,9 +87,9 @@ extension GaleraBackend: SiteRepairOperations {
     }
 
     private static let unrelatedHistory =
-        "this cluster has a new UUID, and has taken writes whose GTIDs do not continue the log, so they cannot be shipped. "
+        "this cluster has a new UUID, and its GTIDs do not continue the log, so its new writes cannot be shipped. "
         + "To export them and get the other site's data, run `wolfscale bridge resync` or `wolfscale bridge reload`; if this site leads, first run "
-        + "`wolfscale switchover --force` at the other one. To export them and keep them at this site only, add --accept-orphans"
+        + "`wolfscale switchover --force` at the other one. To export them and keep this site's data, add --accept-orphans"
 
     package func reloadSite(_ request: SiteReloadRequest) async throws(AdministrationError) -> SiteDataReloadStatus {
         // A full reload would erase writes that no binlog shows. A resynchronisation exports them. (I19)

@@ -1,5 +1,6 @@
 import ClusterCore
 import MariaDBWire
+import Orphans
 import Probes
 
 /// Checks each of a site's transactions in a binlog stream, so that none is missed or dropped as a duplicate. (I23)
@@ -58,8 +59,7 @@ struct BinlogStreamCheck {
     }
 
     private static func isMarker(_ transaction: CapturedTransaction) -> Bool {
-        let changes = DecodedBinlogTransaction(transaction.events).changes
-        return !changes.isEmpty
-            && changes.allSatisfy { $0.table.name.schema == "mysql" && $0.table.name.name.hasPrefix("wolfscale_") }
+        let decoded: DecodedBinlogTransaction = DecodedBinlogTransaction(transaction.events)
+        return !decoded.changes.isEmpty && decoded.applicationChanges.isEmpty
     }
 }

@@ -49,19 +49,17 @@ struct LoggedTransaction: Sendable {
 
 /// Reads the transactions of one GTID domain backwards, until another site's write comes. It blocks.
 struct ReverseLogReader {
-    private let log: Log
     private let newest: GTID?
     private let floor: UInt64
-    private var lsn: LSN
-    private var entries: [RaftLogEntry] = []
+    private var entries: ReverseLogEntries
 
     init(_ log: Log, from newest: GTID?, above floor: UInt64 = 0) throws {
-        (self.log, self.newest, self.floor) = (log, newest, floor)
-        lsn = try newest.flatMap { try log.locate($0) } ?? .zero
+        (self.newest, self.floor) = (newest, floor)
+        entries = ReverseLogEntries(log, from: try newest.flatMap { try log.locate($0) } ?? .zero)
     }
 
     mutating func next() throws -> LoggedTransaction? {
-        while let newest, let entry = try previousEntry() {
+        while let newest, let entry = try entries.next() {
             guard let gtid = entry.gtid, entry.part == nil || entry.part == .last else { continue }
             // A site that led without ever opening may have put its markers between another site's transactions.
             if gtid.domain != newest.domain, entry.part == nil, Self.isMarker(entry.body) { continue }
@@ -78,8 +76,17 @@ struct ReverseLogReader {
         return transaction.problem == nil && transaction.changes.allSatisfy { $0.table.name.name == table }
             && transaction.statements.allSatisfy { $0.contains(table) }
     }
+}
 
-    private mutating func previousEntry() throws -> RaftLogEntry? {
+/// Reads the entries that end transactions backwards, starting with the whole batch of an LSN. It blocks.
+struct ReverseLogEntries {
+    private let log: Log
+    private var lsn: LSN
+    private var entries: [RaftLogEntry] = []
+
+    init(_ log: Log, from lsn: LSN) { (self.log, self.lsn) = (log, lsn) }
+
+    mutating func next() throws -> RaftLogEntry? {
         while entries.isEmpty, lsn >= log.first, let batch = try log.read(from: lsn, bytesMax: 1).first {
             lsn = batch.first.previous
             if batch.kind == .transactions || batch.kind == .fragmentLast { entries = try batch.entries() }

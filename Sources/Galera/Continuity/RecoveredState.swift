@@ -19,11 +19,13 @@ struct RecoveredState: Sendable {
     private(set) var isNearStatement: Bool = false
     /// Whether InnoDB is past every seqno that is accounted for, so that it may have transactions that the log lacks.
     private(set) var isAhead: Bool = false
+    /// Whether older transactions than ``kept`` were left out, which a crash can have taken too.
+    private var hasOlder: Bool = false
 
     /// How many seqnos the bootstraps and joins after a crash are assumed to use up.
     static let membershipChangesMax: UInt64 = 16
-    private static let keptMax: Int = 4_096
-    private static let keptBytesMax: Int = 16 << 20
+    static let keptMax: Int = 4_096
+    static let keptBytesMax: Int = 16 << 20
 
     /// Reads the log, and so blocks.
     ///
@@ -58,7 +60,11 @@ struct RecoveredState: Sendable {
             bytes += events.readableBytes
             next = try tail.next()
         }
+        hasOlder = next != nil
     }
+
+    /// Whether the loss reaches back as far as the rows were compared, so that nothing shows where it begins.
+    var isLossUnbounded: Bool { firstLost != nil && kept.isEmpty && hasOlder }
 
     /// Corrects the state, because the rows show that the site lacks the last `count` of ``kept`` too.
     mutating func loseLast(_ count: Int) {

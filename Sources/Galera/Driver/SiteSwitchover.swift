@@ -33,8 +33,8 @@ final class SiteSwitchover: GaleraSiteComponent {
     private var state: BridgeRoleState { reconciler.machine.state }
     private var isHandingOver: Bool { if case .draining(.handingOver, _, _) = state { true } else { false } }
 
-    /// Whether this site's data is whole, but no other site is left to compare it with. A witness may elect its agent, but
-    /// only an administrator may let it take writes as it is.
+    /// Whether this site's data is whole, but no other site is left to compare it with. With a witness there may be a
+    /// leader, but only an administrator may let it take writes as it is.
     var needsForcedTakeover: Bool {
         isWholeButUncompared && cluster.otherSites.allSatisfy { cluster.recentReport(of: $0.number) == nil }
     }
@@ -81,7 +81,9 @@ final class SiteSwitchover: GaleraSiteComponent {
         }
         await cluster.awaitFirstReports()
         let leads = cluster.leadsForOwnSite && !needsForcedTakeover
-        if !cluster.leadsForOwnSite, let leader = cluster.leader, cluster.recentReport(of: leader) != nil { return nil }
+        if !leads, !needsForcedTakeover, let leader = cluster.leader, cluster.recentReport(of: leader) != nil {
+            return nil
+        }
         let isForced = request.force == true
         let target = try moveTarget(request.to, leads: leads, isForced: isForced)
         let move = siteMove(to: target, leads: leads)

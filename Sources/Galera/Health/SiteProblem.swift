@@ -188,12 +188,18 @@ enum SiteProblem {
     }
 
     /// Lists unusable nodes, as in "a1 and a2 are unreachable; a3 is mismatched: …". Connection errors add little, and
-    /// are omitted.
+    /// are omitted, except a refused login.
     static func list(_ nodes: [(name: String, assessment: GaleraNodeAssessment)]) -> String {
-        let reasons = nodes.filter { $0.assessment.verdict != .unreachable }.map {
-            "\($0.name) is \($0.assessment.verdict.rawValue): \($0.assessment.reason)"
+        var (silent, reasons): ([String], [String]) = ([], [])
+        for (name, assessment) in nodes {
+            if assessment.verdict != .unreachable {
+                reasons.append("\(name) is \(assessment.verdict.rawValue): \(assessment.reason)")
+            } else if ["Access denied", "is not allowed to connect"].contains(where: assessment.reason.contains) {
+                reasons.append("\(name) runs, but refuses the agent's login: \(assessment.reason)")
+            } else {
+                silent.append(name)
+            }
         }
-        let silent = nodes.filter { $0.assessment.verdict == .unreachable }.map(\.name)
         guard let last = silent.last else { return reasons.joined(separator: "; ") }
         let names = silent.count == 1 ? "\(last) is" : silent.dropLast().joined(separator: ", ") + " and \(last) are"
         return (["\(names) unreachable"] + reasons).joined(separator: "; ")

@@ -38,6 +38,11 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
             doubt =
                 doubt ?? "after a crash of all its nodes, its rows do not confirm the position that InnoDB recovered"
         }
+        // Without a position, only the rows tell what is lost. But an administrator may have removed some on purpose.
+        let isLossUncertain: Bool = !route.isAsRecovered && route.recoveredSeqno == nil
+        if isLossUncertain, seen.isReadOnly { _ = try await confirm(&state, at: node, route) }
+        // A replay would leave a hole, and the resynchronisation would copy that to the other sites.
+        if route.recoveredSeqno == nil, state.isLossUnbounded, !cluster.otherSites.isEmpty { return Self.setBack }
         if !route.isAsRecovered, try await findTransferred(&state, at: node) {
             doubt = doubt ?? "after a crash of all its nodes, the node that was bootstrapped is missing"
         }
@@ -52,7 +57,7 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
             continuity.record.mayLack(after: oldest.gtid.sequence - 1, in: end.domain)
         }
         if doubt == nil || !isComplete { try await site.fenceUsableNodes() }
-        let mayReplay = try await canReplay(state, at: node, route)
+        let mayReplay = isLossUncertain ? false : try await canReplay(state, at: node, route)
         if !route.isAsRecovered {
             doubt = doubt ?? "after a crash of all its nodes, somebody wrote before it was recovered"
         }
@@ -130,6 +135,7 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
         logger.notice("comparing the log's last \(kept.count) transactions with the rows, to find what a crash took")
         for count in 1...kept.count {
             guard try await fits(kept.dropLast(count).suffix(Self.comparedMax), .after, at: node) != false,
+                try await fits([kept[kept.count - count]], .before, at: node) != false,
                 try await fits(kept.suffix(count), .before, at: node) != false
             else { continue }
             state.loseLast(count)

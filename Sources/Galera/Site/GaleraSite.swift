@@ -209,14 +209,14 @@ final class GaleraSite: NodeComponent {
         logger.info("\(text)", metadata: ["reason": "\(now.reason)"])
         history.record("galera", now.reason.isEmpty ? text : "\(text): \(now.reason)")
         // A node that returns may have been restarted with different settings.
-        if now.verdict == .healthy, before == .unreachable || before == .joining { checkSettings() }
+        if now.verdict == .healthy, [.unreachable, .joining, .mismatched].contains(before) { checkSettings() }
     }
 
     /// Checks the nodes' settings in the background. Each finding is logged once, and stays in `/status` until it is fixed.
     func checkSettings() {
         settingsCheck.startIfDue { [self] in
             let findings = try await connector.checkSettings(
-                at: managedNodes.map(\.address), of: cluster.knownMembership[identity.number]?.galera)
+                at: managedNodes.map(\.address), of: galeraIdentity ?? cluster.knownMembership[identity.number]?.galera)
             for finding in findings where !settingFindings.contains(finding) {
                 logger.log(level: finding.result == .failed ? .error : .warning, "\(finding.message)")
                 history.record("galera.setting", finding.message)

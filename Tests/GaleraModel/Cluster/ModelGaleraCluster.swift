@@ -113,14 +113,15 @@ package final class ModelGaleraCluster {
     package func cutPower() { for node in nodes { node.cutPower() } }
 
     /// Stops all nodes, and brings the cluster back as it was on a copy of one node's disk.
-    package func restore(_ backup: ModelDisk) {
+    package func restore(_ backup: ModelDisk, withNewUUID: Bool = false, withBinlogs: Bool = true) {
         var backup = backup
         backup.binlog.endFile(.stopped)
+        if !withBinlogs { (backup.binlog, backup.engine.lastGTID.sequence) = (ModelBinlog(), 0) }
         for node in nodes {
             node.kill()
             node.replaceDisk(by: backup)
         }
-        bootstrap()
+        bootstrap(withNewUUID: withNewUUID)
     }
 
     /// Lets a running node join the primary component, by an incremental or a full state transfer.

@@ -83,6 +83,38 @@ struct BridgePowerTests {
         }
     }
 
+    @Test func aPrimarySiteThatComesBackEmptyDoesNotEraseTheStandby() throws {
+        try BridgePowerLab.run("power-empty", PowerScenario()) { lab in
+            let (bridge, node): (BridgeLab, GaleraNode) = (lab.bridge, lab.bridge.a.nodes[0])
+            func expectRefusal(_ finding: String) throws {
+                let retry: [String] = ["bridge", "retry", "--accept-orphans", "--config", bridge.agentA.configuration]
+                #expect(try Lab.run(Lab.agent, retry, expecting: 1).output.contains(finding))
+            }
+            try lab.load.waitForWrites(10, remote: true)
+            try lab.load.setPace(.paused)
+            try bridge.waitUntilEqualPositions(from: bridge.a)
+            bridge.agentA.endAgent()
+            try node.execute("SET GLOBAL wsrep_on = OFF")
+            try node.execute("DROP DATABASE shop")
+            try LedgerLoad.createSchema(on: node)
+            try node.execute("RESET MASTER")
+            try bridge.a.startAnew()
+            try lab.startAgents()
+            try Lab.eventually("status reports the UUID") { try bridge.agentA.warnings().contains("new UUID") }
+
+            try expectRefusal("has none of the log's last commits")
+            let unlogged: String = "SET SESSION wsrep_on = OFF, sql_log_bin = 0"
+            try node.execute(unlogged, "DROP DATABASE shop")
+            try expectRefusal("is empty")
+            try node.execute(unlogged, "CREATE DATABASE monitoring", "CREATE TABLE monitoring.t (id INT PRIMARY KEY)")
+            try expectRefusal("far fewer tables")
+            try lab.load.setPace(.light)
+            try lab.failOver(to: bridge.agentB)
+            try #require(try lab.dba.intervene("bridge resync --yes", at: bridge.agentA))
+            try lab.recover()
+        }
+    }
+
     @Test func aHoleInOneBinlogIsReadFromAnotherNode() throws {
         try BridgePowerLab.run("power-hole", PowerScenario(a: .init(nodes: 2))) { lab in
             lab.bridge.agentA.endAgent()

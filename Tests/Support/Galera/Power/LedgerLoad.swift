@@ -45,7 +45,7 @@ public final class LedgerLoad: Sendable {
     var confirmed: [Write] { state.withLock { $0.confirmed } }
     var deletionsAttempted: Set<Int> { state.withLock { $0.deletionsAttempted } }
 
-    static func createSchema(on node: GaleraNode) throws {
+    public static func createSchema(on node: GaleraNode) throws {
         try node.execute(
             "CREATE DATABASE shop", "CREATE TABLE shop.ledger (id INT PRIMARY KEY, note VARCHAR(20), node VARCHAR(8))",
             "CREATE TABLE shop.items (id INT PRIMARY KEY, name VARCHAR(20), note VARCHAR(20))")
