@@ -109,6 +109,24 @@ extension PowerCutTests {
         }
     }
 
+    @Test func aWriteAfterASecondBootstrapDoesNotHideLostCommits() async throws {
+        try await ModelBridge.with { bridge, a, _ in
+            try await bridge.commit(1, at: a)
+            try await bridge.sync(a, binlog: true, engine: false)
+            for id in 2...3 { try await bridge.commit(id, at: a) }
+            a.kill()
+            for _ in 1...2 {
+                a.galera.cutPower()
+                a.galera.bootstrap()
+                for node in a.nodes { node.syncEngine() }
+            }
+            try a.nodes[0].commit(ModelWriteSet([ModelChange(id: 9, after: 9)]))
+            try a.start()
+            try await bridge.expectRows([1, 9])
+            #expect(try a.exportedRows() == [2, 3])
+        }
+    }
+
     @Test func aDonorThatStopsRightAfterAStateTransferCausesNoResynchronisation() async throws {
         try await ModelBridge.with(.init(sizes: [2, 1])) { bridge, a, _ in
             try await bridge.commit(1, at: a)

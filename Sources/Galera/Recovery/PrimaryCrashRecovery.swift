@@ -32,20 +32,16 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
             try RecoveredState(seqno: seqno ?? .max, idle: idle, end, $0)
         }
         var doubt = route.doubt(about: state)
-        if route.isAsRecovered, try await !confirm(&state, at: node, route) {
-            // Nothing tells this from a restore of an old backup.
-            if route.crashes.isEmpty, route.defect?.kind == .behind, state.firstLost == nil { return Self.setBack }
+        let lostByPosition: Int = state.lostCount
+        if !route.isAsRecovered, try await findTransferred(&state, at: node) {
+            doubt = doubt ?? "after a crash of all its nodes, the node that was bootstrapped is missing"
+        } else if route.needsRowCheck, try await !confirm(&state, at: node, route) {
+            if isSetBack(state, route) { return Self.setBack }
             doubt =
                 doubt ?? "after a crash of all its nodes, its rows do not confirm the position that InnoDB recovered"
         }
-        // Without a position, only the rows tell what is lost. But an administrator may have removed some on purpose.
-        let isLossUncertain: Bool = !route.isAsRecovered && route.recoveredSeqno == nil
-        if isLossUncertain, seen.isReadOnly { _ = try await confirm(&state, at: node, route) }
-        // A replay would leave a hole, and the resynchronisation would copy that to the other sites.
-        if route.recoveredSeqno == nil, state.isLossUnbounded, !cluster.otherSites.isEmpty { return Self.setBack }
-        if !route.isAsRecovered, try await findTransferred(&state, at: node) {
-            doubt = doubt ?? "after a crash of all its nodes, the node that was bootstrapped is missing"
-        }
+        // Whoever has written since may have removed those rows on purpose.
+        let isLossUncertain: Bool = !route.isAsRecovered && state.lostCount > lostByPosition
         let others = try await site.requiredPosition(through: cluster.last).excluding(end.domain)
         let isComplete = state.firstLost == nil && seen.position.covers(others)
         if doubt == nil, isComplete, !route.isAsRecovered || all.contains(where: { !$0.route.seen.isReadOnly }) {
@@ -142,6 +138,14 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
             break
         }
         return false
+    }
+
+    /// Whether rows that do not confirm `state` leave no point from which to replay.
+    private func isSetBack(_ state: RecoveredState, _ route: BinlogRoute) -> Bool {
+        // A replay would leave a hole, and the resynchronisation would copy that to the other sites.
+        if route.recoveredSeqno == nil, state.isLossUnbounded, !cluster.otherSites.isEmpty { return true }
+        // Nothing tells this from a restore of an old backup.
+        return route.isAsRecovered && route.crashes.isEmpty && route.defect?.kind == .behind && state.firstLost == nil
     }
 
     /// Corrects `state` for what the node got by IST from a node that has left since. Returns whether it found any.
@@ -242,6 +246,11 @@ extension BinlogRoute {
             return seen.binlogStart?.sequence(in: end.domain) == seen.lastLogged
         }
         return seen.logged(since: start).allSatisfy { $0.domain == 0 && seen.isReadOnly }
+    }
+
+    /// Whether the rows must confirm the position. On a fenced node, at most an administrator has changed them.
+    fileprivate var needsRowCheck: Bool {
+        isAsRecovered || seen.isReadOnly && (recoveredSeqno == nil || !(syncing.binlog && syncing.engine))
     }
 
     /// Whether the node committed nothing between its first crash and its last start.
