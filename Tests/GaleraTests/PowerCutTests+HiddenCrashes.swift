@@ -122,8 +122,7 @@ extension PowerCutTests {
             }
             try a.nodes[0].commit(ModelWriteSet([ModelChange(id: 9, after: 9)]))
             try a.start()
-            try await bridge.expectRows([1, 9])
-            #expect(try a.exportedRows() == [2, 3])
+            try await bridge.expectRows([1, 2, 3, 9])
         }
     }
 

@@ -36,21 +36,26 @@ extension PowerCutTests {
         }
     }
 
-    @Test(arguments: [false, true])
-    func whatAStaleNodeLacksIsReplayedOrExported(hasWritten: Bool) async throws {
+    @Test(arguments: ["nobody", "an administrator", "an application"])
+    func whatAStaleNodeLacksIsReplayedOrExported(writer: String) async throws {
         try await ModelBridge.with { bridge, a, _ in
             try a.insert(1)
             try await bridge.settle()
             let stale = a.nodes[0].disk
             for id in 2...5 { try a.insert(id) }
             try await bridge.settle()
+            a.nodes[0].options.isReadOnly = writer != "an application"
             a.galera.restore(stale, withNewUUID: true)
-            if hasWritten { try a.nodes[0].commit(ModelWriteSet([ModelChange(id: 9, after: 9)])) }
+            if writer != "nobody" { try a.nodes[0].commit(ModelWriteSet([ModelChange(id: 9, after: 9)])) }
             try await bridge.waitForNewUUID(at: a)
 
             _ = try await a.backend.retryBridge(acceptingOrphans: true)
-            try await bridge.expectRows(hasWritten ? [1, 9] : Array(1...5))
-            if hasWritten { #expect(try Set(a.exportedRows()).isSuperset(of: 2...5)) }
+            if writer == "an application" {
+                try await bridge.expectRows([1, 9])
+                #expect(try Set(a.exportedRows()).isSuperset(of: 2...5))
+            } else {
+                try await bridge.expectRows(Array(1...5) + (writer == "nobody" ? [] : [9]))
+            }
         }
     }
 

@@ -40,8 +40,9 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
             doubt =
                 doubt ?? "after a crash of all its nodes, its rows do not confirm the position that InnoDB recovered"
         }
-        // Whoever has written since may have removed those rows on purpose.
-        let isLossUncertain: Bool = !route.isAsRecovered && state.lostCount > lostByPosition
+        // An application may have removed those rows since, as the consumer of a queue does.
+        let isLossUncertain: Bool =
+            !route.isAsRecovered && state.lostCount > lostByPosition && !all.allSatisfy(\.node.wasFoundFenced)
         let others = try await site.requiredPosition(through: cluster.last).excluding(end.domain)
         let isComplete = state.firstLost == nil && seen.position.covers(others)
         if doubt == nil, isComplete, !route.isAsRecovered || all.contains(where: { !$0.route.seen.isReadOnly }) {
@@ -248,7 +249,7 @@ extension BinlogRoute {
         return seen.logged(since: start).allSatisfy { $0.domain == 0 && seen.isReadOnly }
     }
 
-    /// Whether the rows must confirm the position. On a fenced node, at most an administrator has changed them.
+    /// Whether the rows must confirm the position. They cannot while applications change them.
     fileprivate var needsRowCheck: Bool {
         isAsRecovered || seen.isReadOnly && (recoveredSeqno == nil || !(syncing.binlog && syncing.engine))
     }
