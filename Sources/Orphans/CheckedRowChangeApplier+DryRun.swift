@@ -22,4 +22,19 @@ extension CheckedRowChangeApplier {
         }
         return isComplete ? true : nil
     }
+
+    /// Whether the server has any row exactly as one of the transactions left it; nil if none can be compared.
+    package static func hasAnyRow(writtenBy transactions: [ByteBuffer], _ session: SQLSession) throws(SQLError) -> Bool?
+    {
+        var reader: CheckedRowChangeApplier = CheckedRowChangeApplier(isDryRun: true)
+        try reader.prepare(session)
+        var result: Bool?
+        for transaction in transactions {
+            for change in DecodedBinlogTransaction(transaction).applicationChanges {
+                result = try reader.holdsResult(of: change, session) ?? result
+                if result == true { return true }
+            }
+        }
+        return result
+    }
 }

@@ -151,6 +151,14 @@ package struct CheckedRowChangeApplier {
         return nil
     }
 
+    /// Whether the row is as the change left it; nil for a deletion, or if no key can find the row.
+    mutating func holdsResult(of change: RowChange, _ session: SQLSession) throws(SQLError) -> Bool? {
+        guard let after = change.after, let table = try catalog.table(change.table.name, session),
+            table.obstacle(to: change) == nil, !table.keys(of: after).isEmpty
+        else { return nil }
+        return try holds(after, table, session)
+    }
+
     private func holds(_ row: [BinlogColumnValue], _ table: TableDefinition, _ session: SQLSession) throws(SQLError)
         -> Bool
     {

@@ -126,6 +126,20 @@ extension PowerCutTests {
         }
     }
 
+    @Test func aWriteThatReusesALostGTIDDoesNotHideTheLossAtAnUnprovenSite() async throws {
+        try await ModelBridge.with(.init(sizes: [1, 1])) { bridge, a, _ in
+            try await bridge.commit(1, at: a)
+            try await bridge.sync(a, binlog: false, engine: false)
+            try await bridge.commit(2, at: a)
+            a.galera.cutPower()
+            a.galera.bootstrap(withNewUUID: true)
+            try a.nodes[0].commit(ModelWriteSet([ModelChange(id: 9, after: 9)]))
+            try await bridge.waitForNewUUID(at: a)
+            _ = try await a.backend.retryBridge(acceptingOrphans: false)
+            try await bridge.expectRows([1, 2, 9])
+        }
+    }
+
     @Test func aDonorThatStopsRightAfterAStateTransferCausesNoResynchronisation() async throws {
         try await ModelBridge.with(.init(sizes: [2, 1])) { bridge, a, _ in
             try await bridge.commit(1, at: a)

@@ -50,7 +50,7 @@ extension GaleraBackend: SiteRepairOperations {
             let match: SiteDataReloadTarget.GTIDHistoryMatch = try await found.history(after: logged)
             let wasPrimary: Bool =
                 continuity.record.mayHaveUnshippedWrites || cluster.isLeader && continuity.record.standby == nil
-            if wasPrimary, match != .continuesLog {
+            if wasPrimary, match != .continuesLog, match != .crashed(marked: true) {
                 try await NewClusterCheck(site: site, node: found.endpoint.connection).run()
             }
             if match == .unrelated {

@@ -46,6 +46,8 @@ package protocol NodeObserving: AnyObject, Sendable {
     func contents(withSizes: Bool) async throws(SQLError) -> SiteContents
     /// Whether the rows that binlog transactions change are as at that moment; nil if they cannot be compared.
     func hasRows(_ moment: RowMoment, _ transactions: [ByteBuffer]) async throws(SQLError) -> Bool?
+    /// Whether any row is exactly as one of the transactions left it; nil if none can be compared.
+    func hasAnyRow(writtenBy transactions: [ByteBuffer]) async throws(SQLError) -> Bool?
     /// Whether the site holds only a part of a copy.
     func hasReloadMarker() async throws(SQLError) -> Bool
     /// The node's scheduled events; nil if it is read-only.

@@ -143,7 +143,14 @@ final class CaptureStarter: GaleraSiteComponent {
     private func proceed(at node: MonitoredGaleraNode, _ route: BinlogRoute) async throws -> Progress {
         let (seen, end) = (route.seen, route.end)
         let held = GTIDPosition(seen.position.gtids + end.position.restricted(to: [end.domain]).gtids)
-        if let lack = try await lack(of: held, end) {
+        let lack: SiteToLogComparison? = try await lack(of: held, end)
+        // No capture starts in these cases. But after a restart, another write may have the GTID of the log's last one.
+        if lack != nil || continuity.doubt != nil, route.anchor != nil, !route.isInMarkedRun,
+            try await !capture.verify(node, along: route)
+        {
+            return .again
+        }
+        if let lack {
             // The site has its own writes, and catches up on the others' as it is.
             try await continuity.becomeStandby(holding: held)
             return .behind(lack)

@@ -33,13 +33,9 @@ struct NewClusterCheck {
 
     private func finding() async throws -> String? {
         let end: LogEnd = try await site.continuity.logEnd()
-        var lacksRows: Bool = false
-        for commit in try await site.readLog({ try Self.lastCommits(in: $0, end) }) {
-            guard let hasRows = try await node.hasRows(.after, [commit]) else { continue }
-            if hasRows { return nil }
-            lacksRows = true
+        if let hasRow = try await node.hasAnyRow(writtenBy: site.readLog { try Self.lastCommits(in: $0, end) }) {
+            return hasRow ? nil : "has none of the log's last commits, as after a restore of an old backup"
         }
-        if lacksRows { return "has none of the log's last commits, as after a restore of an old backup" }
         // No row could be compared, perhaps because the tables are missing.
         let own: SiteContents = try await node.contents(withSizes: false)
         let other: SiteContents? = try? await site.askPrimary(.survey(withSizes: false)).contents

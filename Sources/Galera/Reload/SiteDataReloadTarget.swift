@@ -69,11 +69,12 @@ struct SiteDataReloadTarget {
     }
 
     /// What a cluster with a new UUID holds in its own GTID domain, compared with the log.
-    enum GTIDHistoryMatch {
+    enum GTIDHistoryMatch: Equatable {
         /// The cluster's binlogs continue where the log ends, so its later writes can be shipped or exported as usual.
         case continuesLog
-        /// The cluster has crashed. Only the recovery from that can tell what it has.
-        case crashed
+        /// The cluster has crashed. Only the recovery from that can tell what it has. It is `marked` if a node still
+        /// has the binlogs that this agent last saw.
+        case crashed(marked: Bool)
         /// The cluster's binlogs hold no writes of its own.
         case empty
         /// The cluster has writes whose GTIDs may belong to other transactions in the log.
@@ -84,10 +85,12 @@ struct SiteDataReloadTarget {
         var nodes: [GaleraObservation] = []
         for endpoint in endpoints { nodes.append(try await endpoint.observe(inSync: true)) }
         // Only the bootstrapped node shows the crash, because the others have had a state transfer.
-        if nodes.contains(where: { !$0.binlogState.isEmpty && $0.isUnchangedSinceCrash }) { return .crashed }
         let end: LogEnd = try await bridge.continuity.logEnd()
         let routes: [BinlogRoute] = zip(endpoints, nodes).map { bridge.continuity.route(of: $0, $1, to: end) }
-        if routes.contains(where: { $0.mark != nil && !$0.crashes.isEmpty }) { return .crashed }
+        if routes.contains(where: { $0.mark != nil && !$0.crashes.isEmpty }) { return .crashed(marked: true) }
+        if nodes.contains(where: { !$0.binlogState.isEmpty && $0.isUnchangedSinceCrash }) {
+            return .crashed(marked: false)
+        }
         var result = GTIDHistoryMatch.empty
         for seen in nodes {
             let own = seen.binlogState.position[domain]?.sequence ?? 0

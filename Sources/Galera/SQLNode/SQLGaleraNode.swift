@@ -110,6 +110,12 @@ package final class SQLGaleraNode: SiteNode {
         }
     }
 
+    package func hasAnyRow(writtenBy transactions: [ByteBuffer]) async throws(SQLError) -> Bool? {
+        try await withNewSession(deadline: Self.surveyDeadline) { session throws(SQLError) in
+            try CheckedRowChangeApplier.hasAnyRow(writtenBy: transactions, session)
+        }
+    }
+
     package func contents(withSizes: Bool) async throws(SQLError) -> SiteContents {
         try await withNewSession(deadline: Self.surveyDeadline) { session throws(SQLError) in
             try SiteContents.read(session, withSizes: withSizes)

@@ -45,6 +45,7 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
     private var failure: (any Error)?
     /// Set while the stream is expected to break off, which would drop the batch that is being gathered.
     private var proposesAtOnce: Bool = false
+    private var isDryRun: Bool = false
 
     /// The server may have to search a large binlog for the anchor, which may be a large transaction.
     private static let anchorTimeout: Duration = .seconds(120)
@@ -112,6 +113,16 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
         }
         if let failure, !(failure is BinlogDefect) { throw failure }
         return isAttached
+    }
+
+    /// Checks the node's binlog as ``attach(to:along:)`` does, but ships nothing.
+    func verify(_ node: MonitoredGaleraNode, along route: BinlogRoute) async throws -> Bool {
+        isDryRun = true
+        defer {
+            detach()
+            isDryRun = false
+        }
+        return try await attach(to: node, along: route)
     }
 
     /// Ships a node's transactions through a GTID sequence number, and detaches.
@@ -233,7 +244,7 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
         for transaction in transactions {
             if transaction.gtid.domain == shippedDomain {
                 do {
-                    if try check?.admit(transaction) == true { _ = try intake.take(transaction) }
+                    if try check?.admit(transaction) == true, !isDryRun { _ = try intake.take(transaction) }
                 } catch let defect as BinlogDefect {
                     try intake.propose()
                     return end(with: defect)

@@ -118,6 +118,16 @@ package final class ModelSiteNode: SiteNode {
         }
     }
 
+    package func hasAnyRow(writtenBy transactions: [ByteBuffer]) async throws(SQLError) -> Bool? {
+        let writes = transactions.flatMap { ModelTransaction($0).changes }.filter {
+            $0.table == .application && $0.after != nil
+        }
+        return try await run { [node] _ in
+            guard let rows = node.disk.engine.tables[.application], !writes.isEmpty else { return nil }
+            return writes.contains { rows[$0.id] == $0.after }
+        }
+    }
+
     package func contents(withSizes: Bool) async throws(SQLError) -> SiteContents {
         try await run { [node] _ in
             var contents = SiteContents.empty
