@@ -181,8 +181,13 @@ final class BridgeSimulation {
             note("bridge retry")
             do { _ = try await site.backend.retryBridge(acceptingOrphans: false) } catch {
                 guard "\(error)".contains("wolfscale bridge resync") else { throw error }
-                note("bridge resync")
-                _ = try await site.backend.resyncSite(SiteReloadRequest())
+                if site.cluster.isLeader {
+                    note("bridge retry --accept-orphans")
+                    _ = try await site.backend.retryBridge(acceptingOrphans: true)
+                } else {
+                    note("bridge resync")
+                    _ = try await site.backend.resyncSite(SiteReloadRequest())
+                }
             }
         case .diverged where problem.advice?.contains("orphans discard") == true:
             note("orphans discard")
