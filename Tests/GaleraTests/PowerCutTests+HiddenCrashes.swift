@@ -140,6 +140,24 @@ extension PowerCutTests {
         }
     }
 
+    @Test func aNodeWithANewBinlogDoesNotVouchForAReusedGTID() async throws {
+        try await ModelBridge.with(.init(sizes: [2, 1])) { bridge, a, _ in
+            try await bridge.commit(1, at: a)
+            try await bridge.sync(a, binlog: false, engine: false)
+            try await bridge.commit(2, at: a)
+            let rebuilt = try a.nodes[#require(a.backend.site.endpoints.firstIndex { $0 === a.backend.site.chosen })]
+            a.kill()
+            a.galera.cutPower()
+            a.galera.bootstrap()
+            try a.nodes[0].commit(ModelWriteSet([ModelChange(id: 9, after: 9)]))
+            rebuilt.shutDown()
+            rebuilt.forgetState()
+            rebuilt.start()
+            try a.start()
+            try await bridge.expectRows([1, 2, 9])
+        }
+    }
+
     @Test func aDonorThatStopsRightAfterAStateTransferCausesNoResynchronisation() async throws {
         try await ModelBridge.with(.init(sizes: [2, 1])) { bridge, a, _ in
             try await bridge.commit(1, at: a)

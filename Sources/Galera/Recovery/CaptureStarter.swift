@@ -133,7 +133,9 @@ final class CaptureStarter: GaleraSiteComponent {
             return readings.filter(\.route.mayHideCrash)
         }
         // A state transfer passes on the donor's GTID counter, even if the donor has just taken it from a short binlog.
-        for (node, route) in readings where !crashed.isEmpty && node.defect == nil && !route.hasEvidence {
+        let hasUncheckedCrash: Bool = readings.contains { $0.defect == nil && $1.anchor != nil && !$1.crashes.isEmpty }
+        for (node, route) in readings where node.defect == nil && !route.hasEvidence {
+            guard !crashed.isEmpty || hasUncheckedCrash && route.mayHideCrash else { continue }
             node.defect = (BinlogDefect(.behind, "its binary log began after another node's crash"), route.end.sequence)
         }
         return crashed

@@ -36,7 +36,10 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
         if !route.isAsRecovered, try await findTransferred(&state, at: node) {
             doubt = doubt ?? "after a crash of all its nodes, the node that was bootstrapped is missing"
         } else if route.needsRowCheck, try await !confirm(&state, at: node, route) {
-            if isSetBack(state, route) { return Self.setBack }
+            if isSetBack(state, route) {
+                continuity.record.mayLack(after: end.floor, in: end.domain)
+                return Self.setBack
+            }
             doubt =
                 doubt ?? "after a crash of all its nodes, its rows do not confirm the position that InnoDB recovered"
         }
