@@ -140,12 +140,13 @@ extension PowerCutTests {
         }
     }
 
-    @Test func aNodeWithANewBinlogDoesNotVouchForAReusedGTID() async throws {
+    @Test(arguments: [0, 1])
+    func aNodeWithANewBinlogDoesNotVouchForAReusedGTID(index: Int) async throws {
         try await ModelBridge.with(.init(sizes: [2, 1])) { bridge, a, _ in
             try await bridge.commit(1, at: a)
             try await bridge.sync(a, binlog: false, engine: false)
             try await bridge.commit(2, at: a)
-            let rebuilt = try a.nodes[#require(a.backend.site.endpoints.firstIndex { $0 === a.backend.site.chosen })]
+            let rebuilt = a.nodes[index]
             a.kill()
             a.galera.cutPower()
             a.galera.bootstrap()
@@ -153,8 +154,38 @@ extension PowerCutTests {
             rebuilt.shutDown()
             rebuilt.forgetState()
             rebuilt.start()
+            try await bridge.wait("the node has joined") { rebuilt.canCommit }
+            try rebuilt.commit(ModelWriteSet([ModelChange(id: 10, after: 10)]))
+            for node in a.nodes { node.catchUp() }
             try a.start()
-            try await bridge.expectRows([1, 2, 9])
+            try await bridge.expectRows([1, 2, 9, 10])
+        }
+    }
+
+    @Test(arguments: ["a new binlog", "gtid_slave_pos"])
+    func aFormerPrimaryRejoinsAlthoughNoExportCanHaveItsLastGTID(shownBy place: String) async throws {
+        try await ModelBridge.with(.init(sizes: [2, 1], hasWitness: true)) { bridge, a, b in
+            try await bridge.commit(1, at: a)
+            try await bridge.sync(a, binlog: false, engine: true)
+            a.kill()
+            try a.insert(2)
+            for node in a.nodes where node.catchUp() { node.syncEngine() }
+            let last = a.nodes[0].disk.engine.lastGTID
+            a.galera.cutPower()
+            try await bridge.wait("the standby site takes over") { b.isWritable }
+            a.galera.bootstrap()
+            if place == "gtid_slave_pos" {
+                for node in a.nodes { node.disk.engine.replicaPosition = GTIDPosition([last]) }
+            } else {
+                a.nodes[0].disk.engine.lastGTID = last
+                a.nodes[1].shutDown()
+                a.nodes[1].forgetState()
+                a.nodes[1].start()
+                try await bridge.wait("the node has joined") { a.nodes[1].canCommit }
+            }
+            try a.start()
+            try await bridge.expectRows([1])
+            #expect(try a.exportedRows() == [2])
         }
     }
 

@@ -93,7 +93,7 @@ final class SiteOrphanExporter: GaleraSiteComponent {
         }
         let readings = try await continuity.checkFencedSite(through: sharedLSN)
         let isPreferredUsable = readings.contains { $0.node === preferred }
-        guard let (node, route) = readings.first(where: { $1.defect?.kind != .purged }),
+        guard let (node, route) = readings.firstUnpurged,
             route.showsAllWrites || isPreferredUsable
         else { return preferred }
         // Without a mark, a crash may be older than the bridge.

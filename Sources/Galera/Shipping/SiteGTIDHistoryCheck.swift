@@ -58,8 +58,10 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
         }
         let (end, readings) = try await checkAfterRestart(endpoint, seen)
         let isStandby = continuity.isStandby(at: end)
-        // The site's own transactions are judged by the node with the best binlog.
-        let writer = readings.first?.route.seen ?? seen
+        // The site's own transactions are judged by the node with the best binlog. At an unproven site, only those
+        // that an export can have count as orphans, because the resynchronisation finds the rest.
+        let exportable: SiteContinuity.Reading? = continuity.doubt == nil ? nil : readings.firstUnpurged
+        let writer = (exportable ?? readings.first)?.route.seen ?? seen
         let membership = cluster.membership
         let (baseline, known) = (membership.galeraBaseline.position, membership.galeraKnown.position)
         let committed = cluster.committed
@@ -89,7 +91,8 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
         }
         remember(seen)
         let from = try await site.channelStart(after: seen.position)
-        let written = (writer.binlogState.gtids + writer.slavePosition.gtids).filter { $0.domain == domain }
+        let unlogged: [GTID] = continuity.doubt == nil ? writer.slavePosition.gtids : []
+        let written = (writer.binlogState.gtids + unlogged).filter { $0.domain == domain }
         let received = (seen.binlogState.gtids + seen.slavePosition.gtids).filter { $0.domain != domain }
         return try await readLog { [seen] log in
             let logged = try log.state(through: committed).position

@@ -164,6 +164,9 @@ extension [SiteContinuity.Reading] {
         return sorted { rank($0.route) > rank($1.route) }
     }
 
+    /// The first node whose binlogs reach back to the end of the log.
+    var firstUnpurged: Element? { first { $1.defect?.kind != .purged } }
+
     /// Whether some node has crashed or may have, and none is known to have outlived that.
     var haveAllCrashed: Bool {
         mayHideCrash || contains { !$1.crashes.isEmpty } && !contains { $1.mark != nil && $1.crashes.isEmpty }

@@ -10,7 +10,7 @@ package struct ModelEngine: Sendable {
     /// The node's GTID counter. Each node counts for itself.
     package var lastGTID: GTID
     /// `gtid_slave_pos`
-    var replicaPosition: GTIDPosition = GTIDPosition()
+    package var replicaPosition: GTIDPosition = GTIDPosition()
 
     /// Throws the error with which the changes would fail. As in MariaDB, a row is found by its key alone.
     func check(_ changes: [ModelChange]) throws(SQLError) {
