@@ -45,7 +45,7 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
         }
         // An application may have removed those rows since, as the consumer of a queue does.
         let isLossUncertain: Bool =
-            !route.isAsRecovered && state.lostCount > lostByPosition && !all.allSatisfy(\.node.wasFoundFenced)
+            !route.isAsRecovered && state.lostCount > lostByPosition && !all.allSatisfy(\.node.hasStayedFenced)
         let others = try await site.requiredPosition(through: cluster.last).excluding(end.domain)
         let isComplete = state.firstLost == nil && seen.position.covers(others)
         if doubt == nil, isComplete, !route.isAsRecovered || all.contains(where: { !$0.route.seen.isReadOnly }) {

@@ -146,7 +146,8 @@ final class GaleraSite: NodeComponent {
             let startedReadOnly = hasRestarted ? try await endpoint.connection.startedReadOnly() : nil
             if startedReadOnly == true { memory.startedWritable.remove(endpoint.name) }
             if startedReadOnly == false { memory.startedWritable.insert(endpoint.name) }
-            if hasRestarted { (endpoint.defect, endpoint.wasFoundFenced) = (nil, startedReadOnly == true) }
+            if hasRestarted { (endpoint.defect, endpoint.hasStayedFenced) = (nil, startedReadOnly == true) }
+            if !seen.isReadOnly { endpoint.hasStayedFenced = false }
             // The node must be checked before it is made writable, also at an unproven site, which has no capture.
             if hasRestarted, case .sourcing(.running(endpoint.id), _) = state {
                 reconciler.handle(.captureLost(reason: "\(endpoint.name) has restarted"))

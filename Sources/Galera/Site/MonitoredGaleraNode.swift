@@ -35,8 +35,8 @@ final class MonitoredGaleraNode {
     let repairing: Job
 
     var tracker: GaleraHealthDebouncer
-    /// Whether the node had been read-only ever since its start when this agent first probed it.
-    var wasFoundFenced: Bool = false
+    /// Whether the node is known to have been read-only ever since it started.
+    var hasStayedFenced: Bool = false
     /// The result of the last successful probe. It is kept while the node is unreachable.
     var observation: GaleraObservation?
     /// When that probe began.
