@@ -21,7 +21,11 @@ struct RegressionSeed: Sendable {
         let splitTail = RegressionSeed(name: "blackouts", seed: 1_900) {
             try await SimulatedSystem.blackouts.run(seed: $0)
         }
-        return logs + withoutRebuilds + [divergedLeader, splitTail]
+        // The bootstrapped node is the last to answer after a second crash.
+        let lateNode: RegressionSeed = RegressionSeed(name: "blackouts", seed: 2_316) {
+            try await SimulatedSystem.blackouts.run(seed: $0)
+        }
+        return logs + withoutRebuilds + [divergedLeader, splitTail, lateNode]
     }
 
     static func allPass() async -> Bool {

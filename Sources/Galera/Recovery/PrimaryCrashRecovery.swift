@@ -58,6 +58,8 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
         }
         if doubt == nil || !isComplete { try await site.fenceUsableNodes() }
         let mayReplay = isLossUncertain ? false : try await canReplay(state, at: node, route)
+        // A member that has not answered yet may be the bootstrapped node, whose position allows a replay.
+        if !isComplete, !mayReplay { try site.requireAllMembers(in: all) }
         if !route.isAsRecovered {
             doubt = doubt ?? "after a crash of all its nodes, somebody wrote before it was recovered"
         }
