@@ -38,6 +38,7 @@ struct NewClusterCheck {
         }
         // No row could be compared, perhaps because the tables are missing.
         let own: SiteContents = try await node.contents(withSizes: false)
+        // The other site may be down. Then only an empty cluster is refused.
         let other: SiteContents? = try? await site.askPrimary(.survey(withSizes: false)).contents
         if own.isEmpty, other?.isEmpty != true { return "is empty" }
         // A few tables can differ because of DDL that was in flight.
