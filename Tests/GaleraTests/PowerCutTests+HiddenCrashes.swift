@@ -109,6 +109,29 @@ extension PowerCutTests {
         }
     }
 
+    /// The transfer gives the node an empty first binlog, which looks like the one in which it was marked.
+    @Test func aStateTransferBetweenTwoBootstrapsDoesNotHideLostCommits() async throws {
+        try await ModelBridge.with(.init(sizes: [2, 1])) { bridge, a, _ in
+            try await bridge.commit(1, at: a)
+            try await bridge.sync(a, binlog: false, engine: false)
+            try await bridge.commit(2, at: a)
+            a.kill()
+            a.galera.cutPower()
+            a.galera.bootstrap()
+            let (joiner, donor) = (a.nodes[0], a.nodes[1])
+            donor.disk.engine.lastGTID.sequence = 0
+            joiner.shutDown()
+            joiner.forgetState()
+            joiner.start()
+            try await bridge.wait("the node has joined") { joiner.canCommit }
+            a.galera.cutPower()
+            donor.forgetState()
+            a.galera.bootstrap()
+            try a.start()
+            try await bridge.expectRows([1, 2])
+        }
+    }
+
     @Test func aWriteAfterASecondBootstrapDoesNotHideLostCommits() async throws {
         try await ModelBridge.with { bridge, a, _ in
             try await bridge.commit(1, at: a)

@@ -273,6 +273,8 @@ extension BinlogRoute {
         guard !syncing.binlog, mark != nil, crashes.count == 1, let counter = seen.startPosition?.sequence else {
             return false
         }
+        // A binlog without any GTID of the site matches the mark even if a transfer has replaced it since.
+        guard crashes[0].state.position[end.domain] != nil else { return false }
         return counter == 0 || counter > end.sequence
     }
 
