@@ -90,6 +90,31 @@ extension PowerCutTests {
             try await bridge.expectRows([1, 2])
         }
     }
+
+    /// A witness records no membership change, and hands over only to a site that has a usable node.
+    @Test(arguments: [false, true])
+    func aNewUUIDIsAcceptedWhileTheWitnessLeads(wasPrimary: Bool) async throws {
+        try await ModelBridge.with(.init(sizes: [1, 1], hasWitness: true)) { bridge, a, b in
+            for id in 1...5 { try await bridge.commit(id, at: a) }
+            try await bridge.expectRows(Array(1...5))
+            let (survivor, lost) = wasPrimary ? (a, b) : (b, a)
+            for node in a.nodes + b.nodes { node.shutDown() }
+            let last = survivor.cluster.last
+            for site in [a, b] { site.kill() }
+            try lost.start()
+            try await bridge.wait("the witness has a longer log") { lost.cluster.committed > last }
+            lost.kill()
+            survivor.galera.bootstrap(withNewUUID: true)
+            try survivor.start()
+            try await bridge.wait("the witness leads") { survivor.cluster.leaderMember?.isWitness == true }
+            try await bridge.waitForNewUUID(at: survivor)
+            _ = try await survivor.backend.retryBridge(acceptingOrphans: false)
+            try await bridge.insertWhenWritable(6, at: survivor)
+            lost.galera.bootstrap()
+            try lost.start()
+            try await bridge.expectRows(Array(1...6))
+        }
+    }
 }
 
 extension ModelBridge {

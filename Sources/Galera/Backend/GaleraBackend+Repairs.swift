@@ -58,9 +58,11 @@ extension GaleraBackend: SiteRepairOperations {
                 try await reload.exportOwnWrites(of: found)
                 continuity.record.marks = [:]
             }
+            // A diverged log would never get the new membership, and a witness that leads cannot change it.
+            let canRecord: Bool = cluster.divergedAt == nil && cluster.leaderMember?.isWitness != true
             switch match {
-            // A diverged log would never get the new membership. Only a primary site's rows can tell what it has.
-            case .continuesLog where cluster.divergedAt != nil, .empty where wasPrimary, .unrelated where wasPrimary,
+            // Only a primary site's rows can tell what it has.
+            case .continuesLog where !canRecord, .empty where wasPrimary, .unrelated where wasPrimary,
                 .crashed:
                 continuity.changeUUID(to: found.stateID)
                 return try await continuity.save()
