@@ -11,7 +11,7 @@ struct ServiceAccountFilter: Sendable {
 
     /// Lists the accounts that a copy in progress writes. An interrupted copy leaves them without their privileges, so
     /// the next one could mistake them for this site's service accounts.
-    private static let table: SQL = "mysql.wolfscale_unfinished_accounts"
+    private static let table: BookkeepingTable = .ofAccounts("mysql.wolfscale_unfinished_accounts")
     private static let rowsPerStatement: Int = 100
 
     /// Call this before the copy writes any account.
@@ -20,12 +20,8 @@ struct ServiceAccountFilter: Sendable {
     static func begin(keeping found: [String], from source: GrantTables?, _ session: SQLSession) throws(SQLError)
         -> ServiceAccountFilter
     {
-        try session.query(
-            """
-            CREATE TABLE IF NOT EXISTS \(table) (name VARCHAR(400) COLLATE utf8mb4_bin PRIMARY KEY) \
-            ENGINE=InnoDB ROW_FORMAT=DYNAMIC
-            """)
-        let unfinished: [String] = try session.query("SELECT name FROM \(table)").rows.compactMap { $0[0] }
+        try table.create(session)
+        let unfinished: [String] = try table.values(of: "name", session)
         let kept: Set<GaleraAccountName> = Set(found.map { GaleraAccountName($0) })
             .subtracting(unfinished.map { GaleraAccountName($0) })
         let sent: [GaleraAccountName] = source?.objects.compactMap { GaleraAccountName(object: $0.description) } ?? []
@@ -39,13 +35,15 @@ struct ServiceAccountFilter: Sendable {
         let rows: [SQL] = sent.filter { !skipped.contains($0) }.map { "(\(value: $0.description))" }
         for start in stride(from: 0, to: rows.count, by: rowsPerStatement) {
             let values: SQL = rows[start...].prefix(rowsPerStatement).joined(separator: ", ")
-            try session.query("REPLACE INTO \(table) VALUES \(values)")
+            try session.query("REPLACE INTO \(table.name) VALUES \(values)")
         }
         return ServiceAccountFilter(kept: kept, skipped: skipped)
     }
 
     /// Call this when all accounts are written.
-    static func finish(_ session: SQLSession) throws(SQLError) { try session.query("DROP TABLE IF EXISTS \(table)") }
+    static func finish(_ session: SQLSession) throws(SQLError) {
+        try session.query("DROP TABLE IF EXISTS \(table.name)")
+    }
 
     func allows(_ object: NonTableSchemaObject) -> Bool {
         !skipped.contains { $0.user == object.user && object.statement.cut(at: " \($0.quoted)") != nil }

@@ -276,24 +276,22 @@ private final class WsrepOffSQLWriter: Sendable {
 /// The accounts, roles and servers that the last copy found at this site only, and kept. `wolfscale verify` accepts that the other
 /// site lacks them.
 enum AccountsKeptOnReload {
-    private static let table: SQL = "mysql.wolfscale_kept_accounts"
+    private static let table: BookkeepingTable = .ofAccounts("mysql.wolfscale_kept_accounts")
 
     /// The preserved accounts' names, as in ``GrantTables/objects``. Empty if the site was never reloaded.
     static func read(_ session: SQLSession) throws(SQLError) -> [String] {
-        try session.rowsIfTableExists("SELECT name FROM \(table)")?.compactMap { $0[0] } ?? []
+        try table.values(of: "name", session)
     }
 
     /// Replaces the list of preserved accounts on all nodes of the cluster.
     static func record(_ names: Set<ExactText>, _ session: SQLSession) throws(SQLError) {
-        try session.query(
-            "CREATE TABLE IF NOT EXISTS \(table) (name VARCHAR(400) COLLATE utf8mb4_bin PRIMARY KEY) ENGINE=InnoDB ROW_FORMAT=DYNAMIC"
-        )
+        try table.create(session)
         // A name that stays is never missing, because a resynchronisation that resumes would drop its account.
         for name in try read(session) where !names.contains(name.exact) {
-            try session.execute("DELETE FROM \(table) WHERE name = ?", [.string(name)])
+            try session.execute("DELETE FROM \(table.name) WHERE name = ?", [.string(name)])
         }
         for name in names.sorted() {
-            try session.execute("REPLACE INTO \(table) VALUES (?)", [.string(name.description)])
+            try session.execute("REPLACE INTO \(table.name) VALUES (?)", [.string(name.description)])
         }
     }
 }

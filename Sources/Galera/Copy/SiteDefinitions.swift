@@ -25,6 +25,7 @@ struct SiteDefinitions: Equatable {
 
     /// - Parameter toleratesDamage: Whether a table that cannot be opened gets an empty statement instead of an error.
     init(_ session: SQLSession, toleratesDamage: Bool = false) throws(SQLError) {
+        try RoutineTableCheck.run(session)
         var found: [String] = []
         var reader: SchemaObjectReader = SchemaObjectReader(
             source: session, includes: { !SystemSchemasAndAccounts.isDatabase($0) },

@@ -1,13 +1,12 @@
-import DataTransfer
 import MariaDBClient
 
 /// A marker row that keeps every agent from replicating into a partly loaded site.
 enum IncompleteReloadMarker {
-    fileprivate static let table: SQL = "mysql.wolfscale_reload"
+    fileprivate static let table: BookkeepingTable = BookkeepingTable(
+        name: "mysql.wolfscale_reload", definition: "(id TINYINT PRIMARY KEY, mark CHAR(36)) ENGINE=InnoDB")
 
     static func isUnfinished(_ session: SQLSession) throws(SQLError) -> Bool {
-        // The marker table does not exist if the site was never reloaded.
-        try session.rowsIfTableExists("SELECT COUNT(*) FROM \(table)").map { $0 != [["0"]] } ?? false
+        try !table.values(of: "id", session).isEmpty
     }
 }
 
@@ -18,10 +17,9 @@ extension SQLSession {
         switch write {
         case .createMarkerTable: try query(MarkerTransactionTable.definition)
         case .marker: try MarkerTransactionTable.write(self)
-        case .createReloadTable:
-            try query("CREATE TABLE IF NOT EXISTS \(reloadTable) (id TINYINT PRIMARY KEY, mark CHAR(36)) ENGINE=InnoDB")
-        case .setReloadMarker: try query("REPLACE INTO \(reloadTable) VALUES (1, UUID())")
-        case .clearReloadMarker: try query("DELETE FROM \(reloadTable) WHERE id = 1")
+        case .createReloadTable: try reloadTable.create(self)
+        case .setReloadMarker: try query("REPLACE INTO \(reloadTable.name) VALUES (1, UUID())")
+        case .clearReloadMarker: try query("DELETE FROM \(reloadTable.name) WHERE id = 1")
         }
     }
 

@@ -118,7 +118,8 @@ package final class SQLGaleraNode: SiteNode {
 
     package func contents(withSizes: Bool) async throws(SQLError) -> SiteContents {
         try await withNewSession(deadline: Self.surveyDeadline) { session throws(SQLError) in
-            try SiteContents.read(session, withSizes: withSizes)
+            try RoutineTableCheck.run(session)
+            return try SiteContents.read(session, withSizes: withSizes)
         }
     }
 

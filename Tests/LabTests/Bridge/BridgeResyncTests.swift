@@ -14,6 +14,34 @@ extension BridgeTests {
         }
     }
 
+    @Test func aResynchronisationGetsPastTablesThatAPowerCutHasDamaged() throws {
+        try Self.withBridge("bridge-damaged", nodes: 1) { lab in
+            let (a1, b1) = (lab.a.nodes[0], lab.b.nodes[0])
+            try BridgeWorkload.prepare(lab.a)
+            try a1.execute("CREATE PROCEDURE \(LabNode.schema).answer() SELECT 42")
+            try lab.waitUntilEqualPositions(from: lab.a)
+            for table in ["wolfscale_reload", "wolfscale_unfinished_accounts", "wolfscale_kept_accounts"] {
+                try b1.execute("SET wsrep_on = OFF, sql_log_bin = 0", "DROP TABLE IF EXISTS mysql.\(table)")
+                try FileManager.default.copyItem(
+                    atPath: "\(b1.data)/\(LabNode.schema)/appends.frm", toPath: "\(b1.data)/mysql/\(table).frm")
+            }
+
+            // A cut empties the files, and an SST from that node leaves them out.
+            for damage in [["truncate", "-s0"], ["rm"]] {
+                try a1.execute("FLUSH LOCAL TABLES mysql.proc")
+                try Lab.run("env", damage + ["MAI", "MAD"].map { "\(a1.data)/mysql/proc.\($0)" })
+                let refusal = try Self.output(of: "bridge resync --yes", at: lab.agentB, expecting: 1)
+                #expect(refusal.contains("mysql.proc is damaged on 127.0.0.1:\(a1.port)"), "\(refusal)")
+                try a1.restoreSystemTable("proc", from: b1)
+            }
+
+            try Self.output(of: "bridge resync --yes", at: lab.agentB)
+            try lab.waitUntil(lab.agentB, is: "replica")
+            try lab.requireEqual()
+            for node in [a1, b1] { #expect(try node.client().query("CALL answer()").scalar == "42") }
+        }
+    }
+
     /// One node of the standby site is offline meanwhile.
     private func resyncAcrossAGap(_ lab: BridgeLab) throws {
         lab.agentA.endAgent(SIGKILL)

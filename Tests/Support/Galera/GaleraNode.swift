@@ -167,6 +167,16 @@ public final class GaleraNode: Sendable {
         return try more.reduce(session.query(first)) { try session.query($1) }
     }
 
+    /// Follows "A system table is damaged" in the bridge's runbook.
+    public func restoreSystemTable(_ table: String, from intact: GaleraNode) throws {
+        let dump: String = "\(data)/../\(table).sql"
+        try intact.runClient("mariadb-dump", ["--result-file=\(dump)", "mysql", table])
+        let local: [String] = ["--init-command=SET wsrep_on = OFF, sql_log_bin = 0", "--abort-source-on-error"]
+        for statement in ["TRUNCATE \(table)", "source \(dump)"] {
+            try runClient("mariadb", local + ["mysql", "-e", statement])
+        }
+    }
+
     /// Runs `mariadb` or another client program as the administrator, and returns its output.
     @discardableResult
     public func runClient(_ program: String, _ arguments: [String]) throws -> String {

@@ -95,7 +95,10 @@ public final class PowerOperator {
     /// - Returns: The site's problem; nil if it has none.
     func followAdvice(of agent: LabNode) throws -> String? {
         let problem: String? = problem(of: agent)
-        if problem != nil { try dropDamagedTable(namedBy: agent) }
+        if problem != nil, let warnings = try? agent.warnings() {
+            try dropDamagedTable(namedIn: warnings)
+            if warnings.contains("mysql.proc is damaged") { try restoreRoutineTables() }
+        }
         let command: String? =
             problem?.firstMatch(of: /`wolfscale (orphans|bridge (?:conflict|re(?:try|sync|load))[^`]*)/).map {
                 String($0.1)
@@ -135,8 +138,8 @@ public final class PowerOperator {
     }
 
     /// A cut inside `DROP TABLE` can leave the `.frm` file. No agent changes the primary site's tables, so the DBA does.
-    private func dropDamagedTable(namedBy agent: LabNode) throws {
-        guard let table = (try? agent.warnings())?.firstMatch(of: /Table '([^']+)' doesn't exist in engine/)?.1,
+    private func dropDamagedTable(namedIn warnings: String) throws {
+        guard let table = warnings.firstMatch(of: /Table '([^']+)' doesn't exist in engine/)?.1,
             let primary = try? bridge.primary().cluster
         else { return }
         for node in primary.synced {
@@ -147,6 +150,17 @@ public final class PowerOperator {
                 try node.execute("CREATE OR REPLACE TABLE \(table) (id INT PRIMARY KEY)", "DROP TABLE \(table)")
                 return
             }
+        }
+    }
+
+    /// A cut soon after an SST can empty `mysql.proc`, and the next SST passes that on.
+    private func restoreRoutineTables() throws {
+        let nodes: [GaleraNode] = bridge.clusters.flatMap(\.synced)
+        func isIntact(_ node: GaleraNode) -> Bool { (try? node.execute("SELECT 1 FROM mysql.proc LIMIT 0")) != nil }
+        guard let intact = nodes.first(where: isIntact) else { throw LabError("no node has an intact mysql.proc") }
+        for node in nodes where !isIntact(node) {
+            count("restored mysql.proc", at: node.name)
+            try node.restoreSystemTable("proc", from: intact)
         }
     }
 
