@@ -28,11 +28,25 @@ public final class PowerOperator {
 
     // MARK: Nodes
 
-    /// Bootstraps the node with the highest seqno, and returns it.
+    /// Bootstraps the node with the highest seqno among those that start, and returns it.
     func bootstrap(_ cluster: GaleraCluster) throws -> GaleraNode {
         let seqnos: [Int] =
             cluster.nodes.count == 1 ? [0] : cluster.nodes.map { (try? cluster.recoverPosition(of: $0))?.seqno ?? -1 }
-        let node: GaleraNode = cluster.nodes[seqnos.firstIndex { $0 == seqnos.max() } ?? 0]
+        for (node, _) in zip(cluster.nodes, seqnos).sorted(by: { $0.1 > $1.1 }) {
+            do {
+                try bootstrap(node, of: cluster)
+                return node
+            } catch {
+                // An SST does not sync its files. Any other cause may be the agent's fault.
+                guard node.tail(lines: 200).contains("Incorrect information in file: './mysql/") else { throw error }
+                count("skipped damaged node", at: node.name)
+                node.kill()
+            }
+        }
+        throw LabError("no node of site \(cluster.name) starts")
+    }
+
+    private func bootstrap(_ node: GaleraNode, of cluster: GaleraCluster) throws {
         func attempt() throws {
             try cluster.setSafeToBootstrap(node, true)
             try boot(node, of: cluster, joining: [])
@@ -41,7 +55,6 @@ public final class PowerOperator {
             deleteDamagedFiles(of: node, after: error)
             try attempt()
         }
-        return node
     }
 
     /// Starts all nodes without a bootstrap. They re-form their last primary component (`pc.recovery`).
