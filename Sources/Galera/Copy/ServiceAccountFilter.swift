@@ -42,7 +42,7 @@ struct ServiceAccountFilter: Sendable {
 
     /// Call this when all accounts are written.
     static func finish(_ session: SQLSession) throws(SQLError) {
-        try session.query("DROP TABLE IF EXISTS \(table.name)")
+        try session.query("DELETE FROM \(table.name)")
     }
 
     func allows(_ object: NonTableSchemaObject) -> Bool {

@@ -3,12 +3,14 @@ import MariaDBClient
 
 /// A table in which a reload keeps its own records.
 ///
-/// A power cut in `CREATE TABLE` or `DROP TABLE` can leave the `.frm` file without its InnoDB table. Such a table counts
-/// as missing.
+/// DDL is not atomic across a power cut, so the table is created once and never dropped. If a cut has left its `.frm`
+/// file without the InnoDB table, it counts as missing.
 struct BookkeepingTable: Sendable {
     let name: SQL
     /// What follows the name in `CREATE TABLE`.
     let definition: SQL
+
+    private static let missingInEngine: Int = 1932
 
     /// A table of account names.
     static func ofAccounts(_ name: SQL) -> BookkeepingTable {
@@ -17,28 +19,24 @@ struct BookkeepingTable: Sendable {
             definition: "(name VARCHAR(400) COLLATE utf8mb4_bin PRIMARY KEY) ENGINE=InnoDB ROW_FORMAT=DYNAMIC")
     }
 
-    /// Creates the table if it is missing.
+    /// Creates the table on all nodes that lack it.
     func create(_ session: SQLSession) throws(SQLError) {
-        do throws(SQLError) {
-            _ = try session.rowsIfTableExists("SELECT 1 FROM \(name) LIMIT 0")
-            try session.query("CREATE TABLE IF NOT EXISTS \(name) \(definition)")
-        } catch {
-            guard error.isMissingInEngine else { throw error }
-            try session.query("CREATE OR REPLACE TABLE \(name) \(definition)")
-        }
+        // `IF NOT EXISTS` would keep a leftover `.frm` file, here or on another node.
+        let isMissing: Bool = try rows("SELECT 1 FROM \(name) LIMIT 0", session) == nil
+        let verb: SQL = isMissing ? "CREATE OR REPLACE TABLE" : "CREATE TABLE IF NOT EXISTS"
+        try session.query("\(verb) \(name) \(definition)")
     }
 
     /// The values of one column; empty if the table is missing.
     func values(of column: SQL, _ session: SQLSession) throws(SQLError) -> [String] {
-        do throws(SQLError) {
-            return try session.rowsIfTableExists("SELECT \(column) FROM \(name)")?.compactMap { $0[0] } ?? []
-        } catch {
-            guard error.isMissingInEngine else { throw error }
-            return []
+        try rows("SELECT \(column) FROM \(name)", session)?.compactMap { $0[0] } ?? []
+    }
+
+    /// Nil if the table is missing.
+    private func rows(_ query: SQL, _ session: SQLSession) throws(SQLError) -> [[String?]]? {
+        do throws(SQLError) { return try session.rowsIfTableExists(query) } catch {
+            guard error.errno == Self.missingInEngine else { throw error }
+            return nil
         }
     }
-}
-
-extension SQLError {
-    fileprivate var isMissingInEngine: Bool { errno == 1932 }
 }

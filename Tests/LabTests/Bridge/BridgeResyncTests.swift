@@ -39,6 +39,8 @@ extension BridgeTests {
             try lab.waitUntil(lab.agentB, is: "replica")
             try lab.requireEqual()
             for node in [a1, b1] { #expect(try node.client().query("CALL answer()").scalar == "42") }
+            // The table stays, so that no later cut can interrupt its DDL.
+            #expect(try b1.execute("SELECT COUNT(*) FROM mysql.wolfscale_unfinished_accounts").scalar == "0")
         }
     }
 
