@@ -203,6 +203,25 @@ struct PowerCutTests {
         }
     }
 
+    /// Galera replicates the removal of the marker, but each node stores its own position.
+    @Test func aReloadEndsOnlyWhenEveryNodeHasItsPositionOnDisk() async throws {
+        try await ModelBridge.with { bridge, a, b in
+            try await bridge.commit(1, at: a)
+            try await bridge.sync(b, binlog: false, engine: false)
+            let first = b.nodes[0]
+            _ = try await b.backend.reloadSite(SiteReloadRequest())
+            try await bridge.catchMoment { first.disk.engine.tables[.reloadMarker]?[1] != nil }
+            try a.insert(2)
+            for node in a.nodes { node.catchUp() }
+            try await bridge.catchMoment { first.disk.engine.tables[.reloadMarker]?[1] == nil }
+            first.syncEngine()
+            b.galera.cutPower()
+            #expect(Set(b.nodes.map { $0.disk.engine.replicaPosition.sequence(in: a.galera.domain) }).count == 1)
+            try await bridge.cyclePower(of: b)
+            try await bridge.expectRows([1, 2])
+        }
+    }
+
     @Test func aFormerPrimaryExportsRowsThatItsBinlogLacks() async throws {
         try await ModelBridge.with(.init(hasWitness: true)) { bridge, a, b in
             try await bridge.commit(1, at: a)

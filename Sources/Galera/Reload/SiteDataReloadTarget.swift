@@ -174,6 +174,8 @@ struct SiteDataReloadTarget {
             }
             try await endpoint.connection.setReplicaPosition(target)
         }
+        // After a power cut, an IST would bring a node the marker's removal, but not its position.
+        try await bridge.site.syncToDisk(endpoints)
         guard try await lastWrite() == last else {
             throw ServerControlError.wrongState("somebody has written at \(endpoint.name)")
         }
