@@ -25,7 +25,11 @@ struct RegressionSeed: Sendable {
         let lateNode: RegressionSeed = RegressionSeed(name: "blackouts", seed: 2_316) {
             try await SimulatedSystem.blackouts.run(seed: $0)
         }
-        return logs + withoutRebuilds + [divergedLeader, splitTail, lateNode]
+        // The primary site is set back and the standby is unproven, so only a forced takeover is left.
+        let takeovers: [RegressionSeed] = [2_288, 3_091].map { seed in
+            RegressionSeed(name: "blackouts", seed: seed) { try await SimulatedSystem.blackouts.run(seed: $0) }
+        }
+        return logs + withoutRebuilds + [divergedLeader, splitTail, lateNode] + takeovers
     }
 
     static func allPass() async -> Bool {

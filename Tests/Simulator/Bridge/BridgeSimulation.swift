@@ -180,6 +180,9 @@ final class BridgeSimulation {
         case _ where problem.code == .clusterUUIDChanged:
             note("bridge retry")
             do { _ = try await site.backend.retryBridge(acceptingOrphans: false) } catch {
+                if site.cluster.isLeader, "\(error)".contains("must not be the primary site") {
+                    return try await forceTakeover(from: site)
+                }
                 guard "\(error)".contains("wolfscale bridge resync") else { throw error }
                 if site.cluster.isLeader {
                     note("bridge retry --accept-orphans")
@@ -200,7 +203,10 @@ final class BridgeSimulation {
                 guard site.backend.problem == problem, site.nodes.allSatisfy(\.canCommit) else { return }
                 // Without those binlogs, a crashed site looks like a restored one, and its unshipped writes are exported.
                 if !site.nodes.contains(where: \.hasBinlogOfBootstrap) { clients.expectsFailover = true }
-                try await bridge.switchOver(SwitchoverRequest(), at: site)
+                do { try await bridge.switchOver(SwitchoverRequest(), at: site) } catch {
+                    guard "\(error)".contains("may differ from the others") else { throw error }
+                    try await forceTakeover(from: site)
+                }
             } else {
                 _ = try await site.backend.resyncSite(SiteReloadRequest())
             }
@@ -214,5 +220,18 @@ final class BridgeSimulation {
             _ = try await bridge.sites.first { $0 !== site }?.backend.resyncSite(SiteReloadRequest())
         default: break
         }
+    }
+
+    /// Gives up a primary site that cannot be repaired, as its refusal advises. Its unshipped writes become orphans.
+    private func forceTakeover(from site: ModelSite) async throws {
+        guard let other = bridge.sites.first(where: { $0 !== site }) else { return }
+        world.transcript.record("ADMIN", "stops \(site.id), and runs switchover --force at \(other.id)")
+        clients.expectsFailover = true
+        site.kill()
+        try await advance(by: .seconds(15))
+        do { try await bridge.switchOver(SwitchoverRequest(force: true), at: other) } catch {
+            world.transcript.record("ADMIN", "the command at \(other.id) fails: \(error)")
+        }
+        try site.start()
     }
 }
