@@ -151,6 +151,10 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
 
     package func answer(_ request: PeerRequest) async -> PeerAnswer? {
         if case .setup(_, let request) = request { return await setup.answer(request) }
+        if case .accounts(_, let user) = request {
+            guard let administration else { return .tryLater(reason: noHealthyNode) }
+            return await .readAccounts(named: user, at: administration)
+        }
         guard case .site(let id, let request) = request else { return nil }
         if case .repair = request, id != cluster.leaderMember?.id {
             return .refused(reason: "only the primary site can repair tables")
@@ -161,9 +165,10 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
     package func openCopy(for id: String) -> DatabaseCopyResponse { copies.open(for: id) }
 
     package var tunnelTarget: TunnelTarget {
-        provenNode.map { .database($0.address) }
-            ?? .refused("\(identity.nodeID) has no healthy Galera node at the moment")
+        provenNode.map { .database($0.address) } ?? .refused(noHealthyNode)
     }
+
+    private var noHealthyNode: String { "\(identity.nodeID) has no healthy Galera node at the moment" }
 
     // MARK: Clients
 

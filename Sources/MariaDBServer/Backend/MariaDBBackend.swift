@@ -173,17 +173,8 @@ package final class MariaDBBackend: DatabaseBackend, UsesLocalDatabase {
 
     package func answer(_ request: PeerRequest) async -> PeerAnswer? {
         if case .checks(_, let run, let lsn) = request { return await verification.checks(run, through: lsn) }
-        if case .accounts(_, let user) = request { return await accounts(named: user) }
+        if case .accounts(_, let user) = request { return await .readAccounts(named: user, at: server.administration) }
         return nil
-    }
-
-    /// Reads the accounts named `user`, with which another member's proxy authenticates a client.
-    private func accounts(named user: String) async -> PeerAnswer {
-        let runner = SQLRunner(server.administration, deadline: .seconds(3), name: "accounts")
-        defer { runner.close() }
-        do { return .accounts(try await GlobalPrivRow.read(named: user, runner)) } catch {
-            return .tryLater(reason: "\(error)")
-        }
     }
 
     // MARK: This host's proxy

@@ -231,6 +231,17 @@ package struct OrphanBinlogChunk: Codable, Sendable {
     }
 }
 
+extension PeerAnswer {
+    /// Reads the accounts named `user`, with which another member's proxy authenticates a client.
+    package static func readAccounts(named user: String, at server: SQLConfiguration) async -> PeerAnswer {
+        let runner: SQLRunner = SQLRunner(server, deadline: .seconds(3), name: "accounts")
+        defer { runner.close() }
+        do { return .accounts(try await GlobalPrivRow.read(named: user, runner)) } catch {
+            return .tryLater(reason: "\(error)")
+        }
+    }
+}
+
 /// One row of `mysql.global_priv`. A member whose own database cannot be asked gets them from the leader.
 package struct GlobalPrivRow: Codable, Sendable {
     package var host: String
