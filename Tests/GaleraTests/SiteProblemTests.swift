@@ -56,6 +56,12 @@ import Testing
         #expect(problem?.advice?.contains("bootstrap") == false)
     }
 
+    @Test func aClusterThatRefusesTheLoginNeedsTheAccountAndNoBootstrap() throws {
+        let problem = find(fed, isSource: false) { ($0.noNodeReason, $0.isLoginRefused) = ("b1 refuses", true) }
+        let advice = try #require(problem?.advice)
+        #expect(advice.contains("`wolfscale bridge prepare`") && !advice.contains("bootstrap"))
+    }
+
     @Test func aStalledApplierIsReportedAtOnceAndFailsTheHealthCheckLater() {
         #expect(find(fed, isSource: false) { $0.stall = .applierPaused }?.isBrief == true)
         #expect(find(fed, isSource: false) { $0.stall = .applierStalled }?.isBrief == false)

@@ -72,7 +72,9 @@ final class SiteMonitor: GaleraSiteComponent {
             noNodeReason: site.choice.id == nil
                 ? SiteProblem.list(site.endpoints.map { ($0.name, $0.tracker.assessment) }) : nil,
             hasNonPrimaryNode: site.endpoints.contains { $0.verdict == .nonPrimary },
-            hasPrimaryComponent: !clusterMembers.isEmpty, unprepared: unprepared.map(\.name),
+            hasPrimaryComponent: !clusterMembers.isEmpty,
+            isLoginRefused: site.endpoints.contains(where: \.tracker.assessment.refusesLogin),
+            unprepared: unprepared.map(\.name),
             bootstrapCandidate: bootstrap.candidate,
             isWritable: isWritable, stall: stall(now),
             other: other?.id ?? "the other site", hasWitness: membership.members.contains { $0.role == .witness },

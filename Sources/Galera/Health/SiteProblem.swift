@@ -12,6 +12,13 @@ extension Problem {
     var isBrief: Bool { code == .applierSlow }
 }
 
+extension GaleraNodeAssessment {
+    /// Whether the node runs, but refuses the agent's account.
+    var refusesLogin: Bool {
+        verdict == .unreachable && ["Access denied", "is not allowed to connect"].contains(where: reason.contains)
+    }
+}
+
 /// Finds why a site of a bridge is unhealthy: applications cannot write there, or their writes do not cross the bridge.
 enum SiteProblem {
     /// The facts about a site from which its problem is diagnosed.
@@ -24,6 +31,7 @@ enum SiteProblem {
         var hasNonPrimaryNode = false
         /// Whether some node runs in the cluster's primary component, so that a bootstrap would split the cluster.
         var hasPrimaryComponent: Bool = false
+        var isLoginRefused: Bool = false
         /// Nodes that run without the settings of `wolfscale bridge prepare`.
         var unprepared: [String] = []
         var bootstrapCandidate: BootstrapCandidate?
@@ -194,7 +202,7 @@ enum SiteProblem {
         for (name, assessment) in nodes {
             if assessment.verdict != .unreachable {
                 reasons.append("\(name) is \(assessment.verdict.rawValue): \(assessment.reason)")
-            } else if ["Access denied", "is not allowed to connect"].contains(where: assessment.reason.contains) {
+            } else if assessment.refusesLogin {
                 reasons.append("\(name) runs, but refuses the agent's login: \(assessment.reason)")
             } else {
                 silent.append(name)
@@ -226,6 +234,9 @@ enum SiteProblem {
         let repair =
             if view.hasPrimaryComponent, view.quarantined.isEmpty {
                 "wait for a joining node, or correct the setting that makes a node reject queries; the cluster is running"
+            } else if view.isLoginRefused {
+                "check the agent's password. If the cluster was recreated or restored, run `wolfscale bridge prepare` "
+                    + "there with the site's old number, to create the agent's account"
             } else if view.hasNonPrimaryNode {
                 "start the nodes that are missing. If they are lost, run `SET GLOBAL wsrep_provider_options = 'pc.bootstrap=YES'` on the "
                     + "node that is furthest ahead. If the wsrep-provider plugin is loaded, as on MariaDB 11.8, run "
