@@ -22,9 +22,7 @@ extension GaleraBackend: SiteRepairOperations {
     /// block it.
     package func retryBridge(acceptingOrphans: Bool) async throws(AdministrationError) -> BridgeRetryResult {
         let before = site.state.name
-        if site.choice.id == nil,
-            site.endpoints.contains(where: { $0.verdict == .mismatched })
-        {
+        if site.isMismatched {
             try await adoptNewCluster(acceptingOrphans: acceptingOrphans)
         } else if acceptingOrphans, case .following(.faulted) = site.state {
             try await acceptCorrection()

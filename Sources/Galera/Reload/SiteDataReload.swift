@@ -256,7 +256,8 @@ final class SiteDataReload: UsesBridgeActionExecutor {
     /// Waits for the automatic export of a diverged site's orphans; nil if the site has not diverged.
     func awaitExport() async throws -> OrphanExport? {
         try await clock.wait(upTo: timeouts.export, pollingEvery: timeouts.poll) {
-            guard case .diverged = site.state, bridge.exporter.latest == nil else { return true }
+            // A cluster that was recreated has no node from which that export could be read.
+            guard case .diverged = site.state, bridge.exporter.latest == nil, !site.isMismatched else { return true }
             job.step = "exporting the writes that only this site has"
             return false
         }

@@ -95,6 +95,8 @@ final class GaleraSite: NodeComponent {
 
     subscript(id: GaleraNodeID) -> MonitoredGaleraNode { allEndpoints[id.index] }
     var chosen: MonitoredGaleraNode? { choice.id.map { self[$0] } }
+    /// Whether no node is usable, and some node has another cluster UUID or GTID domain than the membership records.
+    var isMismatched: Bool { choice.id == nil && endpoints.contains { $0.verdict == .mismatched } }
 
     /// Replaces the endpoint ids in a message, such as `#0`, by the nodes' addresses.
     func named(_ text: String) -> String {

@@ -115,6 +115,67 @@ struct BridgePowerTests {
         }
     }
 
+    /// An agent that survives ships the rest of its log. One that returns after the failover exports it.
+    @Test(arguments: [false, true])
+    func aPrimarySiteWhoseNodesAreAllDamagedIsRebuiltAndKeepsWhatItsAgentHadRead(agentSurvives: Bool) throws {
+        try BridgePowerLab.run("power-lost", PowerScenario(hasWitness: agentSurvives)) { lab in
+            let (bridge, node): (BridgeLab, GaleraNode) = (lab.bridge, lab.bridge.a.nodes[0])
+            try lab.load.waitForWrites(5, remote: true)
+            try lab.load.setPace(.paused)
+            try bridge.waitUntilEqualPositions(from: bridge.a)
+            bridge.agentB.endAgent()
+            let shippedLSN: UInt64 = try bridge.agentA.status().log.durableLsn
+            let unshipped: Int = try lab.load.write(on: node)
+            try lab.load.setPace(.light)
+            try Lab.eventually("the log has that write and later ones") {
+                try bridge.agentA.status().log.durableLsn > shippedLSN + 5
+            }
+            try lab.cutPower(nodes: [node], agents: agentSurvives ? [] : [bridge.agentA])
+            try bridge.agentB.start(.again)
+            try lab.failOver(to: bridge.agentB)
+            try node.damageRedoLog()
+            try lab.startNodes(of: bridge.a)
+            try lab.startAgents()
+
+            try lab.rebuildLostSite()
+            try lab.recover()
+            #expect(lab.dba.interventions["recreated cluster"] == 1)
+            #expect(try node.execute("SELECT 1 FROM shop.ledger WHERE id = \(unshipped)").scalar == "1")
+        }
+    }
+
+    @Test func aStandbySiteWhoseNodesAreAllDamagedServesItsClientsAndIsRebuilt() throws {
+        try BridgePowerLab.run("power-lost-b", PowerScenario(b: .init(nodes: 2))) { lab in
+            let site: GaleraCluster = lab.bridge.b
+            try lab.load.waitForWrites(5, remote: true)
+            try lab.cutPower(nodes: site.nodes, agents: [lab.bridge.agentB])
+            for node in site.nodes { try node.damageRedoLog() }
+            try lab.startNodes(of: site)
+            try lab.startAgents()
+            try Lab.eventually("the proxy, which has no cached accounts, lets a client in", within: .seconds(30)) {
+                try lab.bridge.agentB.proxyClient().query("SELECT @@wsrep_cluster_name").scalar == lab.bridge.a.name
+            }
+
+            try lab.rebuildLostSite()
+            try lab.recover()
+            #expect(lab.dba.interventions["recreated cluster"] == 1)
+        }
+    }
+
+    @Test func theNextNodeIsBootstrappedIfTheMostAdvancedOneIsDamaged() throws {
+        try BridgePowerLab.run("power-next", PowerScenario(a: .init(nodes: 2))) { lab in
+            let site: GaleraCluster = lab.bridge.a
+            try site.nodes[1].execute(
+                "SET GLOBAL innodb_flush_log_at_trx_commit = 0, innodb_flush_log_at_timeout = 600")
+            try lab.load.waitForWrites(10, remote: true)
+            try lab.cutPower(nodes: site.nodes)
+            try site.nodes[0].damageRedoLog()
+
+            try lab.restart(site)
+            #expect(lab.dba.interventions["emptied datadir"] == 1)
+        }
+    }
+
     @Test func aHoleInOneBinlogIsReadFromAnotherNode() throws {
         try BridgePowerLab.run("power-hole", PowerScenario(a: .init(nodes: 2))) { lab in
             lab.bridge.agentA.endAgent()
@@ -217,6 +278,13 @@ struct BridgePowerTests {
             try lab.installer.prepare(.a)
             try lab.recover()
         }
+    }
+}
+
+extension GaleraNode {
+    /// Makes InnoDB's crash recovery fail.
+    fileprivate func damageRedoLog() throws {
+        try Data(repeating: 0xFF, count: 16 << 20).write(to: URL(filePath: data + "/ib_logfile0"))
     }
 }
 

@@ -76,6 +76,7 @@ public struct BridgePowerCut: Sendable, CustomStringConvertible {
             if startsAgentsFirst { try lab.startAgents() }
             for cluster in clusters { try lab.startNodes(of: cluster) }
             try lab.startAgents()
+            try lab.rebuildLostSite()
         }
 
         let transfers: Int = bridge.transfersBegun

@@ -98,12 +98,13 @@ public final class BridgePowerLab {
         for disk in affected { try disk.restorePower() }
     }
 
-    /// Starts the site's stopped nodes, with a bootstrap if none runs.
+    /// Starts the site's stopped nodes, with a bootstrap if none runs. If all are damaged, they stay down.
     public func startNodes(of cluster: GaleraCluster) throws {
         if !cluster.nodes.contains(where: \.isRunning) {
             for site in bridge.clusters where !site.nodes.contains(where: \.isRunning) { audit.recordOutage(of: site) }
             for node in nodes where node.isSynced { try audit.recordSurvivors(on: node) }
-            try audit.recordSurvivors(on: dba.bootstrap(cluster))
+            guard let first = try dba.bootstrap(cluster) else { return }
+            try audit.recordSurvivors(on: first)
         }
         for node in cluster.nodes where !node.isRunning { try dba.rejoin(node, to: cluster) }
     }
@@ -126,6 +127,20 @@ public final class BridgePowerLab {
         }
         try bridge.waitUntil(standby, is: "primary")
         try load.waitForWrites(5)
+    }
+
+    /// Follows "No node of a site starts" in the runbook, if that applies to a site. The agents must be running.
+    public func rebuildLostSite() throws {
+        let lost: [BridgeOperator.Site] = [.a, .b].filter { !installer.cluster($0).nodes.contains(where: \.isRunning) }
+        guard let site = lost.first else { return }
+        guard lost.count == 1 else { throw LabError("no node of either site starts") }
+        let agent: LabNode = installer.agent(site)
+        try failOver(to: bridge.otherAgent(than: agent))
+        try dba.recreate(installer.cluster(site))
+        try installer.prepare(site)
+        try Lab.eventually("\(agent.id) loads its site", within: .seconds(60), every: .seconds(1)) {
+            try dba.intervene("bridge resync --yes", at: agent)
+        }
     }
 
     /// Follows the advice of status until both agents say "Healthy". Throws if that is untrue, or if a write is lost.

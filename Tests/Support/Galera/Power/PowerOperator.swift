@@ -13,6 +13,10 @@ public final class PowerOperator {
 
     /// Advice that is withdrawn sooner would never reach a person.
     private static let reactionTime: Duration = .seconds(2)
+    /// What MariaDB logs if a cut has damaged its system tables or InnoDB. Any other failure may be the agent's fault.
+    private static let damageMessages: [String] = [
+        "Incorrect information in file: './mysql/", "InnoDB: Plugin initialization aborted",
+    ]
 
     init(bridge: BridgeLab) { self.bridge = bridge }
 
@@ -28,8 +32,10 @@ public final class PowerOperator {
 
     // MARK: Nodes
 
-    /// Bootstraps the node with the highest seqno among those that start, and returns it.
-    func bootstrap(_ cluster: GaleraCluster) throws -> GaleraNode {
+    /// Bootstraps the node with the highest seqno among those that start.
+    ///
+    /// - Returns: Nil if all nodes are damaged.
+    func bootstrap(_ cluster: GaleraCluster) throws -> GaleraNode? {
         let seqnos: [Int] =
             cluster.nodes.count == 1 ? [0] : cluster.nodes.map { (try? cluster.recoverPosition(of: $0))?.seqno ?? -1 }
         for (node, _) in zip(cluster.nodes, seqnos).sorted(by: { $0.1 > $1.1 }) {
@@ -37,13 +43,13 @@ public final class PowerOperator {
                 try bootstrap(node, of: cluster)
                 return node
             } catch {
-                // An SST does not sync its files. Any other cause may be the agent's fault.
-                guard node.tail(lines: 200).contains("Incorrect information in file: './mysql/") else { throw error }
+                let messages: String = "\(error)\n" + node.tail(lines: 200)
+                guard Self.damageMessages.contains(where: { messages.contains($0) }) else { throw error }
                 count("skipped damaged node", at: node.name)
                 node.kill()
             }
         }
-        throw LabError("no node of site \(cluster.name) starts")
+        return nil
     }
 
     private func bootstrap(_ node: GaleraNode, of cluster: GaleraCluster) throws {
@@ -79,6 +85,14 @@ public final class PowerOperator {
         node.kill()
         try node.wipe()
         try cluster.restart(node)
+    }
+
+    /// Replaces a cluster whose nodes are all damaged with an empty one.
+    func recreate(_ cluster: GaleraCluster) throws {
+        count("recreated cluster", at: cluster.name)
+        try cluster.nodes[0].wipe()
+        try Lab.run("cp", ["-a", GaleraTemplate.bare() + "/.", cluster.nodes[0].data])
+        try cluster.create()
     }
 
     /// Starts a node as Debian's unit does.
