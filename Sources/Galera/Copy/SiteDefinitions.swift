@@ -39,8 +39,9 @@ struct SiteDefinitions: Equatable {
                 guard error.isUnreadableTable else { throw error }
                 guard toleratesDamage else {
                     let advice: String =
-                        "The table is damaged on \(session.configuration.address). Restore it there, or remove it "
-                        + "by CREATE OR REPLACE TABLE \(table.description) (id INT PRIMARY KEY) and DROP TABLE"
+                        "\(table.description) is damaged on \(session.configuration.address). If another node of that site "
+                        + "can read it, give this one an SST; see "
+                        + "/usr/share/doc/wolfscale/docs/bridge/runbook.md#a-table-is-damaged"
                     throw SQLError(kind: error.kind, errno: error.errno, message: "\(error.message). \(advice)")
                 }
                 return NonTableSchemaObject(name: "table \(table.description)", statement: "")

@@ -273,7 +273,8 @@ enum SiteProblem {
         }
         return "bootstrap the cluster if MariaDB is stopped on every node. \(lastSeen ?? "")"
             + "Run `galera_recovery` on each node. On the one with the highest seqno, set `safe_to_bootstrap: 1` in "
-            + "grastate.dat and run `galera_new_cluster`. Then start the others"
+            + "grastate.dat and run `galera_new_cluster`. Then start the others. If you could not check a node, "
+            + "delete its grastate.dat before it returns"
     }
 
     private static func stalled(_ stall: ReplicationStall, _ view: HealthFacts) -> Problem {

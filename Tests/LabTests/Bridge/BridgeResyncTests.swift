@@ -44,6 +44,38 @@ extension BridgeTests {
         }
     }
 
+    @Test func aTableThatIsDamagedOnOnePrimaryNodeIsSavedByTheAdvisedSST() throws {
+        try Self.withBridge("bridge-tablespace", nodes: 2) { lab in
+            let (intact, damaged) = (lab.a.nodes[0], lab.a.nodes[1])
+            try BridgeWorkload.prepare(lab.a)
+            try intact.client().query("INSERT INTO appends SELECT seq, 'a1', 'old' FROM seq_1_to_5")
+            try lab.waitUntilEqualPositions(from: lab.a)
+            try damaged.stop()
+            try FileManager.default.removeItem(atPath: "\(damaged.data)/\(LabNode.schema)/appends.ibd")
+            try lab.a.restart(damaged)
+
+            // The node with the fewest clients is read, once the agent has proved its GTIDs.
+            let clients = try (1...20).map { _ in try intact.client() }
+            defer { for client in clients { client.close() } }
+            var resync: Child?
+            defer { resync?.end() }
+            try Lab.eventually("status names the table, the node and the repair", every: .milliseconds(300)) {
+                if resync?.isRunning != true {
+                    resync = try Child([Lab.agent, "bridge", "resync", "--yes", "--config", lab.agentB.configuration])
+                }
+                let warnings = try lab.agentB.warnings()
+                return warnings.contains("appends is damaged on \(damaged.address)") && warnings.contains("SST")
+            }
+
+            try damaged.stop()
+            try FileManager.default.removeItem(atPath: damaged.data + "/grastate.dat")
+            try lab.a.restart(damaged)
+            try lab.waitUntil(lab.agentB, is: "replica")
+            try lab.requireEqual()
+            #expect(try damaged.client().query("SELECT COUNT(*) FROM appends").scalar == "5")
+        }
+    }
+
     /// One node of the standby site is offline meanwhile.
     private func resyncAcrossAGap(_ lab: BridgeLab) throws {
         lab.agentA.endAgent(SIGKILL)
