@@ -144,7 +144,7 @@ extension GaleraBackend: SiteRepairOperations {
     /// Prepares a snapshot for another site, and returns the node at which it is taken.
     package func copySource() async throws -> PeerAddress {
         try await skipLostBinlogs()
-        return try await leastBusyNode().address
+        return try await snapshotNode().address
     }
 }
 

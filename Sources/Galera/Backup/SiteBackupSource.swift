@@ -38,7 +38,7 @@ final class SiteBackupSource: BackupCapableDatabase, LogicalBackupSource, UsesBr
     func requireRestorePrivileges() async throws(AdministrationError) { try await site.require(.receive) }
 
     func openSnapshot(containing lsn: LSN) async throws -> LogicalSnapshot {
-        let node = try await leastBusyNode()
+        let node = try await snapshotNode()
         let required = try await cluster.position(through: lsn)
         try await wait(until: "\(node.name) has applied the log") {
             try await site.observe(node, inSync: true).position.covers(required)

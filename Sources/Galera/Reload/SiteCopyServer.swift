@@ -80,7 +80,7 @@ final class SiteCopyServer: UsesBridgeActionExecutor {
         if let reason = await site.privilegeObstacle(to: .send) { throw ServerControlError.wrongState(reason) }
         try await requireNoWayBack(from: id)
         try await prepare()
-        let endpoint = try await leastBusyNode()
+        let endpoint = try await snapshotNode()
         // The receiver may have reconnected and repeated its request meanwhile. Two snapshots must never share an ID.
         if let copy = copies[id], copy.id == request.id { return copy.spool }
         copies.removeValue(forKey: id)?.spool.close()
@@ -168,13 +168,17 @@ extension UsesBridgeActionExecutor {
     }
 
     /// The node with the fewest clients. In a tie, prefers one that the bridge does not use.
-    func leastBusyNode() async throws -> MonitoredGaleraNode {
-        var best: (endpoint: MonitoredGaleraNode, clients: Int)?
+    ///
+    /// A node with fewer tables than another is passed over. A power cut may have taken a `.frm` file from it, and its
+    /// snapshot would make the other site drop that table.
+    func snapshotNode() async throws -> MonitoredGaleraNode {
+        var best: (endpoint: MonitoredGaleraNode, cost: (Int, Int, Int))?
         for endpoint in site.endpoints where endpoint.verdict.isSynced && knowsPosition(endpoint) {
-            let clients = try await endpoint.connection.clientCount()
-            let isBusy = endpoint.id == bridge.inUse
-            let weight = clients * 2 + (isBusy ? 1 : 0)
-            if best.map({ weight < $0.clients }) ?? true { best = (endpoint, weight) }
+            let clients: Int = try await endpoint.connection.clientCount()
+            // If no node can list its tables, the snapshot reports why.
+            let tables: Int = (try? await endpoint.connection.contents(withSizes: false).tables) ?? 0
+            let cost: (Int, Int, Int) = (-tables, clients, endpoint.id == bridge.inUse ? 1 : 0)
+            if best.map({ cost < $0.cost }) ?? true { best = (endpoint, cost) }
         }
         guard let best else {
             throw ServerControlError.wrongState(

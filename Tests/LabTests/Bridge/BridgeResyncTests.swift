@@ -44,7 +44,7 @@ extension BridgeTests {
         }
     }
 
-    @Test func aTableThatIsDamagedOnOnePrimaryNodeIsSavedByTheAdvisedSST() throws {
+    @Test func aTableSurvivesTheLossOfItsFilesOnOnePrimaryNode() throws {
         try Self.withBridge("bridge-tablespace", nodes: 2) { lab in
             let (intact, damaged) = (lab.a.nodes[0], lab.a.nodes[1])
             try BridgeWorkload.prepare(lab.a)
@@ -73,6 +73,11 @@ extension BridgeTests {
             try lab.waitUntil(lab.agentB, is: "replica")
             try lab.requireEqual()
             #expect(try damaged.client().query("SELECT COUNT(*) FROM appends").scalar == "5")
+
+            // Without its definition, the table causes no error. It is just missing from that node's snapshot.
+            try FileManager.default.removeItem(atPath: "\(damaged.data)/\(LabNode.schema)/appends.frm")
+            try Self.output(of: "bridge resync --yes", at: lab.agentB)
+            #expect(try lab.b.nodes[0].client().query("SELECT COUNT(*) FROM appends").scalar == "5")
         }
     }
 

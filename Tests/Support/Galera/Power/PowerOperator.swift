@@ -123,7 +123,7 @@ public final class PowerOperator {
     func followAdvice(of agent: LabNode) throws -> String? {
         let problem: String? = problem(of: agent)
         if problem != nil, let warnings = try? agent.warnings() {
-            try dropDamagedTable(namedIn: warnings)
+            try repairTable(namedIn: warnings)
             if warnings.contains("mysql.proc is damaged") { try restoreRoutineTables() }
         }
         let command: String? =
@@ -164,19 +164,29 @@ public final class PowerOperator {
         try intervene("orphans discard --yes", at: agent)
     }
 
-    /// A cut inside `DROP TABLE` can leave the `.frm` file. No agent changes the primary site's tables, so the DBA does.
-    private func dropDamagedTable(namedIn warnings: String) throws {
+    /// A cut inside `DROP TABLE` can leave the `.frm` file. This follows "A table is damaged" in the runbook.
+    private func repairTable(namedIn warnings: String) throws {
         guard let table = warnings.firstMatch(of: /Table '([^']+)' doesn't exist in engine/)?.1,
             let primary = try? bridge.primary().cluster
         else { return }
-        for node in primary.synced {
+        let nodes: [GaleraNode] = primary.synced
+        let damaged: [GaleraNode] = nodes.filter { node in
             do { try node.execute("SELECT 1 FROM \(table) LIMIT 0") } catch {
-                guard (error as? SQLError)?.errno == 1_932 else { continue }
-                count("dropped damaged table", at: node.name)
-                // Galera refuses to drop it as it is.
-                try node.execute("CREATE OR REPLACE TABLE \(table) (id INT PRIMARY KEY)", "DROP TABLE \(table)")
-                return
+                return (error as? SQLError)?.errno == 1_932
             }
+            return false
+        }
+        if let node = damaged.first, damaged.count == nodes.count {
+            count("dropped damaged table", at: node.name)
+            try node.execute("CREATE OR REPLACE TABLE \(table) (id INT PRIMARY KEY)", "DROP TABLE \(table)")
+            return
+        }
+        // None of them may be a donor.
+        for node in damaged { try node.stop() }
+        for node in damaged {
+            count("forced SST", at: node.name)
+            unlink(node.data + "/grastate.dat")
+            try rejoin(node, to: primary)
         }
     }
 
