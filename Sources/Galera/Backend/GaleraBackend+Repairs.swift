@@ -83,7 +83,7 @@ extension GaleraBackend: SiteRepairOperations {
         else { return }
         throw AgentError(
             "this cluster has a new UUID, and its GTID position lacks what this site once wrote (through \(last)). "
-                + "Run `wolfscale bridge reload` here")
+                + "Run `wolfscale bridge resync` here")
     }
 
     private static let unrelatedHistory =
