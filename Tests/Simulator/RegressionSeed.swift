@@ -29,7 +29,15 @@ struct RegressionSeed: Sendable {
         let takeovers: [RegressionSeed] = [2_288, 3_091].map { seed in
             RegressionSeed(name: "blackouts", seed: seed) { try await SimulatedSystem.blackouts.run(seed: $0) }
         }
-        return logs + withoutRebuilds + [divergedLeader, splitTail, lateNode] + takeovers
+        // A former primary has a new UUID and no binlogs, which must not cost it a full reload.
+        let newUUID: RegressionSeed = RegressionSeed(name: "blackouts", seed: 2_996) {
+            try await SimulatedSystem.blackouts.run(seed: $0)
+        }
+        // A cut just after a promotion takes both replicated and own writes, and a second one takes the position.
+        let unplacedLoss: RegressionSeed = RegressionSeed(name: "blackouts", seed: 3_117) {
+            try await SimulatedSystem.blackouts.run(seed: $0)
+        }
+        return logs + withoutRebuilds + [divergedLeader, splitTail, lateNode, newUUID, unplacedLoss] + takeovers
     }
 
     static func allPass() async -> Bool {

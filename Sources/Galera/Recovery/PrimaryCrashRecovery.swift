@@ -47,6 +47,10 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
         let isLossUncertain: Bool =
             !route.isAsRecovered && state.lostCount > lostByPosition && !all.allSatisfy(\.node.hasStayedFenced)
         let others = try await site.requiredPosition(through: cluster.last).excluding(end.domain)
+        if !seen.position.covers(others), try await hasUnplacedLoss(state, at: node) {
+            continuity.record.mayLack(after: end.floor, in: end.domain)
+            return Self.setBack
+        }
         let isComplete = state.firstLost == nil && seen.position.covers(others)
         if doubt == nil, isComplete, !route.isAsRecovered || all.contains(where: { !$0.route.seen.isReadOnly }) {
             continuity.markAcrossCrash(node, route)
@@ -152,6 +156,15 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
         if route.recoveredSeqno == nil, state.isLossUnbounded, !cluster.otherSites.isEmpty { return true }
         // Nothing tells this from a restore of an old backup.
         return route.isAsRecovered && route.crashes.isEmpty && route.defect?.kind == .behind && state.firstLost == nil
+    }
+
+    /// Whether the node lacks a write since the site's promotion that `state` counts as kept. The search for the start of a
+    /// loss fails if the crash has also taken the replicated rows that those writes changed.
+    private func hasUnplacedLoss(_ state: RecoveredState, at node: MonitoredGaleraNode) async throws -> Bool {
+        guard state.firstLost == nil, let last = state.kept.last,
+            continuity.record.ledFrom?.position.covers(last.gtid) == false
+        else { return false }
+        return try await fits([last], .after, at: node) == false
     }
 
     /// Corrects `state` for what the node got by IST from a node that has left since. Returns whether it found any.
