@@ -34,7 +34,7 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
         var doubt = route.doubt(about: state)
         let lostByPosition: Int = state.lostCount
         if !route.isAsRecovered, try await findTransferred(&state, at: node) {
-            doubt = doubt ?? "after a crash of all its nodes, the node that was bootstrapped is missing"
+            doubt = doubt ?? Self.bootstrappedNodeMissing
         } else if route.needsRowCheck, try await !confirm(&state, at: node, route) {
             if isSetBack(state, route) {
                 continuity.record.mayLack(after: end.floor, in: end.domain)
@@ -51,17 +51,22 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
             continuity.record.mayLack(after: end.floor, in: end.domain)
             return Self.setBack
         }
-        let isComplete = state.firstLost == nil && seen.position.covers(others)
+        var isComplete = state.firstLost == nil && seen.position.covers(others)
         if doubt == nil, isComplete, !route.isAsRecovered || all.contains(where: { !$0.route.seen.isReadOnly }) {
             continuity.markAcrossCrash(node, route)
             return nil
         }
-        let held = position(before: state.firstLost, end)
         if doubt != nil, let oldest = state.kept.suffix(Self.searchedMax).first {
             continuity.record.mayLack(after: oldest.gtid.sequence - 1, in: end.domain)
         }
         if doubt == nil || !isComplete { try await site.fenceUsableNodes() }
-        let mayReplay = isLossUncertain ? false : try await canReplay(state, at: node, route)
+        var mayReplay = isLossUncertain ? false : try await canReplay(state, at: node, route)
+        // An IST leaves no trace in the GTID state if it repeats the GTIDs with which the binlog already ended.
+        if !mayReplay, route.isAsRecovered, try await findTransferred(&state, at: node) {
+            (mayReplay, doubt) = (true, doubt ?? Self.bootstrappedNodeMissing)
+            isComplete = state.firstLost == nil && seen.position.covers(others)
+        }
+        let held = position(before: state.firstLost, end)
         // A member that has not answered yet may be the bootstrapped node, whose position allows a replay.
         if !isComplete, !mayReplay { try site.requireAllMembers(in: all) }
         if !route.isAsRecovered {
@@ -85,6 +90,8 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
         return nil
     }
 
+    private static let bootstrappedNodeMissing: String =
+        "after a crash of all its nodes, the node that was bootstrapped is missing"
     private static let setBack: String =
         "this cluster is older than a crash can explain: \(SiteGTIDHistoryCheck.setBackAdvice)"
 
