@@ -5,6 +5,7 @@ import GaleraModel
 import Platform
 import Probes
 import Reconciler
+import ReplicatedLog
 import Replication
 import Testing
 
@@ -247,6 +248,10 @@ struct PowerCutTests {
                 if hasOtherID { node.disk.engine.lastGTID.server = 7 }
             }
             try await bridge.wait("the GTIDs are aligned") { a.hasAlignedGTIDs && bridge.isHealthy }
+            // Until the log has the marker, only the source's binlog continues it.
+            try await bridge.wait("the log has the marker") {
+                try a.cluster.log.state(through: a.cluster.log.last).position.covers(source.disk.engine.lastGTID)
+            }
             source.shutDown()
             for id in 6...9 { try a.insert(id) }
             source.start()
