@@ -40,7 +40,7 @@ struct SiteDefinitions: Equatable {
                 guard toleratesDamage else {
                     let advice: String =
                         "\(table.description) is damaged on \(session.configuration.address). If another node of that site "
-                        + "can read it, give this one an SST; see "
+                        + "can read it, stop the damaged node, delete its grastate.dat, and start it to get an SST; see "
                         + "/usr/share/doc/wolfscale/docs/bridge/runbook.md#a-table-is-damaged"
                     throw SQLError(kind: error.kind, errno: error.errno, message: "\(error.message). \(advice)")
                 }

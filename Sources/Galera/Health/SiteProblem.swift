@@ -235,8 +235,8 @@ enum SiteProblem {
             if view.hasPrimaryComponent, view.quarantined.isEmpty {
                 "wait for a joining node, or correct the setting that makes a node reject queries; the cluster is running"
             } else if view.isLoginRefused {
-                "check the agent's password. If the cluster was recreated or restored, run `wolfscale bridge prepare` "
-                    + "there with the site's old number, to create the agent's account"
+                "check the user and password in the agent's [database] section. If the cluster was recreated or restored, "
+                    + "run `wolfscale bridge prepare` there with the same --number as before, to create that account"
             } else if view.hasNonPrimaryNode {
                 "start the nodes that are missing. If they are lost, run `SET GLOBAL wsrep_provider_options = 'pc.bootstrap=YES'` on the "
                     + "node that is furthest ahead. If the wsrep-provider plugin is loaded, as on MariaDB 11.8, run "
@@ -274,7 +274,7 @@ enum SiteProblem {
         return "bootstrap the cluster if MariaDB is stopped on every node. \(lastSeen ?? "")"
             + "Run `galera_recovery` on each node. On the one with the highest seqno, set `safe_to_bootstrap: 1` in "
             + "grastate.dat and run `galera_new_cluster`. Then start the others. If you could not check a node, "
-            + "delete its grastate.dat before it returns"
+            + "copy its data directory and delete its grastate.dat before you start it"
     }
 
     private static func stalled(_ stall: ReplicationStall, _ view: HealthFacts) -> Problem {

@@ -91,7 +91,7 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
     }
 
     private static let bootstrappedNodeMissing: String =
-        "after a crash of all its nodes, the node that was bootstrapped is missing"
+        "after a crash of all its nodes, the bootstrapped node left before the agent could check it"
     private static let setBack: String =
         "this cluster is older than a crash can explain: \(SiteGTIDHistoryCheck.setBackAdvice)"
 

@@ -169,14 +169,18 @@ extension UsesBridgeActionExecutor {
 
     /// The node with the fewest clients. In a tie, prefers one that the bridge does not use.
     ///
-    /// A node with fewer tables than another is passed over. A power cut may have taken a `.frm` file from it, and its
+    /// A node with fewer tables than another is skipped. A power cut may have taken a `.frm` file from it, and its
     /// snapshot would make the other site drop that table.
     func snapshotNode() async throws -> MonitoredGaleraNode {
         var best: (endpoint: MonitoredGaleraNode, cost: (Int, Int, Int))?
         for endpoint in site.endpoints where endpoint.verdict.isSynced && knowsPosition(endpoint) {
             let clients: Int = try await endpoint.connection.clientCount()
-            // If no node can list its tables, the snapshot reports why.
-            let tables: Int = (try? await endpoint.connection.contents(withSizes: false).tables) ?? 0
+            var tables: Int = 0
+            do throws(SQLError) { tables = try await endpoint.connection.contents(withSizes: false).tables } catch {
+                // A lost connection to an intact node must not make a damaged one the best.
+                guard error.isUnreadableTable else { throw error }
+                logger.warning("avoiding \(endpoint.name) for the snapshot: \(error)")
+            }
             let cost: (Int, Int, Int) = (-tables, clients, endpoint.id == bridge.inUse ? 1 : 0)
             if best.map({ cost < $0.cost }) ?? true { best = (endpoint, cost) }
         }
