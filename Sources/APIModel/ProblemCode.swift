@@ -70,6 +70,7 @@ public struct ProblemCode: RawRepresentable, Sendable, Hashable, Codable {
     public static let captureInterrupted: Self = Self(rawValue: "capture_interrupted")
     public static let logFull: Self = Self(rawValue: "log_full")
     public static let binlogOff: Self = Self(rawValue: "binlog_off")
+    public static let nodeInconsistent: Self = Self(rawValue: "node_inconsistent")
     public static let replicationFilter: Self = Self(rawValue: "replication_filter")
     public static let standbyWrite: Self = Self(rawValue: "standby_write")
     public static let nodeLocalWrites: Self = Self(rawValue: "node_local_writes")

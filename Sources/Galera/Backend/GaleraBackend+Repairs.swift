@@ -24,6 +24,8 @@ extension GaleraBackend: SiteRepairOperations {
         let before = site.state.name
         if site.isMismatched {
             try await adoptNewCluster(acceptingOrphans: acceptingOrphans)
+        } else if acceptingOrphans, let node = site.soleInconsistentNode {
+            try await administer { try await site.accept(inconsistent: node) }
         } else if acceptingOrphans, case .following(.faulted) = site.state {
             try await acceptCorrection()
         } else if acceptingOrphans {

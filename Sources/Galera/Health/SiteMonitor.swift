@@ -79,7 +79,8 @@ final class SiteMonitor: GaleraSiteComponent {
             isWritable: isWritable, stall: stall(now),
             other: other?.id ?? "the other site", hasWitness: membership.members.contains { $0.role == .witness },
             awaitedLease: site.lease.awaited, lastFailure: lastFailure, otherCluster: otherCluster,
-            quarantined: site.quarantinedNodes.map(\.name), filters: filters, unshipped: unshipped,
+            quarantined: site.nodesWithLostBinlog.map(\.name), inconsistent: site.inconsistentNodes.map(\.name),
+            filters: filters, unshipped: unshipped,
             strayWrite: strayWrite, hasCorrections: site.memory.isApplierStopped == true,
             hasSharedData: continuity.record.hasLed || continuity.record.standby != nil)
     }

@@ -6,7 +6,8 @@ import Probes
 extension Problem {
     /// The site works, but some writes do not cross the bridge. Load balancers must keep using it.
     var isAlarm: Bool {
-        [.splitCluster, .binlogOff, .replicationFilter, .standbyWrite, .unshippedWrites].contains(code)
+        [.splitCluster, .binlogOff, .nodeInconsistent, .replicationFilter, .standbyWrite, .unshippedWrites]
+            .contains(code)
     }
     /// The problem may end soon, as with a long statement. Load balancers keep using the site meanwhile.
     var isBrief: Bool { code == .applierSlow }
@@ -50,6 +51,8 @@ enum SiteProblem {
         var otherCluster: [String] = []
         /// Nodes whose binary log turned itself off.
         var quarantined: [String] = []
+        /// Running nodes that were ahead of the bootstrapped one, and have rejoined by IST.
+        var inconsistent: [String] = []
         var filters: [(node: String, setting: ReplicationFilter)] = []
         /// The last transaction of each GTID domain that the other site does not get.
         var unshipped: [GTID] = []
@@ -165,6 +168,17 @@ enum SiteProblem {
                     "fix the cause (see its error log) and save those writes. Stop it, delete its grastate.dat and start it, "
                     + "for a full state transfer. Then run `wolfscale bridge retry` at that site")
         }
+        if !view.inconsistent.isEmpty {
+            return Problem(
+                .nodeInconsistent,
+                reason:
+                    "\(view.inconsistent.joined(separator: ", ")) was ahead of the bootstrapped node and rejoined by IST, "
+                    + "so its rows differ from those of its cluster",
+                action: "keeping it read-only",
+                advice:
+                    "stop it now, so that it is no SST donor. Copy its data directory, which may have commits that no other "
+                    + "node has. Then delete its grastate.dat and start it, for an SST")
+        }
         if let filter = view.filters.first {
             return Problem(
                 .replicationFilter, reason: "on \(filter.node), \(filter.setting.effect)",
@@ -232,7 +246,11 @@ enum SiteProblem {
     private static func lostDatabases(_ noNodeReason: String, _ view: HealthFacts) -> Problem {
         let noNodeReason = view.quarantined.isEmpty ? noNodeReason : "\(noNodeReason); \(quarantineReason(view))"
         let repair =
-            if view.hasPrimaryComponent, view.quarantined.isEmpty {
+            if !view.inconsistent.isEmpty {
+                "stop \(view.inconsistent.joined(separator: ", ")), bootstrap the furthest of the other nodes, and let it "
+                    + "return by SST. If they are lost, make it the primary component, and run "
+                    + "`wolfscale bridge retry --accept-orphans` there to keep its rows"
+            } else if view.hasPrimaryComponent, view.quarantined.isEmpty {
                 "wait for a joining node, or correct the setting that makes a node reject queries; the cluster is running"
             } else if view.isLoginRefused {
                 "check the user and password in the agent's [database] section. If the cluster was recreated or restored, "

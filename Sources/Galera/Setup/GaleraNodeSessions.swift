@@ -75,7 +75,7 @@ struct GaleraNodeSessions {
         var failure: SQLError?
         for node in nodes {
             do throws(SQLError) {
-                if let members = try GaleraProbe.members(node.session) { return (node, members) }
+                if let members = try GaleraProbe.membership(node.session)?.members { return (node, members) }
             } catch {
                 // A server without Galera lacks the table, and is refused with a better message later.
                 if error.errno != noSuchTable { failure = error }

@@ -20,6 +20,7 @@ struct PersistedSiteState: Codable, Sendable, Equatable {
     var partialTransaction: String?
     /// `host:port` of the nodes whose binary log turned itself off.
     var quarantined: Set<String>?
+    var nodeConsistency: InconsistentNodeDetector?
     /// `host:port` of the node that was chosen last.
     var lastChosen: String?
     var bootstrapCandidate: BootstrapCandidate?

@@ -165,9 +165,8 @@ final class GaleraSite: NodeComponent {
             trackProvenPosition(seen)
             quarantineIfNeeded(endpoint, seen)
             var assessment = GaleraNodeAssessment(seen, expected: expected, newestConfID: highestConfID())
-            if assessment.verdict.isUsable, isQuarantined(endpoint) {
-                assessment = GaleraNodeAssessment(
-                    .rejecting, "its binary log was off, so it may differ from the others")
+            if assessment.verdict.isUsable, let reason = quarantineReason(of: endpoint) {
+                assessment = GaleraNodeAssessment(.rejecting, reason)
             }
             sample = .seen(assessment)
         } catch {

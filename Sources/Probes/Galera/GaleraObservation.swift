@@ -59,6 +59,8 @@ public struct GaleraObservation: Sendable, Hashable {
     /// `wsrep_cluster_name`
     public var clusterName: String = ""
     public var native: NativeReplication = NativeReplication()
+    /// The view to which ``members`` belongs.
+    public var view: GaleraView?
     /// The node's GTID counter, and the server id under which it logs its cluster's writes.
     public var counter: GTID = GTID(domain: 0, server: 0, sequence: 0)
     /// Nil if the node was started without the result of `--wsrep-recover`.
@@ -117,6 +119,16 @@ extension GaleraObservation {
             flowControlPausedNs: 0, lastCommitted: 0, serverID: 1, domain: domain, slavePosition: GTIDPosition(),
             binlogPosition: GTIDPosition(), binlogState: GTIDState(), isReadOnly: true)
     }
+}
+
+/// A change of the cluster's membership, as `mysql.wsrep_cluster` has it.
+public struct GaleraView: Sendable, Hashable {
+    /// Rises with each change, and starts at 1 with each bootstrap.
+    public var id: UInt64
+    /// The seqno that the change has used up.
+    public var seqno: UInt64
+
+    package init(id: UInt64, seqno: UInt64) { (self.id, self.seqno) = (id, seqno) }
 }
 
 /// A row of `mysql.wsrep_cluster_members`.

@@ -36,6 +36,7 @@ public enum GaleraProbe {
         let channel = channels.firstIndex { $0["Connection_name"] == channel }.map { channels.remove(at: $0) }
         let counter = try session.queryIfAllowed("SELECT WSREP_LAST_SEEN_GTID()")?.scalar.flatMap { GTID($0) }
         let oldest = try oldestBinlog(session)
+        let membership = try membership(session)
         var seen = GaleraObservation(
             isPrimaryComponent: status.text("wsrep_cluster_status") == "Primary",
             clusterStatus: status.text("wsrep_cluster_status"), localState: status.number("wsrep_local_state"),
@@ -45,7 +46,7 @@ public enum GaleraProbe {
             donorRejectsQueries: variables.flag("wsrep_sst_donor_rejects_queries"),
             stateID: status.text("wsrep_cluster_state_uuid"), confID: status.number("wsrep_cluster_conf_id"),
             clusterSize: status.number("wsrep_cluster_size"), nodeID: status.text("wsrep_gcomm_uuid"),
-            nodeName: variables.text("wsrep_node_name"), members: try members(session),
+            nodeName: variables.text("wsrep_node_name"), members: membership?.members,
             receiveQueue: status.number("wsrep_local_recv_queue"),
             flowControlPausedNs: status.number("wsrep_flow_control_paused_ns"),
             lastCommitted: status.number("wsrep_last_committed"),
@@ -68,7 +69,7 @@ public enum GaleraProbe {
                 channels: channels))
         if let counter { seen.counter = counter }
         if let end = try session.queryIfAllowed("SHOW MASTER STATUS")?.rows.first { seen.binlogEnd = .init(row: end) }
-        seen.oldestBinlogFile = oldest?.file ?? 0
+        (seen.oldestBinlogFile, seen.view) = (oldest?.file ?? 0, membership?.view)
         seen.startPosition = RecoveredPosition(variables.text("start_position"))
         seen.syncing = .init(binlog: variables.flag("syncs_binlog"), engine: variables.flag("syncs_engine"))
         return seen
@@ -113,11 +114,22 @@ public enum GaleraProbe {
         return (NodeBinlogOffset(name: name, offset: 0).file, start)
     }
 
-    /// The cluster's members; nil if the table is unreadable, as during a state transfer.
-    public static func members(_ session: SQLSession) throws(SQLError) -> [GaleraMember]? {
-        try session.queryIfAllowed(
-            "SELECT node_uuid, node_name, node_incoming_address FROM mysql.wsrep_cluster_members")?
-            .rows.map { GaleraMember(id: $0[0] ?? "", name: $0[1] ?? "", address: $0[2] ?? "") }
+    /// The cluster's members and their view; nil if the tables are unreadable, as during a state transfer.
+    public static func membership(_ session: SQLSession) throws(SQLError) -> (
+        members: [GaleraMember], view: GaleraView?
+    )? {
+        let query: SQL = """
+            SELECT node_uuid, node_name, node_incoming_address, view_id, view_seqno \
+            FROM mysql.wsrep_cluster_members LEFT JOIN mysql.wsrep_cluster USING (cluster_uuid)
+            """
+        guard let rows = try session.queryIfAllowed(query)?.rows else { return nil }
+        let members: [GaleraMember] = rows.map {
+            GaleraMember(id: $0[0] ?? "", name: $0[1] ?? "", address: $0[2] ?? "")
+        }
+        guard let row = rows.first, let id = UInt64(row[3] ?? ""), let seqno = UInt64(row[4] ?? "") else {
+            return (members, nil)
+        }
+        return (members, GaleraView(id: id, seqno: seqno))
     }
 }
 

@@ -42,6 +42,8 @@ package final class ModelGaleraCluster {
     private(set) var stateID: String
     private(set) var confID: UInt64 = 0
     private(set) var seqno: UInt64 = 0
+    /// The seqno of the last change of membership.
+    private(set) var viewSeqno: UInt64 = 0
     /// The write sets from which a returning node catches up.
     private var cache: [ModelWriteSet] = []
 
@@ -67,7 +69,9 @@ package final class ModelGaleraCluster {
 
     /// The application's rows, on the node that has applied the most.
     package var rows: [Int: Int] { furthest.rows }
-    package var furthest: ModelGaleraNode {
+    package var furthest: ModelGaleraNode { furthest(of: nodes) }
+
+    private func furthest(of nodes: [ModelGaleraNode]) -> ModelGaleraNode {
         nodes.filter { $0.disk.engine.stateID == stateID }.max { $0.disk.engine.seqno < $1.disk.engine.seqno }
             ?? nodes[0]
     }
@@ -94,16 +98,20 @@ package final class ModelGaleraCluster {
     ///
     /// - Parameter withNewUUID: Bootstraps without the UUID in `grastate.dat`, as after a crash during DDL.
     /// - Parameter withoutCache: The gcache is not recovered, so that the other nodes need a full state transfer.
-    package func bootstrap(withNewUUID: Bool = false, withoutCache: Bool = false) {
+    /// - Parameter absent: Nodes whose hosts are still down. They are neither compared nor started.
+    package func bootstrap(
+        withNewUUID: Bool = false, withoutCache: Bool = false, without absent: [ModelGaleraNode] = []
+    ) {
         for node in nodes { node.kill() }
         willBootstrap()
-        let first = furthest
+        let present = nodes.filter { node in !absent.contains { $0 === node } }
+        let first = furthest(of: present)
         first.startNewCluster()
         if withNewUUID { (first.disk.engine.stateID, first.disk.engine.seqno) = (stateID + "'", 0) }
         first.sync()
         (stateID, seqno) = (first.disk.engine.stateID, first.disk.engine.seqno)
         (members, cache, confID, hasQuorum) = ([], cache.filter { $0.seqno <= seqno }, 0, true)
-        for node in [first] + nodes.filter({ $0 !== first }) {
+        for node in [first] + present.filter({ $0 !== first }) {
             if withoutCache { cache = [] }
             node.start()
             admit(node)
@@ -172,5 +180,6 @@ package final class ModelGaleraCluster {
         self.members = members
         confID += 1
         replicate(ModelWriteSet([]))
+        viewSeqno = seqno
     }
 }

@@ -176,6 +176,43 @@ struct BridgePowerTests {
         }
     }
 
+    @Test func aNodeThatWasAheadOfTheBootstrappedOneIsQuarantinedUntilItHasHadAnSST() throws {
+        try BridgePowerLab.run("power-late", PowerScenario(a: .init(nodes: 2, syncBinlog: 1))) { lab in
+            let (bridge, site): (BridgeLab, GaleraCluster) = (lab.bridge, lab.bridge.a)
+            let (first, late): (GaleraNode, GaleraNode) = (site.nodes[0], site.nodes[1])
+            func rows(on node: GaleraNode) throws -> [[String?]] { try node.execute("SELECT * FROM shop.late").rows }
+            func status() throws -> String { try lab.installer.attempt(["status"], at: .a).output }
+            try lab.load.setPace(.paused)
+            try late.execute("CREATE TABLE shop.late (id INT PRIMARY KEY)")
+            try bridge.waitUntilEqualPositions(from: site)
+            try lab.syncDisks()
+            bridge.agentA.endAgent()
+            try first.execute(
+                "SET GLOBAL sync_binlog = 0, innodb_flush_log_at_trx_commit = 0, innodb_flush_log_at_timeout = 600")
+            for id in 1...20 { try late.execute("INSERT INTO shop.late VALUES (\(id))") }
+            try lab.cutPower(nodes: site.nodes)
+            // Galera would expel the node if it had to update a row that it lacks.
+            try lab.load.setPace(.paused)
+            try lab.startNodes(of: site, without: late)
+            try lab.startAgents()
+            try Lab.eventually("the bridge has recovered", within: .seconds(60)) { try status().hasPrefix("Healthy") }
+            for id in 21...40 { try first.execute("INSERT INTO shop.late VALUES (\(id))") }
+            try lab.startNodes(of: site)
+            try #require(try rows(on: late) != rows(on: first))
+
+            try Lab.eventually("status names the node") {
+                let text: String = try status()
+                return !text.hasPrefix("Healthy")
+                    && text.contains("\(late.port) was ahead of the bootstrapped node and")
+            }
+            #expect(try late.execute("SELECT @@read_only").scalar == "1")
+            try late.stop()
+            try lab.dba.rejoinBySST(late, to: site)
+            try lab.recover()
+            try Lab.eventually("the node is writable") { try late.execute("SELECT @@read_only").scalar == "0" }
+        }
+    }
+
     @Test func aHoleInOneBinlogIsReadFromAnotherNode() throws {
         try BridgePowerLab.run("power-hole", PowerScenario(a: .init(nodes: 2))) { lab in
             lab.bridge.agentA.endAgent()

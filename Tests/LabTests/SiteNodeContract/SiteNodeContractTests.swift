@@ -244,6 +244,7 @@ private struct SiteNodeContract {
         let crash = try #require(recovered.restarts.first { $0.file > earlier.binlogEnd.file })
         #expect(crash.cause == .crash && crash.state.position == before)
         #expect(recovered.startPosition?.seqno == recovered.lastCommitted - 1)
+        #expect(recovered.view == GaleraView(id: 1, seqno: recovered.lastCommitted))
         try await single.cause(.insert(22), at: 0)
         let next = NumberedSeqno(seqno: recovered.lastCommitted + 1, sequence: recovered.counter.sequence + 1)
         #expect(try await b1.sample(after: recovered.binlogEnd, in: 2) == next)
@@ -261,8 +262,10 @@ private struct SiteNodeContract {
         for id in [51, 52] { try await pair.cause(.insert(id), at: 1) }
         for event in [NodeEvent.cutPower, .tearBinlog] { try await pair.cause(event, at: 1) }
         try await eventually("the node is evicted") { try await a1.probe().clusterSize == 1 }
+        let alone = try #require(try await state(a1).view)
         try await pair.cause(.insert(53), at: 0)
         try await pair.cause(.start, at: 1)
+        #expect(try await state(a2).view == GaleraView(id: alone.id + 1, seqno: alone.seqno + 2))
 
         // Row 53 came by an incremental state transfer, since a full one logs nothing.
         #expect(try await !read(a2, after: synced, through: 53).contains { $0.changes.first?.id == 51 })

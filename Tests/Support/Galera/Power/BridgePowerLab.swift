@@ -99,14 +99,17 @@ public final class BridgePowerLab {
     }
 
     /// Starts the site's stopped nodes, with a bootstrap if none runs. If all are damaged, they stay down.
-    public func startNodes(of cluster: GaleraCluster) throws {
+    ///
+    /// - Parameter absent: A node whose host is still down.
+    public func startNodes(of cluster: GaleraCluster, without absent: GaleraNode? = nil) throws {
+        let present: [GaleraNode] = cluster.nodes.filter { $0 !== absent }
         if !cluster.nodes.contains(where: \.isRunning) {
             for site in bridge.clusters where !site.nodes.contains(where: \.isRunning) { audit.recordOutage(of: site) }
             for node in nodes where node.isSynced { try audit.recordSurvivors(on: node) }
-            guard let first = try dba.bootstrap(cluster) else { return }
+            guard let first = try dba.bootstrap(oneOf: present, in: cluster) else { return }
             try audit.recordSurvivors(on: first)
         }
-        for node in cluster.nodes where !node.isRunning { try dba.rejoin(node, to: cluster) }
+        for node in present where !node.isRunning { try dba.rejoin(node, to: cluster) }
     }
 
     public func startAgents() throws {

@@ -35,10 +35,9 @@ public final class PowerOperator {
     /// Bootstraps the node with the highest seqno among those that start.
     ///
     /// - Returns: Nil if all nodes are damaged.
-    func bootstrap(_ cluster: GaleraCluster) throws -> GaleraNode? {
-        let seqnos: [Int] =
-            cluster.nodes.count == 1 ? [0] : cluster.nodes.map { (try? cluster.recoverPosition(of: $0))?.seqno ?? -1 }
-        for (node, _) in zip(cluster.nodes, seqnos).sorted(by: { $0.1 > $1.1 }) {
+    func bootstrap(oneOf nodes: [GaleraNode], in cluster: GaleraCluster) throws -> GaleraNode? {
+        let seqnos: [Int] = nodes.count == 1 ? [0] : nodes.map { (try? cluster.recoverPosition(of: $0))?.seqno ?? -1 }
+        for (node, _) in zip(nodes, seqnos).sorted(by: { $0.1 > $1.1 }) {
             do {
                 try bootstrap(node, of: cluster)
                 return node
@@ -183,11 +182,14 @@ public final class PowerOperator {
         }
         // None of them may be a donor.
         for node in damaged { try node.stop() }
-        for node in damaged {
-            count("forced SST", at: node.name)
-            unlink(node.data + "/grastate.dat")
-            try rejoin(node, to: primary)
-        }
+        for node in damaged { try rejoinBySST(node, to: primary) }
+    }
+
+    /// Starts a stopped node without its `grastate.dat`.
+    public func rejoinBySST(_ node: GaleraNode, to cluster: GaleraCluster) throws {
+        count("forced SST", at: node.name)
+        unlink(node.data + "/grastate.dat")
+        try rejoin(node, to: cluster)
     }
 
     /// A cut soon after an SST can empty `mysql.proc`, and the next SST passes that on.

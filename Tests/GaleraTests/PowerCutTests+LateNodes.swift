@@ -1,0 +1,133 @@
+import APIModel
+import ClusterCore
+import ControlPlaneSupport
+import GaleraModel
+import Platform
+import Probes
+import Reconciler
+import Replication
+import Testing
+
+@testable import Galera
+
+/// A node's host is still down when its cluster is bootstrapped, and the node rejoins by IST later.
+extension PowerCutTests {
+    @Test(arguments: [1, 4], ["nothing", "a node restarts", "the agent restarts"])
+    func aNodeThatWasAheadIsQuarantinedUntilItHasHadAnSST(lead: Int, meanwhile: String) async throws {
+        try await ModelBridge.with { bridge, a, _ in
+            let late = try await bridge.bootstrapWithoutLastNode(of: a, aheadBy: lead)
+            if meanwhile == "a node restarts" {
+                a.nodes[1].shutDown()
+                try await bridge.wait("the agent notices") { a.backend.site.usableNodes.count == 1 }
+                a.nodes[1].start()
+                try await bridge.wait("the node is back") { a.backend.site.usableNodes.count == 2 }
+            }
+            if meanwhile == "the agent restarts" { await a.shutDown() }
+            late.start()
+            try await bridge.wait("the node joins") { late.isMember }
+            try #require(late.rows != a.nodes[0].rows)
+            try a.start()
+
+            try await bridge.waitForInconsistentNode(at: a)
+            #expect(a.backend.problem?.reason.hasPrefix("\(late.address) was ahead") == true)
+            #expect(!late.takesClientWrites && a.backend.site.usableNodes.count == 2)
+            try await bridge.commit(7, at: a)
+
+            late.shutDown()
+            try await bridge.wait("the alarm ends") { a.backend.problem == nil }
+            late.start()
+            _ = try await a.backend.retryBridge(acceptingOrphans: false)
+            try await bridge.waitForInconsistentNode(at: a)
+
+            late.shutDown()
+            late.forgetState()
+            late.start()
+            try await bridge.expectRows(Array(1...7))
+        }
+    }
+
+    @Test(arguments: [0, 4])
+    func aLateNodeThatWasNotAheadOrReturnsBySSTIsUsed(lead: Int) async throws {
+        try await ModelBridge.with { bridge, a, _ in
+            let late = try await bridge.bootstrapWithoutLastNode(of: a, aheadBy: lead)
+            if lead > 0 { late.forgetState() }
+            late.start()
+            try await bridge.expectRows(Array(1...6))
+            #expect(!bridge.hasLogged("was ahead"))
+        }
+    }
+
+    @Test func aLateNodeThatRestartsWhileTheAgentIsDownIsUsed() async throws {
+        try await ModelBridge.with { bridge, a, _ in
+            let late = try await bridge.bootstrapWithoutLastNode(of: a, aheadBy: 0)
+            await a.shutDown()
+            for _ in 1...2 {
+                late.shutDown()
+                late.start()
+                try await bridge.wait("the node joins") { late.isMember }
+            }
+            try a.start()
+            try await bridge.expectRows(Array(1...6))
+            #expect(!bridge.hasLogged("was ahead"))
+        }
+    }
+
+    @Test func anInconsistentNodeCanBeKeptOnceTheOthersAreLost() async throws {
+        try await ModelBridge.with { bridge, a, b in
+            let late = try await bridge.bootstrapWithoutLastNode(of: a, aheadBy: 4)
+            late.start()
+            try await bridge.waitForInconsistentNode(at: a)
+            await #expect(throws: (any Error).self) { try await a.backend.retryBridge(acceptingOrphans: true) }
+            for node in a.nodes where node !== late { node.shutDown() }
+            try await bridge.wait("status advises the retry") {
+                a.backend.problem?.advice?.contains("bridge retry --accept-orphans") == true
+            }
+
+            _ = try await a.backend.retryBridge(acceptingOrphans: true)
+            try await bridge.wait("the standby site has its rows") {
+                late.takesClientWrites && b.galera.rows == late.rows && a.backend.problem == nil
+            }
+        }
+    }
+
+    @Test func aStandbyNodeThatWasAheadIsQuarantined() async throws {
+        try await ModelBridge.with { bridge, a, b in
+            try await bridge.sync(b, binlog: false, engine: false)
+            let late = b.nodes[2]
+            late.options.syncsEngine = true
+            for id in 1...3 { try await bridge.commit(id, at: a) }
+            try await bridge.settle()
+            b.galera.cutPower()
+            b.galera.bootstrap(without: [late])
+            try await bridge.wait("the site has caught up") { b.nodes[0].rows == a.galera.rows }
+            late.start()
+            try await bridge.waitForInconsistentNode(at: b)
+        }
+    }
+}
+
+extension ModelBridge {
+    /// Cuts the primary site's power when only its last node has synced some commits that the agent has not read. The
+    /// others are bootstrapped, and get the rows 1 to 6.
+    fileprivate func bootstrapWithoutLastNode(of site: ModelSite, aheadBy lead: Int) async throws -> ModelGaleraNode {
+        let late = site.nodes[2]
+        try await sync(site, binlog: true, engine: false)
+        for node in site.nodes { node.options.syncsBinlog = false }
+        site.kill()
+        for index in 0..<lead { try site.insert(100 + index) }
+        late.catchUp()
+        late.sync()
+        site.galera.cutPower()
+        site.galera.bootstrap(without: [site.nodes[1], late])
+        try site.start()
+        try await wait("the site takes writes") { site.isWritable && site.backend.problem == nil }
+        site.nodes[1].start()
+        try await wait("the second node is used") { site.backend.site.usableNodes.count == 2 }
+        for id in 1...6 { try await commit(id, at: site) }
+        return late
+    }
+
+    fileprivate func waitForInconsistentNode(at site: ModelSite) async throws {
+        try await wait("status reports the node") { site.backend.problem?.code == .nodeInconsistent }
+    }
+}
