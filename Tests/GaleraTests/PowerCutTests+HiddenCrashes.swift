@@ -95,6 +95,44 @@ extension PowerCutTests {
         }
     }
 
+    @Test(arguments: [ModelTable.marks, .application])
+    func theSearchForLostCommitsCrossesOnlyTheMarkersOfAnotherSite(table: ModelTable) async throws {
+        try await ModelBridge.with { bridge, a, b in
+            try await bridge.commit(1, at: a)
+            try await bridge.switchOver(SwitchoverRequest(), at: b)
+            try await bridge.settle()
+            try b.nodes[0].write([ModelChange(table, id: 99, after: 99)])
+            try await bridge.switchOver(SwitchoverRequest(), at: a)
+            try await bridge.settle()
+            try await bridge.commit(2, at: a)
+
+            let end = try await a.backend.site.continuity.logEnd()
+            let state = try await a.backend.site.readLog { try RecoveredState(seqno: .max, idle: nil, end, $0) }
+            let changes = state.kept.compactMap(\.events).flatMap { ModelTransaction($0).changes }
+            #expect(changes.filter { $0.table == .application }.map(\.id) == (table == .marks ? [1, 2] : [2]))
+        }
+    }
+
+    @Test func lostCommitsAreReplayedAlthoughTheBootstrappedNodeAnswersLast() async throws {
+        try await ModelBridge.with { bridge, a, _ in
+            try await bridge.commit(1, at: a)
+            try await bridge.sync(a, binlog: true, engine: false)
+            // The loss is longer than the search in the rows reaches, so only that node's position shows its start.
+            for id in 2...300 {
+                try await bridge.commit(id, at: a)
+                if id == 10 { a.nodes[0].syncEngine() }
+            }
+            a.nodes[0].isCutOffFromAgent = true
+            try await bridge.cyclePower(of: a)
+            try await bridge.wait("the agent waits for that node") {
+                a.backend.problem?.reason.contains("cannot be queried") == true
+            }
+            // It answers from now on, but counts as usable only after several probes.
+            a.nodes[0].isCutOffFromAgent = false
+            try await bridge.expectRows(Array(1...300))
+        }
+    }
+
     @Test func aSecondBootstrapDoesNotHideLostCommits() async throws {
         try await ModelBridge.with { bridge, a, _ in
             try await bridge.commit(1, at: a)
