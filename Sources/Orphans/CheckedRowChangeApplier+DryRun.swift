@@ -1,4 +1,5 @@
 import APIModel
+import ClusterCore
 import MariaDBClient
 import MariaDBWire
 import NIOCore
@@ -6,6 +7,9 @@ import NIOCore
 extension CheckedRowChangeApplier {
     /// Whether binlog transactions, or their reversal, fit the server's rows; nil if only some can be compared,
     /// and those fit.
+    ///
+    /// The binlog lacks what foreign keys cascade. So nothing shows whether a cascade would reach the same rows again, and
+    /// a row that one may have reached proves no conflict.
     package static func couldApply(_ transactions: [ByteBuffer], inReverse: Bool, _ session: SQLSession)
         throws(SQLError) -> Bool?
     {
@@ -13,12 +17,18 @@ extension CheckedRowChangeApplier {
         guard decoded.allSatisfy({ $0.problem == nil && $0.statements.isEmpty }) else { return nil }
         let changes: [RowChange] = decoded.flatMap(\.applicationChanges)
         var writer: CheckedRowChangeApplier = CheckedRowChangeApplier(isDryRun: true)
+        writer.isComparison = true
         try writer.prepare(session)
         var isComplete: Bool = true
-        for change in inReverse ? changes.reversed().map(\.inverse) : changes {
-            guard let refusal = try writer.write(change, session) else { continue }
-            if refusal.result == .conflict { return false }
-            isComplete = false
+        var reachedByCascades: Set<TableName> = []
+        for change in inReverse ? changes.reversed() : changes {
+            if let refusal = try writer.write(inReverse ? change.inverse : change, session) {
+                if refusal.result == .conflict, !reachedByCascades.contains(change.table.name) { return false }
+                isComplete = false
+            } else if isComplete, !inReverse, try writer.cascadeTarget(of: change, session) != nil {
+                isComplete = false
+            }
+            reachedByCascades.formUnion(try writer.catalog.tablesReached(by: change, session))
         }
         return isComplete ? true : nil
     }

@@ -31,6 +31,8 @@ package struct CheckedRowChangeApplier {
     }
 
     let isDryRun: Bool
+    /// Whether this dry run only asks if the rows fit the changes. It then reports no conflict that is just a precaution.
+    var isComparison: Bool = false
     package var catalog = TableDefinitionCache()
     private var serverID: UInt32 = 0
     private var packetBytesMax = 0
@@ -128,24 +130,36 @@ package struct CheckedRowChangeApplier {
         if let after, isDryRun || before == nil {
             for key in table.keys(of: after) where key.contains(where: { before?[$0] != after[$0] }) {
                 let condition = table.condition(key, after)
-                let others: SQL =
+                var others: SQL =
                     before.map { "\(condition) AND (\(table.condition(key, $0))) IS NOT TRUE" } ?? condition
+                // A row that this run has removed may have another spelling of the key.
+                if isComparison, isChanged(table.name) {
+                    others = ([others] + key.map { table.columns[$0].isIdentical(to: after[$0]) })
+                        .joined(separator: " AND ")
+                }
                 var isTaken = simulatedRow(table.hash(key, after)).map { $0 != nil }
                 if isTaken == nil { isTaken = try count(table.name, others, locking: false, session) > 0 }
                 if isTaken == true { return ("another row has the same key", condition) }
             }
         }
-        guard let before, change.checksForeignKeys else { return nil }
-        for (key, columns) in try catalog.cascades(in: table, from: before, to: after, session) {
-            let isChanged = committed.changedTables.contains(key.child) || pending.changedTables.contains(key.child)
-            if isChanged || columns.contains(where: { before[$0] == .null }) { continue }
+        guard !isComparison, let child = try cascadeTarget(of: change, session) else { return nil }
+        return ("it would cascade to rows of \(child), which may be newer", nil)
+    }
+
+    /// A table with rows that the change would delete or update through a foreign key. The change must have no obstacle.
+    mutating func cascadeTarget(of change: RowChange, _ session: SQLSession) throws(SQLError) -> TableName? {
+        guard let before = change.before, change.checksForeignKeys,
+            let table = try catalog.table(change.table.name, session)
+        else { return nil }
+        for (key, columns) in try catalog.cascades(in: table, from: before, to: change.after, session) {
+            if isChanged(key.child) || columns.contains(where: { before[$0] == .null }) { continue }
             let condition = zip(key.childColumns, columns).map { name, index in
                 var column = table.columns[index]
                 column.name = name
                 return column.equals(before[index])
             }
             if try count(key.child, condition.joined(separator: " AND "), locking: true, session) > 0 {
-                return ("it would cascade to rows of \(key.child), which may be newer", nil)
+                return key.child
             }
         }
         return nil
@@ -200,6 +214,10 @@ package struct CheckedRowChangeApplier {
     }
 
     // MARK: Dry runs
+
+    private func isChanged(_ table: TableName) -> Bool {
+        committed.changedTables.contains(table) || pending.changedTables.contains(table)
+    }
 
     private func simulatedRow(_ key: Int) -> Int?? { pending.rows[key] ?? committed.rows[key] }
 

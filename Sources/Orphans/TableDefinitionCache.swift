@@ -76,14 +76,32 @@ package struct TableDefinitionCache {
         in table: TableDefinition, from before: [BinlogColumnValue], to after: [BinlogColumnValue]?,
         _ session: SQLSession
     ) throws(SQLError) -> [(key: CascadingForeignKey, columns: [Int])] {
-        if cascadingKeys == nil { cascadingKeys = try Self.readCascadingKeys(session) }
-        return (cascadingKeys ?? []).filter { $0.parent == table.name }.compactMap { key in
+        try cascadingKeys(of: table.name, session).compactMap { key in
             let columns = key.parentColumns.compactMap { name in
                 table.columns.firstIndex { $0.name.lowercased().exact == name.lowercased().exact }
             }
             let cascades = after.map { after in key.onUpdate && columns.contains { before[$0] != after[$0] } }
             return cascades ?? key.onDelete ? (key, columns) : nil
         }
+    }
+
+    /// The tables that a change may reach through cascading foreign keys, directly or not.
+    mutating func tablesReached(by change: RowChange, _ session: SQLSession) throws(SQLError) -> Set<TableName> {
+        guard change.before != nil, change.checksForeignKeys else { return [] }
+        var reached: Set<TableName> = []
+        var next: [TableName] = try cascadingKeys(of: change.table.name, session)
+            .filter { change.after == nil ? $0.onDelete : $0.onUpdate }.map(\.child)
+        while let table = next.popLast() {
+            if reached.insert(table).inserted { next += try cascadingKeys(of: table, session).map(\.child) }
+        }
+        return reached
+    }
+
+    private mutating func cascadingKeys(of parent: TableName, _ session: SQLSession) throws(SQLError)
+        -> [CascadingForeignKey]
+    {
+        if cascadingKeys == nil { cascadingKeys = try Self.readCascadingKeys(session) }
+        return (cascadingKeys ?? []).filter { $0.parent == parent }
     }
 
     private static func read(_ name: TableName, _ session: SQLSession) throws(SQLError) -> TableDefinition? {

@@ -116,11 +116,17 @@ extension PowerCutTests {
     @Test func lostCommitsAreReplayedAlthoughTheBootstrappedNodeAnswersLast() async throws {
         try await ModelBridge.with { bridge, a, _ in
             try await bridge.commit(1, at: a)
-            try await bridge.sync(a, binlog: true, engine: false)
+            try await bridge.settle()
+            let early = a.nodes[1].disk.engine
+            for id in 2...10 { try await bridge.commit(id, at: a) }
+            try await bridge.sync(a, binlog: false, engine: false)
             // The loss is longer than the search in the rows reaches, so only that node's position shows its start.
-            for id in 2...300 {
-                try await bridge.commit(id, at: a)
-                if id == 10 { a.nodes[0].syncEngine() }
+            for id in 11...300 { try await bridge.commit(id, at: a) }
+            a.galera.cutPower()
+            // Their IST repeats the GTIDs with which their binlogs end, and so leaves no trace.
+            for node in a.nodes.dropFirst() {
+                node.disk.engine = early
+                node.sync()
             }
             a.nodes[0].isCutOffFromAgent = true
             try await bridge.cyclePower(of: a)

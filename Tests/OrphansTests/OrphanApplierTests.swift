@@ -66,6 +66,7 @@ import Testing
             try repeatingChangesNothing(scene)
             try conflictsAreNeverOverwritten(scene)
             try cascadesAreRefused(scene)
+            try aComparisonFindsOnlyRealConflicts(scene)
             try theRestIsListed(scene)
             try await theReplayScriptUsesTheLedger(scene)
         }
@@ -168,6 +169,31 @@ import Testing
         try scene.run("DELETE FROM users WHERE id = 30", "SET GLOBAL read_only = ON")
         #expect(throws: SQLError.self) { try scene.apply(unapplied) }
         try scene.run("SET GLOBAL read_only = OFF")
+    }
+
+    private func aComparisonFindsOnlyRealConflicts(_ scene: Scene) throws {
+        func fits(_ transactions: [ByteBuffer], inReverse: Bool) throws -> Bool? {
+            try CheckedRowChangeApplier.couldApply(transactions, inReverse: inReverse, try SQLSession(scene.login))
+        }
+        try scene.run(
+            "CREATE TABLE author (id INT PRIMARY KEY)", "CREATE TABLE tag (name VARCHAR(9) PRIMARY KEY)",
+            "CREATE TABLE book (id INT PRIMARY KEY, author INT REFERENCES author (id) ON DELETE CASCADE)",
+            "CREATE TABLE page (id INT PRIMARY KEY, book INT REFERENCES book (id) ON DELETE SET NULL)",
+            "INSERT INTO author VALUES (1)", "INSERT INTO tag VALUES ('a')")
+        let writes = try scene.export(
+            "INSERT INTO book VALUES (1, 1)", "INSERT INTO page VALUES (1, 1)", "DELETE FROM author"
+        ).orphans
+        #expect(try fits(writes, inReverse: true) == nil, "the cascade has changed the rows of two earlier writes")
+        #expect(try fits([writes[2]], inReverse: true) == true)
+        #expect(try fits([writes[2]], inReverse: false) == false)
+
+        try scene.run("INSERT INTO author VALUES (1)", "INSERT INTO book VALUES (1, 1)")
+        #expect(try fits([writes[2]], inReverse: false) == nil, "the deletion is lost, and would cascade again")
+        #expect(try fits(writes, inReverse: true) == false)
+
+        let respelling = try scene.export("DELETE FROM tag", "INSERT INTO tag VALUES ('A')").orphans
+        #expect(try fits(respelling, inReverse: true) == true)
+        #expect(try fits(respelling, inReverse: false) == false)
     }
 
     private func cascadesAreRefused(_ scene: Scene) throws {

@@ -75,7 +75,10 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
         if isComplete || !mayReplay, !seen.position.covers(others) { return Self.setBack }
         if !isComplete, mayReplay { continuity.record.replayStart = GTIDState(held.gtids) }
         try await continuity.renumber(.accepted) {
-            if !isComplete, !mayReplay { return try await exportRest(after: GTIDPosition(held.gtids + others.gtids)) }
+            if !isComplete, !mayReplay {
+                logger.warning("the rows on \(node.name) do not show that the lost transactions can safely be replayed")
+                return try await exportRest(after: GTIDPosition(held.gtids + others.gtids))
+            }
             if !isComplete {
                 let lost: String =
                     state.lostCount > 0 ? "the last \(state.lostCount) transactions" : "replicated transactions"

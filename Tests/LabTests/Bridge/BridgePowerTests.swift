@@ -41,6 +41,27 @@ struct BridgePowerTests {
         }
     }
 
+    @Test func aLostCommitIsReplayedAlthoughItCascades() throws {
+        try BridgePowerLab.run("power-cascade", PowerScenario(a: .init(syncBinlog: 1, flushLog: 0))) { lab in
+            let (bridge, node): (BridgeLab, GaleraNode) = (lab.bridge, lab.bridge.a.nodes[0])
+            try lab.load.setPace(.paused)
+            try node.execute(
+                "SET GLOBAL innodb_flush_log_at_trx_commit = 1",
+                "CREATE TABLE shop.author (id INT PRIMARY KEY)",
+                "CREATE TABLE shop.book (id INT PRIMARY KEY, author INT REFERENCES shop.author (id) ON DELETE CASCADE)",
+                "INSERT INTO shop.author VALUES (1), (2)", "INSERT INTO shop.book VALUES (1, 1), (2, 2)",
+                "DELETE FROM shop.author WHERE id = 1",
+                "SET GLOBAL innodb_flush_log_at_trx_commit = 0, innodb_flush_log_at_timeout = 600")
+            try lab.syncDisks()
+            try node.execute("DELETE FROM shop.author WHERE id = 2")
+            try lab.cutPower(nodes: [node], agents: [bridge.agentA])
+
+            try lab.restart(bridge.a)
+            #expect(try node.execute("SELECT COUNT(*) FROM shop.book").scalar == "0")
+            #expect(lab.dba.interventions == [:])
+        }
+    }
+
     @Test(arguments: [false, true])
     func lostCommitsComeBackAlthoughAPurgeHidesTheCrash(hasGap: Bool) throws {
         try BridgePowerLab.run("power-purge", PowerScenario(a: .init(syncBinlog: 1, flushLog: 0))) { lab in
@@ -203,7 +224,7 @@ struct BridgePowerTests {
             try Lab.eventually("status names the node") {
                 let text: String = try status()
                 return !text.hasPrefix("Healthy")
-                    && text.contains("\(late.port) was ahead of the bootstrapped node and")
+                    && text.contains("\(late.port) rejoined after a bootstrap")
             }
             #expect(try late.execute("SELECT @@read_only").scalar == "1")
             try late.stop()
