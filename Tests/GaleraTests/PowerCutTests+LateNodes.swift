@@ -29,7 +29,9 @@ extension PowerCutTests {
             try a.start()
 
             try await bridge.waitForInconsistentNode(at: a)
-            #expect(a.backend.problem?.reason.hasPrefix("\(late.address) was ahead") == true)
+            // On an idle site, the node's higher GTID must not look like a stalled capture.
+            try await bridge.clock.sleep(for: .seconds(10))
+            #expect(a.backend.problem?.reason.hasPrefix("\(late.address) rejoined") == true)
             #expect(!late.takesClientWrites && a.backend.site.usableNodes.count == 2)
             try await bridge.commit(7, at: a)
 
@@ -53,7 +55,7 @@ extension PowerCutTests {
             if lead > 0 { late.forgetState() }
             late.start()
             try await bridge.expectRows(Array(1...6))
-            #expect(!bridge.hasLogged("was ahead"))
+            #expect(!bridge.hasLogged("needs an SST"))
         }
     }
 
@@ -68,11 +70,11 @@ extension PowerCutTests {
             }
             try a.start()
             try await bridge.expectRows(Array(1...6))
-            #expect(!bridge.hasLogged("was ahead"))
+            #expect(!bridge.hasLogged("needs an SST"))
         }
     }
 
-    @Test func anInconsistentNodeCanBeKeptOnceTheOthersAreLost() async throws {
+    @Test func aSiteWithOnlyAnInconsistentNodeLeftIsResynchronisedAsTheStandby() async throws {
         try await ModelBridge.with { bridge, a, b in
             let late = try await bridge.bootstrapWithoutLastNode(of: a, aheadBy: 4)
             late.start()
@@ -82,12 +84,73 @@ extension PowerCutTests {
             try await bridge.wait("status advises the retry") {
                 a.backend.problem?.advice?.contains("bridge retry --accept-orphans") == true
             }
-
-            _ = try await a.backend.retryBridge(acceptingOrphans: true)
-            try await bridge.wait("the standby site has its rows") {
-                late.takesClientWrites && b.galera.rows == late.rows && a.backend.problem == nil
+            let refusal = await #expect(throws: (any Error).self) {
+                try await a.backend.retryBridge(acceptingOrphans: true)
             }
+            #expect(String(describing: refusal).contains("`wolfscale switchover --force` on \(b.id)"))
+
+            try await bridge.switchOver(SwitchoverRequest(force: true), at: b)
+            try await bridge.wait("the other site is the primary") {
+                a.cluster.recentReport(of: b.number)?.database == .primary
+            }
+            _ = try await a.backend.retryBridge(acceptingOrphans: true)
+            try await bridge.wait("the site follows") { late.rows == b.galera.rows && a.backend.problem == nil }
+            #expect(late.rows.keys.sorted() == Array(0...6))
+
+            a.nodes[0].start()
+            try await bridge.waitForInconsistentNode(at: a)
         }
+    }
+
+    @Test func theNodesOfAWrongBootstrapNeedAnSSTAfterTheRightOne() async throws {
+        try await ModelBridge.with { bridge, a, _ in
+            let (behind, right) = (Array(a.nodes.prefix(2)), a.nodes[2])
+            try await bridge.sync(a, binlog: true, engine: true)
+            for node in behind { node.shutDown() }
+            try await bridge.wait("the agent uses the last node") { a.nodeInUse === right && a.isWritable }
+            for id in 1...30 { try await bridge.commit(id, at: a) }
+            right.cutPower()
+            a.galera.bootstrap(without: [right])
+            try await bridge.wait("status advises another bootstrap") {
+                a.backend.problem?.reason.contains("delete their grastate.dat") == true
+            }
+            // These use up the seqnos of the first lost commits.
+            for _ in 1...2 {
+                behind[1].shutDown()
+                behind[1].start()
+                try await bridge.clock.sleep(for: .seconds(3))
+            }
+            a.galera.bootstrap(without: behind)
+            try await bridge.wait("the site takes writes") { a.isWritable }
+
+            behind[0].start()
+            try await bridge.waitForInconsistentNode(at: a)
+            #expect(behind[0].rows != right.rows)
+            behind[0].shutDown()
+            for node in behind {
+                node.forgetState()
+                node.start()
+            }
+            try await bridge.expectRows(Array(1...30))
+        }
+    }
+
+    @Test(arguments: [false, true]) func aNodeThatGetsAnSSTFromAnInconsistentOneIsInconsistent(isDonor: Bool) {
+        var detector = InconsistentNodeDetector()
+        func observe(
+            _ id: String, among ids: [String], view: UInt64, change: (inout GaleraObservation) -> Void = { _ in }
+        ) {
+            var seen = GaleraObservation(syncedIn: "uuid", domain: 1)
+            (seen.nodeID, seen.view) = (id, GaleraView(id: view, seqno: view))
+            seen.members = ids.map { GaleraMember(id: $0, name: $0, address: $0) }
+            change(&seen)
+            detector.observe(seen, at: id)
+        }
+        for id in ["good", "bad"] { observe(id, among: ["good", "bad"], view: 2) }
+        detector.trustOnly("good")
+        observe("bad", among: ["good", "bad", "new"], view: 3) { if isDonor { $0.localState = 2 } }
+        observe("new", among: ["good", "bad", "new"], view: 3)
+        #expect(detector.isInconsistent("new") == isDonor && !detector.isInconsistent("good"))
     }
 
     @Test func aStandbyNodeThatWasAheadIsQuarantined() async throws {

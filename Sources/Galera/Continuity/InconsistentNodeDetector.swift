@@ -13,6 +13,14 @@ struct InconsistentNodeDetector: Codable, Sendable, Equatable {
         /// The highest seqno that the node can have from this cluster; nil until it has left.
         var seqnoMax: UInt64?
         var isInconsistent: Bool = false
+
+        /// Whether the node has restarted with its old data, and with a seqno that the cluster has not given it.
+        func startedAhead(_ seen: GaleraObservation) -> Bool {
+            guard run.nodeID != seen.nodeID, run.describes(seen), let start = seen.startPosition, let seqnoMax else {
+                return false
+            }
+            return start.stateID == seen.stateID && start.seqno > seqnoMax
+        }
     }
 
     /// By `host:port`.
@@ -20,25 +28,44 @@ struct InconsistentNodeDetector: Codable, Sendable, Equatable {
     /// The newest view that a node has reported, and the ids of its members.
     private var viewID: UInt64 = 0
     private var members: Set<String> = []
+    /// The members that were joining while an inconsistent node was a donor, and may have got its rows.
+    private var suspectJoiners: Set<String> = []
+    /// The nodes that have run in the cluster while it lacked its own logged writes. Status then advises a bootstrap from
+    /// another node.
+    private var setBackNodes: Set<String> = []
 
     func isInconsistent(_ name: String) -> Bool { nodes[name]?.isInconsistent == true }
 
-    mutating func forget(_ name: String) { nodes[name] = nil }
+    /// Takes a node's rows for those of the cluster, so that all others need an SST.
+    mutating func trustOnly(_ name: String) {
+        for other in nodes.keys { nodes[other]?.isInconsistent = other != name }
+    }
 
     /// Call this with each probe of a node that has the site's cluster UUID.
     mutating func observe(_ seen: GaleraObservation, at name: String) {
         let listed: Set<String> = Set(seen.members?.map(\.id) ?? [])
         guard seen.isPrimaryComponent, listed.contains(seen.nodeID), let view = seen.view else { return }
+        if members.isDisjoint(with: listed), !setBackNodes.contains(name), nodes[name]?.startedAhead(seen) == true {
+            // The right node is bootstrapped now. The others have used up its seqnos, if only for changes of membership.
+            for other in exchange(&setBackNodes, with: []) { nodes[other]?.isInconsistent = true }
+        }
         advance(to: view, with: listed)
         var node: Node = Node(run: BinlogMark(seen, at: 0))
-        if let known = nodes[name] {
-            if known.run.nodeID == seen.nodeID {
-                node.isInconsistent = known.isInconsistent
-            } else if known.run.describes(seen) {
-                node.isInconsistent = known.isInconsistent || seen.started(after: known.seqnoMax ?? .max)
-            }
+        if let known = nodes[name], known.run.nodeID == seen.nodeID || known.run.describes(seen) {
+            node.isInconsistent = known.isInconsistent || known.startedAhead(seen)
+        } else {
+            node.isInconsistent = suspectJoiners.contains(seen.nodeID)
         }
         nodes[name] = node
+        if node.isInconsistent, seen.isDonor {
+            suspectJoiners.formUnion(listed.subtracting(nodes.values.compactMap(\.run.nodeID)))
+        }
+    }
+
+    /// Records whether the running cluster lacks its own logged writes.
+    mutating func noteCluster(isSetBack: Bool) {
+        let running: [String] = nodes.filter { $1.run.nodeID.map(members.contains) == true }.map(\.key)
+        setBackNodes = isSetBack ? setBackNodes.union(running) : []
     }
 
     /// Limits the seqno of each node that may have left the cluster since the last known view.
@@ -57,12 +84,6 @@ struct InconsistentNodeDetector: Codable, Sendable, Equatable {
             nodes[name]?.seqnoMax = max(view.seqno, 1) - 1
         }
         (viewID, members) = (view.id, listed)
-    }
-}
-
-extension GaleraObservation {
-    /// Whether the node started with a later seqno of its present cluster UUID.
-    fileprivate func started(after seqno: UInt64) -> Bool {
-        startPosition.map { $0.stateID == stateID && $0.seqno > seqno } ?? false
+        suspectJoiners.formIntersection(listed)
     }
 }

@@ -156,7 +156,7 @@ final class SiteMonitor: GaleraSiteComponent {
     private var written: GTIDPosition {
         guard let domain = site.ownDomain else { return GTIDPosition() }
         return GTIDPosition(
-            site.managedNodes.filter { $0.isReachable && $0.defect == nil }.compactMap {
+            site.managedNodes.filter { $0.isReachable && $0.defect == nil && !site.isQuarantined($0) }.compactMap {
                 $0.observation?.binlogPosition[domain]
             })
     }

@@ -51,7 +51,7 @@ enum SiteProblem {
         var otherCluster: [String] = []
         /// Nodes whose binary log turned itself off.
         var quarantined: [String] = []
-        /// Running nodes that were ahead of the bootstrapped one, and have rejoined by IST.
+        /// Running nodes that Galera has admitted although their rows may differ.
         var inconsistent: [String] = []
         var filters: [(node: String, setting: ReplicationFilter)] = []
         /// The last transaction of each GTID domain that the other site does not get.
@@ -172,12 +172,12 @@ enum SiteProblem {
             return Problem(
                 .nodeInconsistent,
                 reason:
-                    "\(view.inconsistent.joined(separator: ", ")) was ahead of the bootstrapped node and rejoined by IST, "
-                    + "so its rows differ from those of its cluster",
+                    "\(view.inconsistent.joined(separator: ", ")) rejoined after a bootstrap with rows that may differ from "
+                    + "those of the cluster, and would pass them on as an SST donor",
                 action: "keeping it read-only",
                 advice:
-                    "stop it now, so that it is no SST donor. Copy its data directory, which may have commits that no other "
-                    + "node has. Then delete its grastate.dat and start it, for an SST")
+                    "stop MariaDB there, and copy the data directory, which may have commits that no other node has. Then "
+                    + "delete its grastate.dat and start it, for an SST")
         }
         if let filter = view.filters.first {
             return Problem(
@@ -249,7 +249,7 @@ enum SiteProblem {
             if !view.inconsistent.isEmpty {
                 "stop \(view.inconsistent.joined(separator: ", ")), bootstrap the furthest of the other nodes, and let it "
                     + "return by SST. If they are lost, make it the primary component, and run "
-                    + "`wolfscale bridge retry --accept-orphans` there to keep its rows"
+                    + "`wolfscale bridge retry --accept-orphans` there once the other site is the primary"
             } else if view.hasPrimaryComponent, view.quarantined.isEmpty {
                 "wait for a joining node, or correct the setting that makes a node reject queries; the cluster is running"
             } else if view.isLoginRefused {

@@ -22,8 +22,9 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
     nonisolated static let setBackAdvice: String =
         "it was restored from an older backup, or bootstrapped from a node that was behind, so it takes no writes. "
         + "If the node that you bootstrapped has stopped, start it. If a "
-        + "stopped node has a higher seqno, do not start it: stop the others, and bootstrap from that one. Otherwise this "
-        + "site must be resynchronised; if it still leads, first run `wolfscale switchover --to NODE`"
+        + "stopped node has a higher seqno, do not start it: stop the others, bootstrap from that one, and delete "
+        + "their grastate.dat before you start them. Otherwise this site must be resynchronised; if it "
+        + "still leads, first run `wolfscale switchover --to NODE`"
     private static let partlyLoaded: String =
         "this site holds only a part of the other site's data. Loading resumes automatically"
     private static let notAdopted: String =

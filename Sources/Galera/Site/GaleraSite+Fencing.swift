@@ -72,7 +72,9 @@ extension GaleraSite {
             guard let wanted, wantsReadOnly(endpoint) == wanted else { return }
             if wanted { try await endpoint.fence() } else { try await makeWritable(endpoint) }
         } onFailure: { [logger] in
-            logger.warning(
+            // A node outside its cluster refuses statements, and its verdict reports that.
+            logger.log(
+                level: seen.isReady ? .warning : .debug,
                 "cannot set read_only or replication at \(endpoint.name); check the grants of the agent's account",
                 metadata: ["error": "\($0)"])
             endpoint.connection.reconnect()

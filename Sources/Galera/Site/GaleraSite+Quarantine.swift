@@ -10,28 +10,25 @@ extension GaleraSite {
 
     func quarantineReason(of endpoint: MonitoredGaleraNode) -> String? {
         if hasLostBinlog(endpoint) { return "its binary log was off, so it may differ from the others" }
-        return isInconsistent(endpoint) ? "it rejoined by IST with commits that its cluster has lost" : nil
+        return isInconsistent(endpoint) ? "its rows may differ from those of its cluster, so it needs an SST" : nil
     }
 
     func quarantineIfNeeded(_ endpoint: MonitoredGaleraNode, _ seen: GaleraObservation) {
         guard seen.domain == expected?.domain else { return }
         if seen.binlog == .failed, !hasLostBinlog(endpoint) {
             memory.quarantined = (memory.quarantined ?? []).union([endpoint.name])
-            report("the binary log of \(endpoint.name) has turned itself off; fencing that node")
+            let text: String = "the binary log of \(endpoint.name) has turned itself off; fencing that node"
+            logger.error("\(text)")
+            history.record("galera", text)
         }
         guard seen.stateID == expected?.stateID else { return }
-        let wasInconsistent: Bool = isInconsistent(endpoint)
         var detector: InconsistentNodeDetector = memory.nodeConsistency ?? InconsistentNodeDetector()
         detector.observe(seen, at: endpoint.name)
-        memory.nodeConsistency = detector
-        if isInconsistent(endpoint), !wasInconsistent {
-            report("\(endpoint.name) was ahead of the bootstrapped node, and has rejoined by IST; fencing that node")
+        if case .needsCopy = state, continuity.record.mayHaveUnshippedWrites, continuity.doubt == nil {
+            detector.noteCluster(isSetBack: true)
         }
-    }
-
-    private func report(_ text: String) {
-        logger.error("\(text)")
-        history.record("galera", text)
+        if state.isRunning { detector.noteCluster(isSetBack: false) }
+        memory.nodeConsistency = detector
     }
 
     // MARK: A binary log that turned itself off
@@ -52,7 +49,7 @@ extension GaleraSite {
         }
     }
 
-    // MARK: A node that was ahead of a bootstrap
+    // MARK: A node that Galera has admitted with other rows
 
     /// The running nodes that ``InconsistentNodeDetector`` has found. An SST ends their quarantine.
     var inconsistentNodes: [MonitoredGaleraNode] { endpoints.filter { $0.isReachable && isInconsistent($0) } }
@@ -68,10 +65,17 @@ extension GaleraSite {
         }
     }
 
-    /// Takes an inconsistent node's rows for those of the site, which is then unproven.
+    /// Takes an inconsistent node's rows for those of the site, which is then unproven. Such a site must not be the
+    /// primary while another has the writes that the node lacks. (B8)
     func accept(inconsistent endpoint: MonitoredGaleraNode) async throws {
+        if let other = cluster.sourceSite, cluster.recentReport(of: other.number)?.database != .primary {
+            throw AgentError(
+                "\(endpoint.name) may lack confirmed writes, so the other site must be the primary first. Run "
+                    + "`wolfscale switchover --force` on \(other.id), and repeat this command. If that site is lost for good, "
+                    + "run `wolfscale members remove \(other.id)` instead")
+        }
         continuity.raiseDoubt("\(endpoint.name) is its only node, and differs from the nodes that the agent has used")
         try await continuity.save()
-        memory.nodeConsistency?.forget(endpoint.name)
+        memory.nodeConsistency?.trustOnly(endpoint.name)
     }
 }

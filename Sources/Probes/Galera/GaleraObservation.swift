@@ -93,6 +93,9 @@ public struct GaleraObservation: Sendable, Hashable {
         case failed
     }
 
+    /// Whether the node serves a state transfer.
+    public var isDonor: Bool { localState == 2 && !isDesynced }
+
     /// Whether the node logs in another domain than its setting shows. A start position with the GTID `0-0-0` has that
     /// effect, unless the node is bootstrapped or gets a state transfer.
     public var hasLostGTIDDomain: Bool { counter.server != 0 && counter.domain != domain }

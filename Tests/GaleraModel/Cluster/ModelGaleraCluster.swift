@@ -46,6 +46,8 @@ package final class ModelGaleraCluster {
     private(set) var viewSeqno: UInt64 = 0
     /// The write sets from which a returning node catches up.
     private var cache: [ModelWriteSet] = []
+    /// The caches of the nodes that were left out of a bootstrap, by name.
+    private var absentCaches: [String: [ModelWriteSet]] = [:]
 
     /// `evs.suspect_timeout`: all commits wait this long for a member that has fallen silent.
     package static let suspectTimeout: Duration = .seconds(5)
@@ -106,6 +108,8 @@ package final class ModelGaleraCluster {
         willBootstrap()
         let present = nodes.filter { node in !absent.contains { $0 === node } }
         let first = furthest(of: present)
+        for node in absent { absentCaches[node.name] = absentCaches[node.name] ?? cache }
+        cache = absentCaches[first.name] ?? cache
         first.startNewCluster()
         if withNewUUID { (first.disk.engine.stateID, first.disk.engine.seqno) = (stateID + "'", 0) }
         first.sync()
@@ -148,6 +152,7 @@ package final class ModelGaleraCluster {
         } else {
             return
         }
+        absentCaches[node.name] = nil
         node.didJoin()
         install(members + [node])
         node.catchUp()
