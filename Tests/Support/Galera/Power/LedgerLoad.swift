@@ -5,7 +5,8 @@ import Synchronization
 /// Clients that write to whichever site of a bridge accepts them, and record what was confirmed.
 ///
 /// Each transaction enters its number in `ledger`, inserts an item, updates another, and deletes a third. An item is
-/// updated and deleted at most once, so its final state shows which transactions took effect.
+/// updated and deleted at most once, so its final state shows which transactions took effect. Its deletion cascades to
+/// a row in `parts`, which the binlog does not record.
 public final class LedgerLoad: Sendable {
     /// A confirmed transaction.
     struct Write {
@@ -48,7 +49,8 @@ public final class LedgerLoad: Sendable {
     public static func createSchema(on node: GaleraNode) throws {
         try node.execute(
             "CREATE DATABASE shop", "CREATE TABLE shop.ledger (id INT PRIMARY KEY, note VARCHAR(20), node VARCHAR(8))",
-            "CREATE TABLE shop.items (id INT PRIMARY KEY, name VARCHAR(20), note VARCHAR(20))")
+            "CREATE TABLE shop.items (id INT PRIMARY KEY, name VARCHAR(20), note VARCHAR(20))",
+            "CREATE TABLE shop.parts (id INT PRIMARY KEY REFERENCES shop.items (id) ON DELETE CASCADE)")
     }
 
     /// Starts the clients paused: three that write to nodes, and one with `remote` durability at a proxy.
@@ -134,6 +136,7 @@ public final class LedgerLoad: Sendable {
             try session.query("INSERT INTO ledger VALUES (\(id), 'write \(id)', @@wsrep_node_name) RETURNING node")
             .scalar ?? ""
         try session.query("INSERT INTO items VALUES (\(id), 'item \(id)', '')")
+        try session.query("INSERT INTO parts VALUES (\(id))")
         // A cut may have taken the item, and the statement then changes nothing.
         func change(_ item: Int?, by statement: String) throws -> Int? {
             guard let item else { return nil }
