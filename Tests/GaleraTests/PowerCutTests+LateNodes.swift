@@ -30,7 +30,10 @@ extension PowerCutTests {
 
             try await bridge.waitForInconsistentNode(at: a)
             // On an idle site, the node's higher GTID must not look like a stalled capture.
-            try await bridge.clock.sleep(for: .seconds(10))
+            let isHidden = try await bridge.clock.wait(upTo: .seconds(10)) {
+                a.backend.problem?.code != .nodeInconsistent
+            }
+            #expect(!isHidden)
             #expect(a.backend.problem?.reason.hasPrefix("\(late.address) rejoined") == true)
             #expect(!late.takesClientWrites && a.backend.site.usableNodes.count == 2)
             try await bridge.commit(7, at: a)
@@ -117,8 +120,9 @@ extension PowerCutTests {
             // These use up the seqnos of the first lost commits.
             for _ in 1...2 {
                 behind[1].shutDown()
+                try await bridge.wait("the agent notices") { a.backend.site.usableNodes.count == 1 }
                 behind[1].start()
-                try await bridge.clock.sleep(for: .seconds(3))
+                try await bridge.wait("the node is back") { a.backend.site.usableNodes.count == 2 }
             }
             a.galera.bootstrap(without: behind)
             try await bridge.wait("the site takes writes") { a.isWritable }

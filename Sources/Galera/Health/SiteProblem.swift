@@ -247,9 +247,10 @@ enum SiteProblem {
         let noNodeReason = view.quarantined.isEmpty ? noNodeReason : "\(noNodeReason); \(quarantineReason(view))"
         let repair =
             if !view.inconsistent.isEmpty {
-                "stop \(view.inconsistent.joined(separator: ", ")), bootstrap the furthest of the other nodes, and let it "
-                    + "return by SST. If they are lost, make it the primary component, and run "
-                    + "`wolfscale bridge retry --accept-orphans` there once the other site is the primary"
+                "stop \(view.inconsistent.joined(separator: ", ")), and bootstrap the other node with the highest "
+                    + "seqno. Delete grastate.dat on the stopped node before you start it. If all other nodes are lost, make "
+                    + "the remaining one the primary component. Once the other site is the primary, run "
+                    + "`wolfscale bridge retry --accept-orphans` at this one"
             } else if view.hasPrimaryComponent, view.quarantined.isEmpty {
                 "wait for a joining node, or correct the setting that makes a node reject queries; the cluster is running"
             } else if view.isLoginRefused {

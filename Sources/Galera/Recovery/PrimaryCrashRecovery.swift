@@ -76,7 +76,11 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
         if !isComplete, mayReplay { continuity.record.replayStart = GTIDState(held.gtids) }
         try await continuity.renumber(.accepted) {
             if !isComplete, !mayReplay {
-                logger.warning("the rows on \(node.name) do not show that the lost transactions can safely be replayed")
+                logger.warning(
+                    """
+                    a crash took this site's last transactions, and a replay could overwrite other rows on \(node.name), \
+                    so they are exported instead; run `wolfscale orphans show` here
+                    """)
                 return try await exportRest(after: GTIDPosition(held.gtids + others.gtids))
             }
             if !isComplete {
