@@ -120,7 +120,8 @@ let package = Package(
             ], swiftSettings: strict),
         .target(name: "Jobs", dependencies: ["ClusterCore", "Platform"], swiftSettings: strict),
         .target(
-            name: "DataTransfer", dependencies: ["CLinux", "CZstd", "ClusterCore", "MariaDBClient", "Platform"],
+            name: "DataTransfer",
+            dependencies: ["CLinux", "CZstd", "ClusterCore", "MariaDBClient", "MariaDBWire", "Platform", "Statements"],
             swiftSettings: strict),
 
         // The commit path, and the view of the cluster. No module above it sees Raft.
@@ -160,8 +161,9 @@ let package = Package(
         .target(
             name: "Galera",
             dependencies: [
-                "APIModel", "ClusterCore", "Config", "DataTransfer", "Jobs", "MariaDBClient", "MariaDBWire", "Orphans",
-                "Platform", "Probes", "Reconciler", "ReplicatedLog", "Replication", "TLS", "Verification", "WANLink",
+                "APIModel", "ClusterCore", "Config", "Cryptography", "DataTransfer", "Jobs", "MariaDBClient",
+                "MariaDBWire", "Orphans", "Platform", "Probes", "Reconciler", "ReplicatedLog", "Replication",
+                "Statements", "TLS", "Verification", "WANLink",
             ], swiftSettings: strict),
 
         // Jobs that move data into or out of the cluster.
@@ -175,8 +177,9 @@ let package = Package(
         .target(
             name: "Restore",
             dependencies: [
-                "Backups", "ClusterCore", "Config", "DataTransfer", "Galera", "MariaDBClient", "MariaDBServer",
-                "Platform", "Probes", "ReplicatedLog", "Replication", "WANLink",
+                "APIModel", "AccessControl", "Backups", "ClusterCore", "Config", "DataTransfer", "Galera",
+                "MariaDBClient", "MariaDBServer", "MariaDBWire", "Platform", "Probes", "ReplicatedLog", "Replication",
+                "WANLink",
             ], swiftSettings: strict),
         .target(
             name: "Importer",

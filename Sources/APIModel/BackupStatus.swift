@@ -28,9 +28,11 @@ public struct BackupStatus: Sendable, Hashable, Codable {
     @ExplicitJSONNull public var key: String?
     /// Problems that do not stop new backups, such as old ones that cannot be deleted.
     @ExplicitJSONNull public var warnings: [String]?
+    /// What the newest full backup lacks or cannot reproduce; nil if there is nothing.
+    public var notes: [String]?
 
     enum CodingKeys: String, CodingKey {
-        case member, waiting, failure, key, warnings
+        case member, waiting, failure, key, warnings, notes
         case lastCopy = "last_copy"
         case loggedThrough = "logged_through_lsn"
         case loggedAt = "logged_at"

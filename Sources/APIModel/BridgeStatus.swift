@@ -214,6 +214,8 @@ public struct SiteDataReloadStatus: Sendable, Hashable, Codable {
     public var totalBytes: UInt64 = 0
     /// The compressed bytes received over the link for the reload.
     public var receivedBytes: UInt64 = 0
+    /// An estimate of the time that the rest of the rows will take; nil unless rows are being loaded.
+    public var secondsLeft: Int?
     /// Why the last reload attempt failed. It is retried while `state` is `running`.
     @ExplicitJSONNull public var failure: String?
     /// Where the writes that only this site had were exported to.
@@ -228,6 +230,7 @@ public struct SiteDataReloadStatus: Sendable, Hashable, Codable {
         case copiedBytes = "copied_bytes"
         case totalBytes = "total_bytes"
         case receivedBytes = "received_bytes"
+        case secondsLeft = "seconds_left"
         case leftOut = "left_out"
         case serviceAccounts = "service_accounts"
     }
@@ -242,5 +245,6 @@ public struct SiteDataReloadStatus: Sendable, Hashable, Codable {
         }
         let total = max(totalBytes, copiedBytes)
         return "\(step): \(copiedBytes >> 20) of about \(total >> 20) MB (\(receivedBytes >> 20) MB over the link)"
+            + TransferEstimate.suffix(secondsLeft)
     }
 }

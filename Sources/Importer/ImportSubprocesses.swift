@@ -83,7 +83,10 @@ final class ImportSubprocesses: Sendable {
         let (reader, input) = try BlockingFileDescriptor.pipe()
         defer { reader.close() }
         // Without `--binary-mode`, the client drops the carriage return before a line feed, even inside a name.
-        let command: [String] = ["mariadb", "--defaults-file=" + clusterOptions, "--binary-mode"]
+        let command: [String] = [
+            "mariadb", "--defaults-file=" + clusterOptions, "--binary-mode",
+            "--init-command=\(DataCopySessionSettings.definitions)",
+        ]
         do { return (try start(command, input: reader), input) } catch {
             input.close()
             throw error

@@ -75,7 +75,7 @@ struct InitialImportCopy {
         defer { writer.close() }
         try snapshot.query("SET SESSION character_set_results = binary")
         for table in tables {
-            try TableRowDumper.read(table, snapshot, into: table.quoted, withHistory: false) { statement in
+            try TableRowDumper.read(table, snapshot, into: table.tableName, withHistory: false) { statement in
                 try writer.write(statement)
                 progress.update { $0.copiedBytes += UInt64(statement.count) }
             }

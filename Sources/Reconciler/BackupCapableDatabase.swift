@@ -26,7 +26,7 @@ extension BackupCapableDatabase {
 
 package enum BackupMethod {
     case physical(any PhysicalBackupSource)
-    case logical(any LogicalBackupSource)
+    case streamed(any StreamedBackupSource)
 }
 
 /// A database whose files the agent copies with `mariadb-backup`.
@@ -36,38 +36,39 @@ package protocol PhysicalBackupSource: AnyObject, Sendable {
     func openBackupCopy(isSpooled: Bool) -> DatabaseCopyResponse
 }
 
-/// A database that the agent reaches only by SQL.
+/// A database on other hosts, which the agent copies over the network.
 @NodeLoop
-package protocol LogicalBackupSource: AnyObject, Sendable {
+package protocol StreamedBackupSource: AnyObject, Sendable {
     /// Identifies the writes that this database has and the log lacks. Earlier backups do not have new ones.
     var unloggedWrites: String { get }
-    /// Opens a consistent snapshot that has at least the log through `lsn`.
-    func openSnapshot(containing lsn: LSN) async throws -> LogicalSnapshot
+    /// Begins a consistent copy that has at least the log through `lsn`.
+    func openStream(containing lsn: LSN) async throws -> BackupStream
 }
 
-/// An open read view of a whole database.
-package struct LogicalSnapshot: Sendable {
-    /// Passes the encoded definitions and rows to a consumer, and blocks until all are read.
+/// A copy of a whole database that has begun.
+package struct BackupStream: Sendable {
+    /// Passes the encoded copy to a consumer, and blocks until all is read.
     package typealias Dump = @Sendable (_ consume: ([UInt8]) throws -> Void) throws -> Void
 
-    /// The snapshot has exactly the log through this entry.
-    package var lsn: LSN
+    /// Whether the copy consists of the server's files, or else of statements.
+    package var isPhysical: Bool
     /// The server's estimate of the size of all rows and indexes.
     package var dataBytes: UInt64
     /// The server's `version`, and the options that another server needs to hold the same data.
     package var settings: [String: String]
+    /// Messages about what the copy lacks.
+    package var notes: [String] = []
     package var dump: Dump
-    /// Ends the snapshot, and makes a running ``dump`` throw.
+    /// The entry through which the copy has exactly the log. A physical copy knows that only after its ``dump``.
+    package var end: @Sendable () async throws -> LSN
+    /// Ends the copy, and makes a running ``dump`` throw.
     package var close: @Sendable () -> Void
 
     package init(
-        lsn: LSN, dataBytes: UInt64, settings: [String: String], dump: @escaping Dump,
-        close: @escaping @Sendable () -> Void
+        isPhysical: Bool, dataBytes: UInt64, settings: [String: String], dump: @escaping Dump,
+        end: @escaping @Sendable () async throws -> LSN, close: @escaping @Sendable () -> Void
     ) {
-        self.lsn = lsn
-        self.dataBytes = dataBytes
-        self.settings = settings
-        self.dump = dump
-        self.close = close
+        (self.isPhysical, self.dataBytes, self.settings) = (isPhysical, dataBytes, settings)
+        (self.dump, self.end, self.close) = (dump, end, close)
     }
 }

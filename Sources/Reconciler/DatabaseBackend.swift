@@ -89,6 +89,8 @@ package protocol PeerRequestBackend: AnyObject, Sendable {
     func answer(_ request: PeerRequest) async -> PeerAnswer?
     /// Starts sending a copy of the database to the member `id`.
     func openCopy(for id: String) -> DatabaseCopyResponse
+    /// Answers `wolfscale bridge seed`, which has connected from `address`.
+    func openSeed(for address: String) -> DatabaseCopyResponse
     var tunnelTarget: TunnelTarget { get }
 }
 
@@ -149,6 +151,9 @@ extension DatabaseBackend {
     package func answer(_ request: PeerRequest) async -> PeerAnswer? { nil }
     package func openCopy(for id: String) -> DatabaseCopyResponse {
         .refused("\(identity.nodeID) has no database to copy")
+    }
+    package func openSeed(for address: String) -> DatabaseCopyResponse {
+        .refused("\(identity.nodeID) serves no Galera cluster")
     }
     package var tunnelTarget: TunnelTarget { .refused("\(identity.nodeID) has no database of its own") }
 

@@ -40,7 +40,8 @@ extension ScratchRestoreServer {
         progress("checking the tables")
         let tables = try session.query(
             """
-            SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES WHERE TABLE_TYPE = 'BASE TABLE' \
+            SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES \
+            WHERE TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED') \
             AND TABLE_SCHEMA NOT IN ('information_schema', 'performance_schema', 'sys')
             """
         ).rows
@@ -57,6 +58,10 @@ extension ScratchRestoreServer {
             throw CLIError(
                 "the table \(table) has other rows in the backup than at this host, as of \(point.gtid.map { "\($0)" } ?? "then"). Run "
                     + "`wolfscale verify`, which finds the member that is wrong")
+        }
+        if point.copy.site != nil {
+            progress("reading the data as a restore into Galera would")
+            for note in try GaleraRestoreTarget.rehearse(from: session.configuration) { progress("not restorable: \(note)") }
         }
         do { try catalog.recordTrial(of: point.copy, at: begun, on: configuration.node.id) } catch {
             progress("the date of this check could not be stored: \(error)")

@@ -1,7 +1,9 @@
+import APIModel
 import Backups
 import ClusterCore
 import Config
 import Foundation
+import Galera
 import Logging
 import MariaDBServer
 import NIOCore
@@ -30,7 +32,7 @@ package struct ClusterRestore {
     }
 
     /// - Parameter runsEvents: Whether scheduled events are enabled again; false for a server that is only inspected.
-    package func run(to point: BackupRestorePlan, runsEvents: Bool = false) throws {
+    package func run(to point: BackupRestorePlan, scope: RestoreScope = RestoreScope(), runsEvents: Bool = false) throws {
         guard configuration.node.role == .voter else {
             throw CLIError(
                 "a restore makes the first node of a new cluster, which must vote. Set node.role = \"voter\"")
@@ -51,8 +53,9 @@ package struct ClusterRestore {
             if wasInterrupted { try DurableFile.remove(paths.data) }
             try DurableFile.remove(log)
             try DurableFile.makeDirectory(log)
-            try unpack(point.copy, paths)
-            try makeLog(point, in: log)
+            let filter: RestoreFilter = try RestoreFilter(scope, point, catalog)
+            try unpack(point.copy, filter, paths)
+            try makeLog(point, filter, in: log)
             if runsEvents, let disabled = catalog.disabledEvents(at: point, logger) {
                 try PersistedDatabaseState.begin(in: NodeStateStore.open(in: directory), disabledEvents: disabled)
             }
@@ -70,9 +73,9 @@ package struct ClusterRestore {
         withExtendedLifetime(directory) {}
     }
 
-    private func unpack(_ copy: BaseBackupMetadata, _ paths: MariaDBPaths) throws {
+    private func unpack(_ copy: BaseBackupMetadata, _ filter: RestoreFilter, _ paths: MariaDBPaths) throws {
         let space = try DiskSpace(of: paths.dataDirectory).availableBytes
-        guard copy.dataBytes < space - space / 9 else {
+        guard filter.isPartial || copy.dataBytes < space - space / 9 else {
             throw CLIError(
                 "\(paths.dataDirectory) has \(space >> 20) MB free, and the database needs \(copy.dataBytes >> 20) MB and an eighth more"
             )
@@ -80,22 +83,21 @@ package struct ClusterRestore {
         try DurableFile.makeDirectory(paths.run)
         let source = catalog.data(of: copy)
         var meter = RestoreProgressMeter(totalBytes: copy.dataBytes, report: progress)
+        if let zone = copy.siteSettings.systemTimeZone { try DurableFile.write(zone.zoneFile, to: paths.timeZone) }
         if copy.isLogical {
             let loader = LogicalBackupLoader(copy: copy, configuration: configuration)
-            for note in try loader.run(from: source, progress: { meter.update($0) }) {
-                logger.error("not restored: \(note)")
-            }
-            return
+            let notes: [String] = try loader.run(filter.subset, from: source) { meter.update($0) }
+            for note in notes where !filter.isPartial { logger.error("not restored: \(note)") }
+        } else {
+            if copy.site != nil { _ = try TemporaryServer.program(for: copy.version, isPhysical: true) }
+            let receiver: PhysicalCopyReceiver = try .forRestore(into: paths.copy, log: paths.run + "/restore.log")
+            _ = try receiver.begin(from: source)
+            try receiver.receive(from: source) { meter.update($0) }
         }
-        var receiver = PhysicalCopyReceiver(
-            directory: paths.copy, backupProgram: try MariaDBExecutable.require("mariadb-backup"),
-            unpackProgram: try MariaDBExecutable.require("mbstream"), log: paths.run + "/restore.log")
-        receiver.needsAllData = false
-        _ = try receiver.begin(from: source)
-        try receiver.receive(from: source) { meter.update($0) }
+        if copy.site != nil { try PhysicalCopyReceiver.mark(paths.copy, as: .position(copy.endState.position)) }
     }
 
-    private func makeLog(_ point: BackupRestorePlan, in directory: String) throws {
+    private func makeLog(_ point: BackupRestorePlan, _ filter: RestoreFilter, in directory: String) throws {
         _ = try RaftClusterBootstrap(configuration: configuration, port: configuration.peerBinding.port, logger: logger)
             .make(
                 in: directory, log: LogIncarnationID(UInt64.random(in: 0 ... .max)),
@@ -106,51 +108,66 @@ package struct ClusterRestore {
         guard let membership = stored.metadata.membership?.membership else {
             throw BackupError("the new log has no members")
         }
-        var last = point.copy.position.lsn
-        for piece in point.pieces where piece.last > last && last < point.end {
-            for batch in try catalog.batches(piece) where batch.first > last && last < point.end {
-                let kept = try batch.restored(through: point.end, membership)
-                while log.failure == nil, log.queuedBytes > 0, log.queuedBytes + kept.bytes.readableBytes > 32 << 20 {
-                    usleep(1_000)
-                }
-                try log.append(kept)
-                last = kept.last
+        var last: LSN = point.copy.position.lsn
+        try point.forEachBatch(in: catalog) { batch in
+            guard let kept = try batch.restored(as: last.next, for: point, filter, membership) else { return }
+            while log.failure == nil, log.queuedBytes > 0, log.queuedBytes + kept.bytes.readableBytes > 32 << 20 {
+                usleep(1_000)
             }
+            try log.append(kept)
+            last = kept.last
         }
         // Closing the log flushes the queued batches.
         log.close()
         if let failure = log.failure { throw failure }
-        guard log.durable == point.end else {
-            throw BackupError("the log of the backup ends at \(log.durable), before \(point.end)")
-        }
+        guard log.durable == last else { throw BackupError("the new log ends at \(log.durable), before \(last)") }
     }
 }
 
-/// Reports every few seconds how much data is restored.
+extension PhysicalCopyReceiver {
+    /// A receiver for a command. It accepts a copy that lacks a table's data, as better than nothing.
+    static func forRestore(into directory: String, log: String) throws -> PhysicalCopyReceiver {
+        var receiver: PhysicalCopyReceiver = PhysicalCopyReceiver(
+            directory: directory, backupProgram: try MariaDBExecutable.require("mariadb-backup"),
+            unpackProgram: try MariaDBExecutable.require("mbstream"), log: log)
+        receiver.needsAllData = false
+        return receiver
+    }
+}
+
+/// Reports from time to time how much data has arrived, and how long the rest will take.
 struct RestoreProgressMeter {
     let totalBytes: UInt64
     let report: (String) -> Void
+    let start: ContinuousClock.Instant = .now
     var reportedAt: ContinuousClock.Instant = .now
 
     mutating func update(_ bytes: UInt64) {
-        guard ContinuousClock.now - reportedAt > .seconds(2) else { return }
+        let elapsed: Duration = .now - start
+        guard .now - reportedAt > max(.seconds(2), min(elapsed / 20, .seconds(60))) else { return }
         reportedAt = .now
-        report("\(bytes >> 20) of \(max(bytes, totalBytes) >> 20) MB")
+        let left: Int? = TransferEstimate.secondsLeft(doneBytes: bytes, totalBytes: totalBytes, elapsed: elapsed)
+        report("\(bytes >> 20) of \(max(bytes, totalBytes) >> 20) MB" + TransferEstimate.suffix(left))
     }
 }
 
 extension LogBatch {
-    /// This batch for the new cluster's log: truncated after `end`, and with the new membership in place of the old.
-    fileprivate func restored(through end: LSN, _ membership: Membership) throws -> LogBatch {
+    /// This batch for the new cluster's log: filtered, truncated after the target, and with the new membership in place of
+    /// the old. Nil if nothing remains.
+    fileprivate func restored(as number: LSN, for point: BackupRestorePlan, _ filter: RestoreFilter, _ membership: Membership)
+        throws -> LogBatch?
+    {
         // A membership entry is not replaced with a no-op, which would abort a fragmented transaction around it.
         if kind == .membership {
             return try LogBatch.encode(
-                [RaftLogEntry(membership: membership)], first: first, term: term, codec: .none,
+                [RaftLogEntry(membership: membership)], first: number, term: term, codec: .none,
                 appendedMs: header.appendedMs)
         }
-        if last <= end { return self }
-        let entries = try entries().prefix(Int(end.rawValue - first.rawValue) + 1)
-        return try LogBatch.encode(
-            Array(entries), first: first, term: term, codec: header.codec, appendedMs: header.appendedMs)
+        if last <= point.end, number == first, filter.keepsLog { return self }
+        let kept: [RaftLogEntry] = try entries().enumerated().compactMap { offset, entry in
+            first + offset > point.end ? nil : first + offset > point.copy.end ? filter.filter(entry) : entry
+        }
+        if kept.isEmpty { return nil }
+        return try LogBatch.encode(kept, first: number, term: term, codec: header.codec, appendedMs: header.appendedMs)
     }
 }

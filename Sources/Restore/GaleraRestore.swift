@@ -27,10 +27,10 @@ package struct GaleraRestore {
 
     /// - Returns: Messages about objects in which the cluster differs from the backup.
     package func run(
-        to point: BackupRestorePlan, from catalog: BackupCatalog, on scratch: ScratchRestoreServer,
+        to point: BackupRestorePlan, scope: RestoreScope, from catalog: BackupCatalog, on scratch: ScratchRestoreServer,
         _ progress: @escaping (String) -> Void
     ) async throws -> [String] {
-        let session = try await scratch.restore(point, from: catalog, of: configuration, progress)
+        let session = try await scratch.restore(point, scope: scope, from: catalog, of: configuration, progress)
         session.close()
         progress("writing the data into the Galera cluster")
         let disabled = catalog.disabledEvents(at: point, Logger(label: "wolfscale"))

@@ -9,6 +9,8 @@ import Platform
 package enum RestoredServerConnector {
     /// How long the server may fail at one transaction. Its agent repairs some errors in that time.
     private static let applierErrorLimit: Duration = .seconds(30)
+    /// The same for a statement, whose failure is final.
+    private static let statementErrorLimit: Duration = .seconds(3)
 
     /// Waits until the server has applied the whole log, which it shows by becoming writable.
     ///
@@ -32,10 +34,8 @@ package enum RestoredServerConnector {
                 if !error.isEmpty {
                     let since = failing?.since ?? .now
                     failing = (row[1], since)
-                    guard ContinuousClock.now - since < applierErrorLimit else {
-                        throw CLIError(
-                            "the log cannot be applied to the backup after '\(row[1] ?? "")': \(error). Restore an earlier moment. "
-                                + "Then run `wolfscale verify` and `wolfscale backup now`")
+                    guard .now - since < (error.contains(" on query. ") ? statementErrorLimit : applierErrorLimit) else {
+                        throw failure(error, after: row[1] ?? "", paths)
                     }
                 }
                 if let position = row.last ?? nil, !position.isEmpty, ContinuousClock.now - reportedAt > .seconds(5) {
@@ -46,6 +46,16 @@ package enum RestoredServerConnector {
             try await Task.sleep(for: .milliseconds(200))
         }
     }
+
+    private static func failure(_ error: String, after position: String, _ paths: MariaDBPaths) -> CLIError {
+        // Only the error log names the transaction that has failed.
+        let log: Data = FileManager.default.contents(atPath: paths.errorLog)?.suffix(1 << 20) ?? Data()
+        let gtid: Substring? = String(decoding: log, as: UTF8.self).matches(of: /Gtid ([0-9]+-[0-9]+-[0-9]+)/).last?.1
+        let skip: String = gtid.map { "To restore without this transaction, add --skip-gtid \($0). Otherwise restore" } ?? "Restore"
+        return CLIError(
+            "the log cannot be applied to the backup after '\(position)': \(error). \(skip) an earlier moment. "
+                + "Then run `wolfscale verify` and `wolfscale backup now`")
+    }
 }
 
 extension ScratchRestoreServer {
@@ -54,7 +64,8 @@ extension ScratchRestoreServer {
 
     /// Restores a backup with the server options of the `live` node. Returns a session once the log is applied.
     package func restore(
-        _ point: BackupRestorePlan, from catalog: BackupCatalog, of live: Configuration,
+        _ point: BackupRestorePlan, scope: RestoreScope = RestoreScope(), from catalog: BackupCatalog,
+        of live: Configuration,
         _ progress: @escaping (String) -> Void
     ) async throws -> SQLSession {
         let values = try Configuration.scratchValues(
@@ -62,8 +73,7 @@ extension ScratchRestoreServer {
         let logger = Logger(label: "wolfscale")
         progress("unpacking the copy \(point.copy.id)")
         try ClusterRestore(catalog: catalog, configuration: Configuration(values), logger: logger, progress: progress)
-            .run(
-                to: point)
+            .run(to: point, scope: scope)
         try ConfigurationTemplate.render(values).write(
             toFile: folder + "/wolfscale.toml", atomically: true, encoding: .utf8)
         let agent = try start()
@@ -108,16 +118,21 @@ extension Configuration {
     }
 }
 
-/// Derives a scratch server's options from the live server's: it keeps what the data needs, but uses less memory.
+/// Derives a scratch server's options from the live server's: it keeps what the data needs, but uses less memory,
+/// and writes nothing outside its own folder.
 package enum ScratchServerOptions {
-    private static let leftOut = ["innodb_buffer_pool", "large_pages", "memlock", "event_scheduler"]
+    private static let leftOut = ["innodb_buffer_pool", "large_pages", "memlock", "event_scheduler",
+        "innodb_data_home_dir", "innodb_log_group_home_dir", "innodb_undo_directory", "innodb_temp_data_file_path",
+        "innodb_tmpdir", "aria_log_dir_path", "slave_load_tmpdir", "general_log", "slow_query_log", "log_slow_query",
+        "log_bin_index", "relay_log_index", "relay_log_info_file", "master_info_file", "server_audit_file_path",
+    ]
     private static let poolBytes: ClosedRange<UInt64> = 128 << 20...4 << 30
 
     package static func make(from options: [String], availableBytes: UInt64 = availableMemory) -> [String] {
         let kept = options.filter { !leftOut.contains(where: OptionFileLine(argument: $0).name.hasPrefix) }
         let pool = min(max(availableBytes / 4, poolBytes.lowerBound), poolBytes.upperBound)
-        // Scheduled events must not modify the restored data.
-        return kept + ["innodb_buffer_pool_size=\(pool >> 20)M", "event_scheduler=OFF"]
+        // Scheduled events must not modify the restored data. Without symbolic links, DATA DIRECTORY is ignored.
+        return kept + ["innodb_buffer_pool_size=\(pool >> 20)M", "event_scheduler=OFF", "symbolic_links=0"]
     }
 
     private static var availableMemory: UInt64 {

@@ -86,6 +86,15 @@ package final class ScratchRestoreServer: Sendable {
         while isInterrupted.load(ordering: .acquiring) { sleep(1) }
     }
 
+    /// Stops the scratch agent and its server, so that the data directory can be used elsewhere.
+    func stop() throws {
+        guard let running = agent.withLock({ $0.take() }) else { return }
+        kill(running, SIGTERM)
+        let paths: MariaDBPaths = MariaDBPaths(dataDirectory: folder)
+        guard ChildProcess.wait(for: running) == 0, !MariaDBProcess.isRunning(pidFile: paths.pidFile, marker: paths.marker)
+        else { throw CLIError("the restored server did not stop: \(ChildProcess.lastError(in: folder + "/agent.log"))") }
+    }
+
     private func removeAll() {
         agent.withLock { agent in
             if let running = agent.take() {

@@ -118,6 +118,6 @@ import Testing
                 id: BaseBackupMetadata.id(at: time(second)), position: RaftLogPosition(lsn: timeline.end, term: term),
                 state: state, end: timeline.end, endState: state, finishedAt: time(second), endTime: time(second),
                 dataBytes: 0, storedBytes: 0, parts: 0, version: "", node: "b",
-                logical: .init(settings: [:], unloggedWrites: "")))
+                site: .init(settings: [:], unloggedWrites: "")))
     }
 }

@@ -135,9 +135,10 @@ struct RaftLogInitializer: Sendable {
     private func bootstrap(_ log: LogIncarnationID) async throws -> MemberIdentity {
         // With an empty log, a new member's empty database could later replace the existing data.
         if hasDatabase { throw Self.databaseWithoutLog(directory) }
-        if configuration.replication.mode == .async { try GaleraRestoreTarget.requireNoPartialData(configuration) }
         // The summary is refused for a Galera cluster that is not prepared.
-        _ = try await configuration.summarizeGaleraCluster()
+        if try await configuration.summarizeGaleraCluster() != nil {
+            for failure in try GaleraRestoreTarget.prepareForBootstrap(configuration) { logger.warning("\(failure)") }
+        }
         let held = try await attached?.heldTransactions()
         if let held {
             logger.notice(

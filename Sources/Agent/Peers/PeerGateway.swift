@@ -78,6 +78,8 @@ final class PeerGateway: NodeComponent, PeerNetworkDelegate {
 
     nonisolated func peerNetwork(_ network: PeerNetwork, authorize hello: PeerHello) -> String? {
         NodeLoop.assumeIsolated {
+            // Whoever has a valid certificate could also join, and be sent a copy as a member.
+            if hello.purpose == .seed { return consensus.members.removed.objection(to: hello.certificate) }
             let membership = cluster.knownMembership
             guard let number = hello.number, let member = membership[number] else {
                 if let old = hello.number, let new = membership[id: hello.id], new.galera != nil, new.number > old {
@@ -106,7 +108,10 @@ final class PeerGateway: NodeComponent, PeerNetworkDelegate {
     }
 
     nonisolated func peerNetwork(_ network: PeerNetwork, copyFor hello: PeerHello) -> DatabaseCopyResponse {
-        NodeLoop.assumeIsolated { unknownMember(hello).map { .refused($0) } ?? backend.openCopy(for: hello.id) }
+        NodeLoop.assumeIsolated {
+            if hello.purpose == .seed { return backend.openSeed(for: hello.remoteAddress) }
+            return unknownMember(hello).map { .refused($0) } ?? backend.openCopy(for: hello.id)
+        }
     }
 
     /// A newly joined node accepts connections before its log lists the members, but denies them data.

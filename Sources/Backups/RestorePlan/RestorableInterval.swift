@@ -17,7 +17,7 @@ package struct RestorableInterval: Sendable {
     package static func all(_ inventory: BackupInventory, in catalog: BackupCatalog) throws -> [RestorableInterval] {
         try inventory.chains.flatMap { chain -> [RestorableInterval] in
             let (first, end) = (chain.copies[0], try endTime(of: chain, inventory, catalog))
-            guard first.logical != nil else {
+            guard first.site != nil else {
                 let until = max(first.sinceTime, end).rounded(.down)
                 return [Self(chain: chain, since: first.sinceTime, until: until, entries: .zero...chain.end)]
             }

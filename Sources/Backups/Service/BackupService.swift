@@ -63,6 +63,7 @@ package final class BackupService: NodeComponent {
         guard coordinator.isAssignedHere, catalog != nil || newest != nil || status.failure != nil else { return nil }
         var report = status
         report.member = identity.nodeID
+        report.notes = newest?.site?.notes
         report.proofFailure = trial.job.failure
         report.warnings = (status.warnings ?? []) + keys.warnings(current: status.key)
         baseBackup.fill(&report)
@@ -117,8 +118,8 @@ package final class BackupService: NodeComponent {
     /// A base backup is due on schedule, and when the last one and the log no longer add up to the database.
     private var isBaseBackupDue: Bool {
         guard let newest, archiver.timeline?.gaps.last ?? .zero <= newest.position.lsn else { return true }
-        if case .logical(let source) = database.backupMethod, newest.node == identity.nodeID,
-            newest.logical?.unloggedWrites != source.unloggedWrites
+        if case .streamed(let source) = database.backupMethod, newest.node == identity.nodeID,
+            newest.site?.unloggedWrites != source.unloggedWrites
         {
             return true
         }
@@ -173,7 +174,7 @@ package final class BackupService: NodeComponent {
                 status.restorableUntil = max(status.restorableUntil ?? "", time.formatted(.iso8601))
             }
             // On a bridge, the first restorable moment comes a little after the first base backup.
-            if newest?.logical != nil, status.restorableSince == nil { catalogExpiry = .zero }
+            if newest?.site != nil, status.restorableSince == nil { catalogExpiry = .zero }
             let loggedAt = cluster.capabilities.holdsCommits ? now : end.time
             (status.loggedThrough, status.loggedAt) = (end.lsn, loggedAt?.formatted(.iso8601))
             // The failure of a base backup stays in the status although the log is being archived.
@@ -196,6 +197,7 @@ package final class BackupService: NodeComponent {
         archiver.job.postpone(by: .zero)
         let storedMB = record.storedBytes >> 20
         logger.notice("the backup is complete", metadata: ["id": "\(record.id)", "stored_mb": "\(storedMB)"])
+        for note in record.site?.notes ?? [] { logger.warning("the backup \(record.id): \(note)") }
         history.record("backup", "copy \(record.id), \(storedMB) MB")
     }
 

@@ -27,8 +27,9 @@ final class BaseBackupJob: NodeComponent {
 
     private nonisolated static let spoolChunkBytes: Int = 1 << 20
     private static let backoff = Backoff(from: .seconds(60), upTo: .seconds(3_600))
-    /// How long an unspooled backup waits for an unreachable destination. `mariadb-backup` waits too, and may hold a lock.
-    private static let unspooledRetryLimit = Duration.seconds(300)
+    private static let siteAttemptsMax: Int = 10
+    /// How long a backup that cannot be spooled waits for its destination. `mariadb-backup` waits too, and may hold a lock.
+    private nonisolated static let unspooledRetryLimit = Duration.seconds(300)
 
     init(_ archiver: RaftLogArchiver) {
         self.archiver = archiver
@@ -73,8 +74,8 @@ final class BaseBackupJob: NodeComponent {
             switch database.backupMethod {
             case .physical(let source):
                 try await copyFiles(of: source, containing: committed, to: catalog.copy(id), retryingFor: limit)
-            case .logical(let source):
-                try await copyRows(of: source, containing: start, to: catalog.copy(id), retryingFor: limit)
+            case .streamed(let source):
+                try await copySite(of: source, containing: start, to: catalog.copy(id), retryingFor: limit)
             }
         // A base backup is restorable only with the log that was written while it was taken.
         try await archiver.flush(through: copy.end.lsn)
@@ -82,7 +83,7 @@ final class BaseBackupJob: NodeComponent {
             id: id, position: RaftLogPosition(lsn: start, term: term), state: state, end: copy.end.lsn,
             endState: copy.end.state, finishedAt: clock.date, endTime: copy.end.time, dataBytes: copy.size.dataBytes,
             storedBytes: copy.size.storedBytes, parts: copy.size.parts, version: copy.version, node: identity.nodeID,
-            logical: copy.logical)
+            site: copy.site)
         let retry = beginRetrying(for: limit)
         try await withTaskCancellationHandler {
             try await BlockingThread.run("backup") { try catalog.finish(record, retry: retry) }
@@ -118,16 +119,30 @@ final class BaseBackupJob: NodeComponent {
         return StoredCopy(size: size, end: end, version: source.versionText ?? "")
     }
 
-    /// Reads the snapshot into a spool file at the server's pace, so that a slow destination does not keep it open.
-    private func copyRows(
-        of source: any LogicalBackupSource, containing lsn: LSN, to stored: StoredBaseBackup,
+    private func copySite(
+        of source: any StreamedBackupSource, containing lsn: LSN, to stored: StoredBaseBackup,
+        retryingFor limit: Duration
+    ) async throws -> StoredCopy {
+        for _ in 1..<Self.siteAttemptsMax {
+            do { return try await copyOnce(source, containing: lsn, to: stored, retryingFor: limit) } catch let error
+                as TransientCopyError
+            {
+                try Task.checkCancellation()
+                logger.notice("the backup begins again: \(error)")
+            }
+        }
+        return try await copyOnce(source, containing: lsn, to: stored, retryingFor: limit)
+    }
+
+    /// Reads the stream into a spool file at the server's pace, so that a slow destination does not hold the server up.
+    private func copyOnce(
+        _ source: any StreamedBackupSource, containing lsn: LSN, to stored: StoredBaseBackup,
         retryingFor limit: Duration
     ) async throws -> StoredCopy {
         let (unloggedWrites, directory) = (source.unloggedWrites, configuration.node.dataDirectory)
-        let snapshot = try await source.openSnapshot(containing: lsn)
-        defer { snapshot.close() }
-        var end = try await readLog { try LogPoint(snapshot.lsn, in: $0) }
-        end.time = end.time ?? clock.date
+        let stream: BackupStream = try await source.openStream(containing: lsn)
+        defer { stream.close() }
+        let knownEnd: LogPoint? = stream.isPhysical ? nil : try await end(of: stream)
         let spool = try await BlockingThread.run("backup") {
             try TransferSpoolFile(in: directory, unsentBytesMax: DiskSpace(of: directory).availableBytes / 2)
         }
@@ -135,30 +150,42 @@ final class BaseBackupJob: NodeComponent {
         @Sendable func abort() {
             retry.cancel()
             spool.close()
-            snapshot.close()
+            stream.close()
         }
-        var size = try await withTaskCancellationHandler {
-            async let dumped: Void = BlockingThread.run("backup-dump") {
+        @Sendable func dump() async throws -> LogPoint {
+            try await BlockingThread.run("backup-dump") { [stallLimit = Self.unspooledRetryLimit] in
                 defer { spool.complete() }
-                try snapshot.dump(spool.append)
+                try stream.dump { try spool.append($0, stallLimit: stream.isPhysical ? stallLimit : nil) }
             }
+            if let knownEnd { return knownEnd }
+            return try await end(of: stream)
+        }
+        var (size, last): (StoredBaseBackup.Size, LogPoint) = try await withTaskCancellationHandler {
+            async let dumped: LogPoint = dump()
             let size = try await BlockingThread.run("backup") {
                 defer { abort() }
                 return try stored.write(retry: retry, progress: self.report) { append in
                     _ = try spool.stream(from: 0, chunkBytes: Self.spoolChunkBytes, append)
                 }
             }
-            try await dumped
-            return size
+            return (size, try await dumped)
         } onCancel: {
             abort()
         }
-        size.dataBytes = snapshot.dataBytes
+        size.dataBytes = stream.dataBytes
         return StoredCopy(
-            size: size, end: end, version: snapshot.settings["version"] ?? "",
-            logical: .init(
-                settings: snapshot.settings, unloggedWrites: unloggedWrites,
-                lastTransaction: end.lastTransaction?.description))
+            size: size, end: last, version: stream.settings["version"] ?? "",
+            site: .init(
+                settings: stream.settings, unloggedWrites: unloggedWrites,
+                lastTransaction: last.lastTransaction?.description, isPhysical: stream.isPhysical,
+                notes: stream.notes.isEmpty ? nil : stream.notes))
+    }
+
+    private func end(of stream: BackupStream) async throws -> LogPoint {
+        let lsn: LSN = try await stream.end()
+        var end: LogPoint = try await readLog { try LogPoint(lsn, in: $0) }
+        end.time = end.time ?? clock.date
+        return end
     }
 
     private func beginRetrying(for limit: Duration) -> BackupStoreRetry {
@@ -198,7 +225,7 @@ private struct StoredCopy {
     /// The last entry that the copy may hold.
     var end: LogPoint
     var version: String
-    var logical: BaseBackupMetadata.Logical?
+    var site: BaseBackupMetadata.GaleraSiteDetails?
 }
 
 /// What a backup's record says about one entry of the log.

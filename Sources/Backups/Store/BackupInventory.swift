@@ -74,7 +74,7 @@ extension BackupCatalog {
         // Backups are ordered by log position, because their ids come from the members' clocks, which may be wrong.
         inventory.copies.sort { ($0.era, $0.position.lsn, $0.id) < ($1.era, $1.position.lsn, $1.id) }
         inventory.log = try store.list(ArchivedLogRange.folder).compactMap { ArchivedLogRange(name: $0) }.sorted()
-        if inventory.copies.contains(where: { $0.logical != nil }) { inventory.timelines = try timelines() }
+        if inventory.copies.contains(where: { $0.site != nil }) { inventory.timelines = try timelines() }
         return inventory
     }
 

@@ -10,7 +10,7 @@ package struct BaseBackupMetadata: Codable, Sendable, Equatable {
     /// The GTID state at ``position``.
     package var state: GTIDState
     /// The copy may hold entries after ``position``, and none after this one.
-    var end: LSN
+    package var end: LSN
     package var endState: GTIDState
     var finishedAt: Date
     /// When the entry ``end`` was written, by the leader's clock; earlier releases did not record it.
@@ -23,20 +23,32 @@ package struct BaseBackupMetadata: Codable, Sendable, Equatable {
     package var version: String
     /// The id of the member that took the backup.
     package var node: String
-    /// Nil for a copy of the server's files.
-    package var logical: Logical?
+    /// Nil for a cluster's backup.
+    package var site: GaleraSiteDetails?
 
-    /// The details of a backup that was read by SQL. It holds exactly the log through ``BaseBackupMetadata/end``.
-    package struct Logical: Codable, Sendable, Equatable {
+    private enum CodingKeys: String, CodingKey {
+        case id, position, state, end, endState, finishedAt, endTime, dataBytes, storedBytes, parts, version, node
+        case site = "logical"
+    }
+
+    /// The details of a Galera site's backup. It holds exactly the log through ``BaseBackupMetadata/end``.
+    package struct GaleraSiteDetails: Codable, Sendable, Equatable {
         package var settings: [String: String]
-        /// The source's ``LogicalBackupSource/unloggedWrites``.
+        /// The source's ``StreamedBackupSource/unloggedWrites``.
         var unloggedWrites: String
         /// The backup's last transaction; nil if unknown. ``BaseBackupMetadata/endState`` has one for each site.
         var lastTransaction: String?
+        /// Nil from earlier releases, whose backups are all logical.
+        var isPhysical: Bool?
+        /// Messages about what the backup lacks.
+        package var notes: [String]?
     }
 
+    /// Whether the backup consists of statements, or else of a server's files.
+    package var isLogical: Bool { site != nil && site?.isPhysical != true }
+
     func ends(with gtid: GTID) -> Bool {
-        logical.map { $0.lastTransaction == gtid.description } ?? (endState.position[gtid.domain] == gtid)
+        site.map { $0.lastTransaction == gtid.description } ?? (endState.position[gtid.domain] == gtid)
     }
 
     /// A forced recovery starts a new era, in which the log diverges and a new base backup is taken. A backup can be

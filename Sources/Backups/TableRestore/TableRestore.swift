@@ -10,9 +10,10 @@ package final class TableRestore: Sendable {
         package var table: String
         package var restoredAs: String
         package var rows: UInt64
+        package var engine: String
 
         enum CodingKeys: String, CodingKey {
-            case table, rows
+            case table, rows, engine
             case restoredAs = "restored_as"
         }
     }
@@ -96,10 +97,7 @@ package final class TableRestore: Sendable {
 
     private func connect() throws(SQLError) -> SQLSession {
         var login = cluster
-        login.initStatements += [
-            "SET NAMES utf8mb4",
-            "SET SESSION sql_mode = 'NO_AUTO_VALUE_ON_ZERO', foreign_key_checks = 0, lock_wait_timeout = 60",
-        ]
+        login.initStatements += [DataCopySessionSettings.definitions]
         return try SQLSession(login)
     }
 
@@ -108,7 +106,9 @@ package final class TableRestore: Sendable {
     /// - Parameter source: The scratch server with the restored backup. It may be modified.
     /// - Parameter freeBytes: The free space for the new tables on the smallest known disk.
     package func run(from source: SQLConfiguration, freeBytes: UInt64, _ progress: (String) -> Void) throws -> Result {
-        let old = try SQLSession(source)
+        var login: SQLConfiguration = source
+        login.initStatements += [DataCopySessionSettings.statement, "SET SESSION innodb_strict_mode = 0"]
+        let old = try SQLSession(login)
         defer { old.close() }
         let backup = TableRestoreDDLBuilder(session: old, request: request)
         let items = try backup.find()
@@ -137,6 +137,10 @@ package final class TableRestore: Sendable {
         }
         // The tables are complete, so an interruption no longer drops them.
         created.withLock { $0 = [] }
+        for item in items where item.isVersioned {
+            guard try StoredColumn.all(of: item.tableName, old).hasHistoryByTransaction else { continue }
+            result.notes.append("not restored: the history of \(item.tableName), which is dated by transaction ids")
+        }
         let skipped = { (name: String, reason: String) in result.notes.append("not restored: \(name): \(reason)") }
         do throws(SQLError) {
             try session.create(backup.programs(skipped)) { skipped($0, $1.message) }
@@ -180,16 +184,18 @@ package final class TableRestore: Sendable {
         self.writers.withLock { $0 = writers }
         defer { writers.close() }
         let total = items.reduce(0) { $0 + $1.bytes }
-        var (sent, written): (UInt64, UInt64) = (0, 0)
+        var sent: UInt64 = 0
         var reportedAt = ContinuousClock.now
         var tables: [TableResult] = []
         var renames: [SQL] = []
         for item in items {
             let new = request.newName(of: item.tableName)
             let unfinished = TableRestoreRequest.unfinishedName(of: new)
-            try create(.table(unfinished), by: try backup.definition(of: item, as: unfinished), session)
-            try TableRowDumper.read(item, reader, into: unfinished.quoted) { statement in
-                try writers.write(statement)
+            let definition: String = try backup.definition(of: item, as: unfinished)
+            try create(.table(unfinished), by: DataCopySessionSettings.portable(definition).text, session)
+            let inOrder: Bool = !definition.contains("\n  PRIMARY KEY (") || item.engine != "InnoDB"
+            let count: UInt64 = try TableRowDumper.read(item, reader, into: unfinished) { statement in
+                try writers.write(statement, to: unfinished, inOrder: inOrder)
                 sent += UInt64(statement.count)
                 guard ContinuousClock.now - reportedAt > .seconds(5) else { return }
                 reportedAt = .now
@@ -197,9 +203,8 @@ package final class TableRestore: Sendable {
                     "writing \(item.tableName) into the cluster: \(sent >> 20) MB"
                         + (sent < total ? " of about \(total >> 20)" : ""))
             }
-            let count = try writers.finish()
-            tables.append(TableResult(table: "\(item.tableName)", restoredAs: "\(new)", rows: count - written))
-            written = count
+            try writers.finish()
+            tables.append(TableResult(table: "\(item.tableName)", restoredAs: "\(new)", rows: count, engine: item.engine))
             renames.append("\(unfinished.quoted) TO \(new.quoted)")
         }
         // One statement renames all tables atomically.

@@ -12,7 +12,7 @@ package struct TableRestoreRequest: Sendable, Equatable {
         case schema(String)
     }
 
-    let selection: Selection
+    package let selection: Selection
     /// The schema to restore into; nil keeps each table's original schema.
     private(set) var newSchema: String?
     private var newTable: String?

@@ -29,6 +29,7 @@ struct BackupCommand: AsyncParsableCommand {
                 let status = try await api.status().backup
                 if let status, let copy = status.lastCopy, copy != before.lastCopy {
                     if json { return try status.printAsJSON() }
+                    for note in status.notes ?? [] { print("about this backup: \(note)") }
                     return print("\(copy) is complete")
                 }
                 if status?.copyingMB != nil { hasBegun = true }
@@ -79,14 +80,14 @@ struct BackupCommand: AsyncParsableCommand {
             if copies.isEmpty, inventory.unreadable.isEmpty {
                 return print("there are no backups yet" + catalog.recoveryHint)
             }
-            var table = TextTable(["ID (UTC)", "DATA MB", "STORED MB", "MARIADB", "MADE BY"], rightAligned: [1, 2])
+            var table = TextTable(["ID (UTC)", "DATA MB", "STORED MB", "MARIADB", "MADE BY", "METHOD"], rightAligned: [1, 2])
             for copy in copies {
                 table.add([
-                    copy.id, "\(copy.dataBytes >> 20)", "\(copy.storedBytes >> 20)", copy.version, copy.node,
+                    copy.id, "\(copy.dataBytes >> 20)", "\(copy.storedBytes >> 20)", copy.version, copy.node, copy.method,
                 ])
             }
             print(table.render())
-            if windows.isEmpty, inventory.usable.last?.isLogical == true {
+            if windows.isEmpty, inventory.usable.last?.site != nil {
                 print(
                     "\nYou can restore the latest state now, and a point in time once more of the log is stored")
             }
@@ -104,7 +105,7 @@ struct BackupCommand: AsyncParsableCommand {
 
     /// A backup as `backup list --json` prints it, independent of the stored format.
     private struct ListedBackup: Encodable {
-        var id, since, version, node: String
+        var id, since, version, node, method: String
         /// The latest point in time that can be restored from this backup; nil if there is none.
         var until: String?
         /// The times between `since` and `until` that can be restored only by GTID.
@@ -117,7 +118,7 @@ struct BackupCommand: AsyncParsableCommand {
             excluded = (window?.excluded ?? []).filter { $0.before > start }.map {
                 ["after": $0.after.formatted(.iso8601), "before": $0.before.formatted(.iso8601)]
             }
-            (id, version, node) = (copy.id, copy.version, copy.node)
+            (id, version, node, method) = (copy.id, copy.version, copy.node, copy.method)
             (dataBytes, storedBytes) = (copy.dataBytes, copy.storedBytes)
         }
     }
@@ -167,6 +168,10 @@ struct BackupCommand: AsyncParsableCommand {
             }
         }
     }
+}
+
+extension BaseBackupMetadata {
+    fileprivate var method: String { isLogical ? "logical" : "physical" }
 }
 
 /// Options that read the old versions of a versioned bucket.

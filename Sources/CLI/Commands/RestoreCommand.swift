@@ -1,6 +1,7 @@
 import Agent
 import ArgumentParser
 import Backups
+import ClusterCore
 import Config
 import Foundation
 import Logging
@@ -35,6 +36,7 @@ struct RestoreCommand: AsyncParsableCommand {
     @Option(help: ArgumentHelp("The last transaction to restore, as 0-1-42.", valueName: "gtid"))
     var toGtid: String?
     @Flag(help: "If the end of the stored log is missing, restore as far as possible.") var allowIncomplete = false
+    @OptionGroup var skips: RestoreSkipOptions
     @OptionGroup var versions: S3ObjectVersionOptions
     @OptionGroup var tables: TableRestoreOptions
     @Option(
@@ -50,16 +52,18 @@ struct RestoreCommand: AsyncParsableCommand {
     func run() async throws {
         var target = try RestoreTargetPoint(to: to, gtid: toGtid)
         if allowIncomplete, target == .latest { target = .latestAvailable }
+        var scope: RestoreScope = try skips.scope()
         if let request = try tables.request(options) {
+            scope.selection = request.selection
             if inspect {
                 throw CLIError("--inspect starts a server for all data; leave out --table and --schema")
             }
             let configuration = try options.load()
             let backup = RestoreSourceAndTarget(catalog: try catalog(for: configuration), target: target)
-            return try await tables.run(request, backup, configuration, directory: dataDir?.path)
+            return try await tables.run(request, scope, backup, configuration, directory: dataDir?.path)
         }
         if !inspect, case let configuration = try options.load(), configuration.replication.mode == .async {
-            return try await restoreGalera(to: target, configuration)
+            return try await restoreGalera(to: target, scope, configuration)
         }
         // The scratch server needs the original server options, such as the page size.
         let known = inspect ? try options.loadIfPresent() : nil
@@ -74,7 +78,7 @@ struct RestoreCommand: AsyncParsableCommand {
         let point: BackupRestorePlan
         do {
             point = try BackupRestorePlan.find(target, in: catalog)
-            guard inspect || !point.copy.isLogical else {
+            guard inspect || point.copy.site == nil else {
                 throw CLIError(
                     "these are the backups of a Galera cluster. Restore them with the configuration of a bridge, or use --schema or --inspect"
                 )
@@ -86,7 +90,7 @@ struct RestoreCommand: AsyncParsableCommand {
             try ClusterRestore(catalog: catalog, configuration: configuration, logger: logger) {
                 if !isSilent { printUnbuffered($0) }
             }
-            .run(to: point, runsEvents: !inspect)
+            .run(to: point, scope: scope, runsEvents: !inspect)
         } catch let error as CLIError { throw error } catch {
             throw CLIError("nothing was restored: \(error)")
         }
@@ -109,7 +113,7 @@ struct RestoreCommand: AsyncParsableCommand {
         try await runAgent(configuration: configuration, mode: .resume, stopsOnHangup: true)
     }
 
-    private func restoreGalera(to target: RestoreTargetPoint, _ configuration: Configuration) async throws {
+    private func restoreGalera(to target: RestoreTargetPoint, _ scope: RestoreScope, _ configuration: Configuration) async throws {
         StderrLogHandler.bootstrap(level: .warning, format: .text)
         do {
             let (restore, catalog) = (try GaleraRestore(configuration), try catalog(for: configuration))
@@ -117,7 +121,7 @@ struct RestoreCommand: AsyncParsableCommand {
             if !tables.json { announce(point) }
             let scratch = try ScratchRestoreServer(in: dataDir?.path ?? configuration.backupCheckDirectory)
             defer { scratch.remove() }
-            let notes = try await restore.run(to: point, from: catalog, on: scratch) {
+            let notes = try await restore.run(to: point, scope: scope, from: catalog, on: scratch) {
                 if !tables.json { printUnbuffered($0) }
             }
             for note in notes { printError(note) }
@@ -133,6 +137,7 @@ struct RestoreCommand: AsyncParsableCommand {
     private func announce(_ point: BackupRestorePlan) {
         let moment = point.time.map { ", written at \(RestoreTimeFormat.show($0))" } ?? ""
         printUnbuffered("restoring the copy \(point.copy.id) and the log to entry \(point.end)\(moment)")
+        for note in point.copy.site?.notes ?? [] { printUnbuffered("about this copy: \(note)") }
     }
 
     private func catalog(for configuration: Configuration) throws -> BackupCatalog {
@@ -146,5 +151,28 @@ struct RestoreCommand: AsyncParsableCommand {
         }
         return catalog
     }
+}
 
+/// What a restore leaves out, so that it can get past an error.
+struct RestoreSkipOptions: ParsableArguments {
+    @Option(help: ArgumentHelp("Do not replay this transaction; may be given several times.", valueName: "gtid"))
+    var skipGtid: [String] = []
+    @Option(
+        help: ArgumentHelp("Leave this table of a logical backup empty, as shop.log; may be given several times.", valueName: "table"))
+    var skipTable: [String] = []
+
+    func scope() throws(CLIError) -> RestoreScope {
+        var scope: RestoreScope = RestoreScope()
+        for text in skipGtid {
+            guard let gtid = GTID(text) else { throw CLIError("--skip-gtid takes a GTID like 0-1-42, not \(text)") }
+            scope.skippedTransactions.insert(gtid)
+        }
+        for text in skipTable {
+            guard let table = TableName(text) else {
+                throw CLIError("--skip-table takes a schema and a table, as shop.log, not \(text)")
+            }
+            scope.skippedTables.insert(table)
+        }
+        return scope
+    }
 }

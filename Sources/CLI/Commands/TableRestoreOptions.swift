@@ -50,7 +50,7 @@ struct TableRestoreOptions: ParsableArguments {
     }
 
     func run(
-        _ request: TableRestoreRequest, _ backup: RestoreSourceAndTarget, _ configuration: Configuration,
+        _ request: TableRestoreRequest, _ scope: RestoreScope, _ backup: RestoreSourceAndTarget, _ configuration: Configuration,
         directory: String?
     ) async throws {
         StderrLogHandler.bootstrap(level: .error, format: .text)
@@ -69,13 +69,17 @@ struct TableRestoreOptions: ParsableArguments {
                 login.end()
             }
             defer { server.remove() }
-            let session = try await server.restore(point, from: backup.catalog, of: configuration, say)
+            let session = try await server.restore(point, scope: scope, from: backup.catalog, of: configuration, say)
             session.close()
             let free = try DiskSpace(of: configuration.node.dataDirectory).availableBytes
             let result = try restore.run(from: session.configuration, freeBytes: free, say)
             if json { return try result.printAsJSON() }
             for table in result.tables {
                 say("\(table.restoredAs) has the \(table.rows) rows of \(table.table) as of \(moment)")
+                guard point.copy.site != nil, table.engine != "InnoDB" else { continue }
+                say(
+                    "warning: \(table.table) uses \(table.engine), and Galera replicates only InnoDB. These are the rows that "
+                        + "one node at the site of \(point.copy.node) had, and they are written to one node")
             }
             for note in result.notes { say(note) }
         } catch let error as CLIError { throw error } catch {

@@ -135,6 +135,12 @@ package struct Configuration: Sendable, Equatable {
         package var probeIntervalMs = 500
         package var batchApply = true
         package var serviceAccounts: [String] = []
+        /// The port on which the agent receives a donor's state transfer; 0 for any free one.
+        package var transferPort: Int = 0
+        /// The agent's credentials in a cluster whose group communication or state transfers use TLS.
+        package var tlsCertificate: String?
+        package var tlsPrivateKey: String?
+        package var tlsCA: String?
         package var endpoints: [GaleraEndpoint] = []
     }
 
@@ -201,9 +207,12 @@ package struct Configuration: Sendable, Equatable {
         package var readWeights: [String] = []
     }
 
+    package enum GaleraBackupMethod: String, Sendable, CaseIterable { case logical, physical, auto }
+
     package struct Backup: Sendable, Equatable {
         /// Where backups are stored: a folder or `s3://BUCKET/PREFIX`. Nil disables backups.
         package var destination: String?
+        package var method: GaleraBackupMethod = .logical
         package var schedule = "24h"
         package var keep = 7
         package var encryptionKeyFile: String?

@@ -34,6 +34,12 @@ package struct MariaDBPaths: Sendable {
     package var replaced: String { files + ".replaced" }
     package var errorLog: String { dataDirectory + "/mariadbd.err" }
     package var temporary: String { run + "/tmp" }
+    /// The `SYSTEM` time zone of a server that restores another host's backup. Other servers lack this file.
+    package var timeZone: String { dataDirectory + "/localtime" }
+    /// What precedes the server's command line, so that it uses ``timeZone`` if that exists.
+    package var timeZonePrefix: [String] {
+        FileManager.default.fileExists(atPath: timeZone) ? ["/usr/bin/env", "TZ=:" + timeZone] : []
+    }
     /// The command-line argument that identifies our mariadbd among the host's processes.
     package var marker: String { "--defaults-file=" + optionFile }
 }

@@ -248,6 +248,20 @@ extension SettingDefinition {
             "galera.service_accounts", \.galera.serviceAccounts,
             "Accounts that this site keeps through copies and restores, besides the detected ones: USER or USER@HOST. A leading ! excludes a detected account."
         ),
+        .integer(
+            "galera.transfer_port", \.galera.transferPort, 0...65_535,
+            "The port on which the agent receives physical copies from its Galera nodes, on the relay's host. 0: any free port."
+        ),
+        .text(
+            "galera.tls_certificate", \.galera.tlsCertificate, kind: .path, example: "\"/etc/wolfscale/galera.pem\"",
+            "For physical copies of a cluster that uses TLS between its nodes: a certificate that they accept, as their socket.ssl_cert."
+        ),
+        .text(
+            "galera.tls_private_key", \.galera.tlsPrivateKey, kind: .path, example: "\"/etc/wolfscale/galera.key\"",
+            "The private key of this certificate."),
+        .text(
+            "galera.tls_ca", \.galera.tlsCA, kind: .path, example: "\"/etc/wolfscale/galera-ca.pem\"",
+            "The authority that signs the nodes' certificates, as their socket.ssl_ca."),
     ]
 
     private static let api: [SettingDefinition] = [
@@ -364,6 +378,10 @@ extension SettingDefinition {
         .text(
             "backup.destination", \.backup.destination, example: "\"/mnt/backup/shop\"",
             "A folder, or s3://BUCKET/PREFIX. The same on all members. If not given, there are no backups."),
+        .choice(
+            "backup.method", \.backup.method,
+            "How a Galera site is backed up. logical: by SQL; physical: by a state transfer; auto: physical where that works, else logical."
+        ),
         .text(
             "backup.schedule", \.backup.schedule,
             "When a full backup is made: every \"12h\" or \"7d\", or at a time of the host's clock, such as \"02:30\"."),

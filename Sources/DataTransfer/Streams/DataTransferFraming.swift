@@ -16,6 +16,12 @@ package struct DataTransferError: Error, CustomStringConvertible, Equatable {
     package init(_ description: String) { self.description = description }
 }
 
+/// Why a copy failed that another attempt is likely to complete, as after DDL on a table that was yet to be read.
+package struct TransientCopyError: Error, CustomStringConvertible {
+    package var description: String
+    package init(_ description: String) { self.description = description }
+}
+
 /// The framing of copies on the wire and in backups: one byte for the kind, the payload's length as a big-endian u32,
 /// and the payload. A compressed payload is one zstd frame.
 package struct DataTransferFraming<Kind: RawRepresentable<UInt8>>: Sendable {
@@ -74,5 +80,23 @@ package struct DataTransferFraming<Kind: RawRepresentable<UInt8>>: Sendable {
         }
         guard ZSTD_isError(result) == 0, result == Int(size) else { throw unreadable }
         return bytes
+    }
+}
+
+/// A short message at the start of a stream: one line of JSON.
+package enum JSONLine {
+    package static func encode(_ value: some Encodable) throws -> [UInt8] {
+        Array(try JSONEncoder().encode(value)) + [UInt8(ascii: "\n")]
+    }
+
+    /// Nil if the stream ends first, or the line is too long or holds something else.
+    package static func read<Value: Decodable>(from source: some BlockingByteReader, bytesMax: Int) throws -> Value? {
+        var line: [UInt8] = []
+        while line.last != UInt8(ascii: "\n") {
+            let byte: [UInt8] = try source.read(exactly: 1)
+            guard !byte.isEmpty, line.count < bytesMax else { return nil }
+            line += byte
+        }
+        return try? JSONDecoder().decode(Value.self, from: Data(line))
     }
 }

@@ -1,4 +1,5 @@
 import CLinux
+import CoreFoundation
 import Foundation
 import Glibc
 import Platform
@@ -37,15 +38,23 @@ package final class TransferSpoolFile: @unchecked Sendable {
 
     deinit { file.close() }
 
-    package func append(_ bytes: [UInt8]) throws {
+    /// - Parameter stallLimit: How long the writer may wait for room; nil for any time.
+    package func append(_ bytes: [UInt8], stallLimit: Duration? = nil) throws {
         try condition.withLock {
-            while writtenBytes - sentBytes > unsentBytesMax, !isClosed { condition.wait() }
+            while writtenBytes - sentBytes > unsentBytesMax, !isClosed {
+                if condition.wait(until: stallLimit.map { Date() + $0 / .seconds(1) } ?? .distantFuture) { continue }
+                throw DataTransferError(
+                    "the receiver is stalled, and the copy has filled half of the free space in node.data_dir")
+            }
             if isClosed { throw CancellationError() }
         }
         // Writing needs no lock, because readers stay below `writtenBytes`.
         try file.write(bytes)
         update { writtenBytes += UInt64(bytes.count) }
     }
+
+    /// Whether a receiver can resume at `offset`.
+    package func has(offset: UInt64) -> Bool { condition.withLock { (freedBytes...writtenBytes).contains(offset) } }
 
     /// Marks the end of the data.
     package func complete() { update { isComplete = true } }

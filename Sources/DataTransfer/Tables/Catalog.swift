@@ -67,16 +67,16 @@ package struct TableCatalogEntry {
         return try session.execute(query, [.string(schema), .string(name)]).scalar ?? "" == createdAt
     }
 
-    /// Lists one schema, sorted by name. Reads only the types and the sizes, which here include the indexes.
+    /// Lists one schema, sorted by name. The sizes here include the indexes.
     package static func all(in schema: String, _ session: SQLSession) throws(SQLError) -> [TableCatalogEntry] {
         try session.execute(
             """
-            SELECT TABLE_NAME, TABLE_TYPE, COALESCE(DATA_LENGTH + INDEX_LENGTH, 0) FROM information_schema.TABLES \
-            WHERE TABLE_SCHEMA = ? ORDER BY TABLE_NAME
+            SELECT TABLE_NAME, TABLE_TYPE, COALESCE(DATA_LENGTH + INDEX_LENGTH, 0), ENGINE \
+            FROM information_schema.TABLES WHERE TABLE_SCHEMA = ? ORDER BY TABLE_NAME
             """, [.string(schema)]
         ).rows.compactMap { row in
             guard let name = row[0] else { return nil }
-            return TableCatalogEntry(schema: schema, name: name, bytes: UInt64(row[2] ?? "") ?? 0, type: row[1] ?? "")
+            return TableCatalogEntry(schema: schema, name: name, bytes: UInt64(row[2] ?? "") ?? 0, engine: row[3] ?? "", type: row[1] ?? "")
         }
     }
 

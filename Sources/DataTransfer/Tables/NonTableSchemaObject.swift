@@ -11,6 +11,8 @@ package struct NonTableSchemaObject: Codable, Equatable, Sendable {
     package var settings: [SQL] = []
     /// For an account, role or grant, the user name that it belongs to.
     package var user: String?
+    /// For a table, the indexes that the server has made for foreign keys. It drops one when another can replace it.
+    package var implicitIndexes: [String]?
     /// The `character_set_client` with which the object was created.
     var characterSet: String?
     /// Set if the database's collation has changed since the object was created.
@@ -27,6 +29,15 @@ package struct NonTableSchemaObject: Codable, Equatable, Sendable {
         self.statement = statement
         self.settings = settings
         self.user = user
+    }
+
+    /// The first word of ``name``, such as `table` or `view`.
+    package var kind: String { name.cut(at: " ")?.before ?? name }
+
+    /// The name of a table, view, trigger or event; nil for an object outside any schema.
+    package var qualifiedName: TableName? {
+        guard let schema = settings.first?.text.after(prefix: "USE ").flatMap(TableName.parts)?.first else { return nil }
+        return name.after(prefix: "\(kind) \(schema).").map { TableName(schema: schema, name: $0) }
     }
 }
 

@@ -1,17 +1,27 @@
+import ClusterCore
 import Foundation
 import MariaDBClient
-import Synchronization
 
-/// Executes INSERT statements in several sessions at once, in any order.
+/// Executes INSERT statements in several sessions at once.
 package final class ParallelRowWriter: @unchecked Sendable {
+    private struct Work {
+        let number: Int
+        let table: TableName?
+        /// Whether the work runs after all earlier work on its table, and before all later work on it.
+        let isExclusive: Bool
+        let run: @Sendable (BulkInsertSession) throws -> Void
+
+        func waits(for earlier: Work) -> Bool { table == earlier.table && (isExclusive || earlier.isExclusive) }
+    }
+
     private let sessions: [BulkInsertSession]
     private let condition = NSCondition()
     // Guarded by `condition`:
-    private var queue: [[UInt8]] = []
-    private var busy = 0
+    private var queue: [Work] = []
+    private var running: [Work] = []
+    private var nextNumber: Int = 0
     private var failure: (any Error)?
     private var isOver = false
-    private var rows: UInt64 = 0
 
     private static let count = 4
     private static let queuedMax = 8
@@ -26,23 +36,35 @@ package final class ParallelRowWriter: @unchecked Sendable {
     }
 
     /// Queues an INSERT. Blocks while the queue is full.
-    package func write(_ statement: [UInt8]) throws {
+    ///
+    /// - Parameter inOrder: Whether it must run after the earlier statements for `table`.
+    package func write(_ statement: [UInt8], to table: TableName?, inOrder: Bool) throws {
+        try add(to: table, isExclusive: inOrder) { try $0.write(statement) }
+    }
+
+    /// Queues work that runs after the earlier statements for `table`, and before the later ones.
+    func run(exclusivelyOn table: TableName, _ body: @escaping @Sendable () throws -> Void) throws {
+        try add(to: table, isExclusive: true) { _ in try body() }
+    }
+
+    private func add(to table: TableName?, isExclusive: Bool, run: @escaping @Sendable (BulkInsertSession) throws -> Void)
+        throws
+    {
         condition.lock()
         defer { condition.unlock() }
         while queue.count >= Self.queuedMax, failure == nil, !isOver { condition.wait() }
         try check()
-        queue.append(statement)
+        nextNumber += 1
+        queue.append(Work(number: nextNumber, table: table, isExclusive: isExclusive, run: run))
         condition.broadcast()
     }
 
-    /// Waits for all queued statements, and returns the total number of rows written.
-    @discardableResult
-    package func finish() throws -> UInt64 {
+    /// Waits for all queued work.
+    package func finish() throws {
         condition.lock()
         defer { condition.unlock() }
-        while !queue.isEmpty || busy > 0, failure == nil, !isOver { condition.wait() }
+        while !queue.isEmpty || !running.isEmpty, failure == nil, !isOver { condition.wait() }
         try check()
-        return rows
     }
 
     /// Aborts all writes. May be called from any thread.
@@ -58,120 +80,28 @@ package final class ParallelRowWriter: @unchecked Sendable {
     }
 
     private func work(_ session: BulkInsertSession) {
-        while let statement = next() {
-            let written = Result { try session.write(statement) }
+        while let work = next() {
+            let result: Result<Void, any Error> = Result { try work.run(session) }
             condition.withLock {
-                busy -= 1
-                do { rows += try written.get() } catch { failure = failure ?? error }
+                running.removeAll { $0.number == work.number }
+                if case .failure(let error) = result { failure = failure ?? error }
             }
             condition.broadcast()
         }
         session.close()
     }
 
-    private func next() -> [UInt8]? {
+    private func next() -> Work? {
         condition.lock()
         defer { condition.unlock() }
-        while queue.isEmpty, !isOver, failure == nil { condition.wait() }
-        guard !isOver, failure == nil else { return nil }
-        busy += 1
-        condition.broadcast()
-        return queue.removeFirst()
-    }
-}
-
-/// A session that executes the INSERT statements of ``TableRowDumper``, and splits those that exceed a limit of the server.
-///
-/// It has one user at a time. Only ``interrupt()`` may be called from any thread.
-package final class BulkInsertSession: @unchecked Sendable {
-    /// The fallback for writing a single row that exceeds Galera's write set limit.
-    package typealias OversizedRowWriter = @Sendable (_ statement: [UInt8]) throws -> Void
-
-    private let login: SQLConfiguration
-    private let session: Mutex<SQLSession>
-    private let writeOversizedRow: OversizedRowWriter?
-    /// The session's `max_allowed_packet`.
-    private var packetBytesMax: Int
-    /// Lowered when Galera refuses a write set, so that later statements are split without a failed attempt.
-    private var batchBytesMax = Int.max
-    private let attemptsMax: Int
-
-    private static let packetOverheadBytes = 16
-
-    /// Connects, and applies the session settings that ``TableRowDumper`` needs after the login's own initial statements.
-    package init(_ login: SQLConfiguration, attemptsMax: Int = 60, writeOversizedRow: OversizedRowWriter? = nil)
-        throws(SQLError)
-    {
-        self.attemptsMax = attemptsMax
-        var login = login
-        login.initStatements += Self.settings
-        let session = try SQLSession(login)
-        let limit = try session.query("SELECT @@session.max_allowed_packet").scalar
-        self.login = login
-        self.writeOversizedRow = writeOversizedRow
-        self.session = Mutex(session)
-        packetBytesMax = limit.flatMap { Int($0) } ?? .max
-    }
-
-    /// The source may hold rows that were written under another `sql_mode`, or with checks disabled.
-    private static let settings: [SQL] = [
-        "SET NAMES binary", DataCopySessionSettings.statement,
-        """
-        SET SESSION sql_mode = 'NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES', foreign_key_checks = 0, \
-        check_constraint_checks = 0 /*M!101100 , system_versioning_insert_history = 1 */
-        """,
-    ]
-
-    /// - Returns: the number of rows written.
-    @discardableResult
-    package func write(_ statement: [UInt8]) throws -> UInt64 {
-        let fitsPacket = statement.count + Self.packetOverheadBytes <= packetBytesMax
-        if !fitsPacket || statement.count > batchBytesMax, let (first, second) = InsertBuilder.halves(of: statement) {
-            return try write(first) + write(second)
-        }
-        if !fitsPacket { try raisePacketLimit(for: statement) }
-        let refusal: SQLError
-        do throws(SQLError) { return try execute(statement) } catch { refusal = error }
-        guard Self.exceedsWriteSet(refusal) else { throw refusal }
-        if let (first, second) = InsertBuilder.halves(of: statement) {
-            batchBytesMax = statement.count * 3 / 4
-            return try write(first) + write(second)
-        }
-        guard let writeOversizedRow else { throw refusal }
-        try writeOversizedRow(statement)
-        return 1
-    }
-
-    package func interrupt() { session.withLock { $0.interrupt() } }
-
-    package func close() { session.withLock { $0 }.close() }
-
-    private func raisePacketLimit(for statement: [UInt8]) throws(SQLError) {
-        guard statement.count + Self.packetOverheadBytes <= MaxAllowedPacketConnector.packetBytesMax else {
-            let head = String(decoding: statement.prefix(300).prefix { $0 != UInt8(ascii: "(") }, as: UTF8.self)
-            throw SQLError(kind: .client, message: "a row exceeds MariaDB's limit of 1 GiB for a statement: \(head)")
-        }
-        let larger = try MaxAllowedPacketConnector.open(login)
-        close()
-        session.withLock { $0 = larger }
-        packetBytesMax = MaxAllowedPacketConnector.packetBytesMax
-    }
-
-    /// `wsrep_max_ws_size` and `wsrep_max_ws_rows` have no error numbers of their own.
-    private static func exceedsWriteSet(_ error: SQLError) -> Bool {
-        error.kind == .server && (error.message.contains("writeset size") || error.message.contains("wsrep_max_ws_"))
-    }
-
-    /// Executes a statement, retrying after lock conflicts and while Galera refuses queries during a membership change.
-    private func execute(_ statement: [UInt8]) throws(SQLError) -> UInt64 {
-        let session = session.withLock { $0 }
-        var attempt = 1
-        while true {
-            do throws(SQLError) { return try session.query(unchecked: statement).affectedRows } catch {
-                guard error.isTransactionConflict || error.errno == 1047, attempt < attemptsMax else { throw error }
-                usleep(attempt < 5 ? 10_000 : 500_000)
-                attempt += 1
+        while !isOver, failure == nil {
+            if let index = queue.indices.first(where: { !(running + queue[..<$0]).contains(where: queue[$0].waits) }) {
+                running.append(queue.remove(at: index))
+                condition.broadcast()
+                return running.last
             }
+            condition.wait()
         }
+        return nil
     }
 }

@@ -10,6 +10,19 @@ package enum DataCopySessionSettings {
         sql_select_limit = 18446744073709551615, sql_big_selects = 1, sql_safe_updates = 0, max_statement_time = 0, \
         wait_timeout = 2000000, idle_transaction_timeout = 0, idle_readonly_transaction_timeout = 0
         """
+
+    /// The settings for creating another server's tables, in a copy, a restore or an import. That server may hold
+    /// definitions that this one's `sql_mode` or `innodb_strict_mode` rejects.
+    package static let definitions: SQL = """
+        SET NAMES utf8mb4, SESSION sql_mode = 'NO_ENGINE_SUBSTITUTION,ALLOW_INVALID_DATES', time_zone = '+00:00', \
+        foreign_key_checks = 0, innodb_strict_mode = 0, lock_wait_timeout = 60 \
+        /*M!101000 , explicit_defaults_for_timestamp = 1 */
+        """
+
+    /// Makes a table's DDL statement independent of the session. Galera's appliers would run it in their own time zone.
+    package static func portable(_ statement: String) -> SQL {
+        SQL(unchecked: "SET STATEMENT time_zone = '+00:00', innodb_strict_mode = 0 FOR " + statement)
+    }
 }
 
 extension SQLSession {

@@ -28,6 +28,7 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
     private lazy var backups: SiteBackupSource = SiteBackupSource(bridge)
     /// Sends this site's data to a site that reloads.
     private lazy var copies = SiteCopyServer(bridge) { [weak self] in try await self?.skipLostBinlogs() }
+    private lazy var seeds: SeedServer = SeedServer(bridge) { [weak self] in try await self?.skipLostBinlogs() }
     private lazy var apiAccount: GaleraAPIAccount = GaleraAPIAccount(environment)
     private lazy var skipping: Job = jobs.makeJob("skipping lost binlogs", backoff: .fixed(.seconds(2)))
 
@@ -79,6 +80,7 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
         verification.stop()
         bridge.stop()
         copies.stop()
+        seeds.stop()
         reload.stop()
     }
 
@@ -163,6 +165,7 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
     }
 
     package func openCopy(for id: String) -> DatabaseCopyResponse { copies.open(for: id) }
+    package func openSeed(for address: String) -> DatabaseCopyResponse { seeds.open(for: address) }
 
     package var tunnelTarget: TunnelTarget {
         provenNode.map { .database($0.address) } ?? .refused(noHealthyNode)

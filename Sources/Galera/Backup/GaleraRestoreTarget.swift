@@ -74,10 +74,7 @@ package struct GaleraRestoreTarget {
             try writer.write(frame)
             progress(writer.progress.writtenBytes)
         }
-        let failures = try EventSchedulerControl.enableEvents(session) { event, _ in
-            disabledEvents?.map(\.exact).contains(event) == false
-        }
-        try session.commit(.clearReloadMarker)
+        let failures: [String] = try Self.finish(session, disabledEvents: disabledEvents)
         // The nodes may not sync at each commit. (I20)
         for node in nodes { try Self.sync(node) }
         let own: [String] = writer.progress.serviceAccounts.map { "account \($0)" }
@@ -88,6 +85,15 @@ package struct GaleraRestoreTarget {
         return (writer.progress.leftOut + failures).map { "not restored: \($0)" } + kept
     }
 
+    /// Reads all of a restored server as ``load(from:disabledEvents:progress:)`` does, and writes nothing.
+    ///
+    /// - Returns: Messages about what a restore would leave out.
+    package static func rehearse(from server: SQLConfiguration) throws -> [String] {
+        let reader: SiteCopyReader = try SiteCopyReader(server)
+        try reader.run { _ in }
+        return reader.notes
+    }
+
     private static func sync(_ node: SQLConfiguration) throws(SQLError) {
         let session = try SQLSession(node)
         defer { session.close() }
@@ -95,15 +101,36 @@ package struct GaleraRestoreTarget {
         try RedoLogProbe.awaitSync(session)
     }
 
-    /// Keeps a new bridge from starting on a cluster into which a restore was interrupted.
-    package static func requireNoPartialData(_ configuration: Configuration) throws {
-        guard let login = try configuration.syncedGaleraNode() else { return }
+    /// Keeps a new bridge from starting on a part of the data. A cluster that was seeded from a backup is completed, as by
+    /// ``load(from:disabledEvents:progress:)``.
+    ///
+    /// - Returns: Messages about events that could not be enabled.
+    package static func prepareForBootstrap(_ configuration: Configuration) throws -> [String] {
+        guard let login = try configuration.syncedGaleraNode() else { return [] }
         let session = try SQLSession(login)
         defer { session.close() }
-        guard try IncompleteReloadMarker.isUnfinished(session) else { return }
-        throw AgentError(
-            "this Galera cluster has only a part of its data, because a restore or reload was interrupted. Run `wolfscale restore` again"
-        )
+        guard try IncompleteReloadMarker.isUnfinished(session) else { return [] }
+        guard let seed = try SeedRecord.read(session) else {
+            throw AgentError(
+                "this Galera cluster has only a part of its data, because a restore or reload was interrupted. Run `wolfscale restore` again"
+            )
+        }
+        guard seed.isRestored else {
+            throw AgentError(
+                "this Galera cluster was seeded from a running bridge, and must join that one: wolfscale join HOST:PORT")
+        }
+        let seen: GaleraObservation = try GaleraProbe.observeInSync(session, channel: ChannelSource.bridgeChannel)
+        let last: UInt64 = (seed.position.gtids + seen.binlogPosition.gtids).map(\.sequence).max() ?? 0
+        try session.commit(.setReloadMarker, as: last + sequenceGap)
+        return try finish(session, disabledEvents: seed.disabledEvents)
+    }
+
+    private static func finish(_ session: SQLSession, disabledEvents: [String]?) throws(SQLError) -> [String] {
+        let failures: [String] = try EventSchedulerControl.enableEvents(session) { event, _ in
+            disabledEvents?.map(\.exact).contains(event) == false
+        }
+        try session.commit(.clearReloadMarker)
+        return failures
     }
 }
 

@@ -1,19 +1,24 @@
 import APIModel
 import ClusterCore
+import Config
 import DataTransfer
 import Jobs
+import Logging
 import MariaDBClient
 import Platform
 import Probes
 import Reconciler
 import ReplicatedLog
 import Replication
+import Synchronization
 
-/// A Galera site as the source of backups. It reads one node by SQL, which stays synced and takes no global lock.
+/// A Galera site as the source of backups. It copies one node, by SQL or by a state transfer.
 @NodeLoop
-final class SiteBackupSource: BackupCapableDatabase, LogicalBackupSource, UsesBridgeActionExecutor {
+final class SiteBackupSource: BackupCapableDatabase, StreamedBackupSource, UsesBridgeActionExecutor {
     let bridge: BridgeActionExecutor
     private let volatileTables: VolatileTables = VolatileTables()
+    /// Why the last physical copy failed after it had begun. With `backup.method = "auto"`, the next backup is logical.
+    private nonisolated let physicalFailure: Mutex<String?> = Mutex(nil)
 
     /// A standby site that lags more leaves the backups to the primary site, so that the stored log stays current.
     private static let lagSecondsMax: Double = 60
@@ -25,7 +30,7 @@ final class SiteBackupSource: BackupCapableDatabase, LogicalBackupSource, UsesBr
     var isPrimary: Bool { site.state.serving == .primary }
     var runner: SQLRunner? { site.chosen?.connection.runner }
     var disabledEvents: [String]? { site.events?.disabled }
-    var backupMethod: BackupMethod { .logical(self) }
+    var backupMethod: BackupMethod { .streamed(self) }
     var unloggedWrites: String { site.galeraIdentity?.accepted ?? "" }
 
     var isFitForBackup: Bool {
@@ -37,28 +42,89 @@ final class SiteBackupSource: BackupCapableDatabase, LogicalBackupSource, UsesBr
 
     func requireRestorePrivileges() async throws(AdministrationError) { try await site.require(.receive) }
 
-    func openSnapshot(containing lsn: LSN) async throws -> LogicalSnapshot {
-        let node = try await snapshotNode()
+    func openStream(containing lsn: LSN) async throws -> BackupStream {
+        var notes: [String] = []
+        let method: Configuration.GaleraBackupMethod = configuration.backup.method
+        if method == .physical { return try await openPhysical(containing: lsn) }
+        if method == .auto {
+            do {
+                if let failure = physicalFailure.withLock({ $0.take() }) { throw DataTransferError(failure) }
+                return try await openPhysical(containing: lsn)
+            } catch {
+                try Task.checkCancellation()
+                notes = ["it is logical, because a physical copy failed: \(error)"]
+            }
+        }
+        var stream: BackupStream = try await openLogical(containing: lsn)
+        stream.notes += notes
+        return stream
+    }
+
+    private func openLogical(containing lsn: LSN) async throws -> BackupStream {
+        let node: MonitoredGaleraNode = try await snapshotNode()
+        let required: GTIDPosition = try await awaitApplied(lsn, at: node)
+        let survey: CopiedNodeSurvey = try await survey(node, isPhysical: false)
+        let reader: SiteCopyReader = try await BlockingThread.run("backup") { [login = node.login, volatileTables] in
+            try SiteCopyReader(login, volatile: volatileTables)
+        }
+        var stream: BackupStream = BackupStream(
+            isPhysical: false, dataBytes: survey.dataBytes, settings: survey.settings.values,
+            dump: { consume in try reader.run { try consume($0.encoded()) } },
+            end: { [position = reader.position] in try await self.lastEntry(in: position, orIn: required, atLeast: lsn) },
+            close: reader.interrupt)
+        stream.notes = survey.notes + reader.notes.map { "it lacks \($0)" }
+        return stream
+    }
+
+    private func openPhysical(containing lsn: LSN) async throws -> BackupStream {
+        let (node, accepted): (MonitoredGaleraNode, String) = (try await donorNode(), unloggedWrites)
+        let required: GTIDPosition = try await awaitApplied(lsn, at: node)
+        let survey: CopiedNodeSurvey = try await survey(node, isPhysical: true)
+        let isOptional: Bool = configuration.backup.method == .auto
+        let copy: PhysicalSiteCopy = try await openPhysicalCopy(of: node, survey, requiresMethod: isOptional)
+        var stream: BackupStream = BackupStream(
+            isPhysical: true, dataBytes: survey.dataBytes, settings: survey.settings.values,
+            dump: { consume in
+                do { try copy.run(atLeast: required, consume) } catch let error as DataTransferError where isOptional {
+                    self.physicalFailure.withLock { $0 = error.description }
+                    throw TransientCopyError(error.description)
+                }
+            },
+            end: {
+                try await self.requireUnchanged(accepted: accepted)
+                return try await self.lastEntry(in: copy.position, orIn: required, atLeast: lsn)
+            }, close: copy.interrupt)
+        stream.notes = survey.notes
+        return stream
+    }
+
+    /// A reload or a repair writes outside the log, and nothing in a physical copy shows how far that had come.
+    private func requireUnchanged(accepted: String) throws {
+        guard bridge.isReplacingData || unloggedWrites != accepted else { return }
+        throw DataTransferError("this site was reloaded or repaired during the backup")
+    }
+
+    /// Waits until a copy of the node would have the log through `lsn`, and returns that position.
+    private func awaitApplied(_ lsn: LSN, at node: MonitoredGaleraNode) async throws -> GTIDPosition {
         let required = try await cluster.position(through: lsn)
         try await wait(until: "\(node.name) has applied the log") {
             try await site.observe(node, inSync: true).position.covers(required)
         }
         // A transaction is in the binlog a moment before a snapshot sees it. Another sync wait outlasts that moment.
         _ = try await site.observe(node, inSync: true)
-        let (server, reader) = try await BlockingThread.run("backup") { [login = node.login, volatileTables] in
-            (try LogicalBackup.describeServer(login), try SiteCopyReader(login, volatile: volatileTables))
-        }
-        // What a reload has brought is in the node's `gtid_slave_pos`, but not in its binlog.
-        let position = GTIDPosition(reader.position.gtids + required.gtids)
-        try await wait(until: "the log has all writes of \(node.name)") {
+        return required
+    }
+
+    /// The last entry of a copy whose node's binlog was at `logged`. That lacks what a reload has brought, which is `required`.
+    private func lastEntry(in logged: GTIDPosition, orIn required: GTIDPosition, atLeast lsn: LSN) async throws -> LSN {
+        let position: GTIDPosition = GTIDPosition(logged.gtids + required.gtids)
+        try await wait(until: "the log has all writes in the copy") {
             try await site.position(through: cluster.committed).covers(position.restricted(to: site.domains))
         }
-        let end = try await readLog { [committed = cluster.committed] in
+        let end: LSN = try await readLog { [committed = cluster.committed] in
             min(try $0.start(for: position).previous, committed)
         }
-        return LogicalSnapshot(
-            lsn: max(end, lsn), dataBytes: server.dataBytes, settings: server.settings,
-            dump: { consume in try reader.run { try consume($0.encoded()) } }, close: reader.interrupt)
+        return max(end, lsn)
     }
 
     private func wait(until goal: String, _ isReached: () async throws -> Bool) async throws {

@@ -11,7 +11,7 @@ struct ServiceAccountFilter: Sendable {
 
     /// Lists the accounts that a copy in progress writes. An interrupted copy leaves them without their privileges, so
     /// the next one could mistake them for this site's service accounts.
-    private static let table: BookkeepingTable = .ofAccounts("mysql.wolfscale_unfinished_accounts")
+    private static let table: BookkeepingTable = .ofNames("mysql.wolfscale_unfinished_accounts")
     private static let rowsPerStatement: Int = 100
 
     /// Call this before the copy writes any account.

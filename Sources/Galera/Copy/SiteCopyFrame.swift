@@ -8,11 +8,11 @@ enum SiteCopyFrame: Equatable, Sendable {
     case beginning(SiteCopyHeader)
     /// Objects to create. Some may depend on later ones.
     case objects([NonTableSchemaObject])
-    /// One INSERT. Consecutive frames of this kind may run concurrently and in any order.
+    /// One statement of ``TableRowDumper``. Those for one table follow each other.
     case rows([UInt8])
     /// One INSERT into a table that Galera does not replicate, so it runs on every node.
     case localRows([UInt8])
-    /// The copy is complete. `notes` names the objects that could not be read.
+    /// The copy is complete. `notes` names what could not be read, or cannot be reproduced.
     case end(notes: [String])
     case failed(String)
 }
@@ -33,18 +33,13 @@ struct SiteCopyRequest: Codable, Equatable, Sendable {
     /// Asks for a difference instead of a copy. At offset 0, the site's signature follows the request.
     var resync: SiteResyncPlan?
 
-    func message() throws -> [UInt8] { Array(try JSONEncoder().encode(self)) + [UInt8(ascii: "\n")] }
+    func message() throws -> [UInt8] { try JSONLine.encode(self) }
 
     private static let bytesMax = 1_000
 
     static func read(from source: some BlockingByteReader) throws -> SiteCopyRequest {
-        var line: [UInt8] = []
-        while line.last != UInt8(ascii: "\n") {
-            let byte = try source.read(exactly: 1)
-            guard !byte.isEmpty, line.count < bytesMax else { throw SiteCopyFrame.format.unreadable }
-            line += byte
-        }
-        return try SiteCopyFrame.format.json(line)
+        if let request: SiteCopyRequest = try JSONLine.read(from: source, bytesMax: bytesMax) { return request }
+        throw SiteCopyFrame.format.unreadable
     }
 }
 

@@ -12,6 +12,8 @@ final class SiteCopyReader: @unchecked Sendable {
     private let session: SQLSession
     private let snapshot: SQLSession
     let definitions: SiteDefinitions
+    /// Messages about what cannot be read or reproduced.
+    let notes: [String]
     private let volatile: VolatileTables
 
     /// Opens the snapshot.
@@ -23,7 +25,9 @@ final class SiteCopyReader: @unchecked Sendable {
         session = try SQLSession(login)
         // With fewer privileges, the server silently hides triggers and events.
         try AccountPrivileges.require(.send, session)
+        let limits: [String] = try SiteCopyLimits.ofTables(session)
         (snapshot, position, definitions) = try Self.begin(session)
+        notes = definitions.notes + limits
     }
 
     func interrupt() { for session in [session, snapshot] { session.interrupt() } }
@@ -47,21 +51,25 @@ final class SiteCopyReader: @unchecked Sendable {
         try send(.objects(definitions.creations))
         let sequences: [NonTableSchemaObject] = try sequenceValues()
         try forEachTable { table, _, snapshot in
-            try TableRowDumper.read(table, snapshot, into: table.quoted) {
+            try TableRowDumper.read(table, snapshot, into: table.tableName) {
                 try send(table.engine == "InnoDB" ? .rows($0) : .localRows($0))
             }
         }
         try send(.objects(sequences + definitions.programs + definitions.events))
         try send(.objects(definitions.accounts.filter { !$0.createsAccount }))
-        try send(.end(notes: definitions.notes))
+        try send(.end(notes: notes))
     }
 
     /// The statements that advance each sequence to its present value.
     func sequenceValues() throws(SQLError) -> [NonTableSchemaObject] {
         try definitions.tables.filter(\.isSequence).map { table throws(SQLError) in
-            let next = try session.query("SELECT next_not_cached_value FROM \(table.quoted)").scalar ?? "1"
+            // SETVAL ignores a value beyond the bounds, so an exhausted sequence gets its last value, marked as used.
+            let next: SQL = "GREATEST(minimum_value, LEAST(next_not_cached_value, maximum_value))"
+            let arguments: String? = try session.query(
+                "SELECT CONCAT_WS(', ', \(next), \(next) <> next_not_cached_value, cycle_count) FROM \(table.quoted)"
+            ).scalar
             return NonTableSchemaObject(
-                name: "sequence \(table.schema).\(table.name)", statement: "DO SETVAL(\(table.quoted), \(next), 0)")
+                name: "sequence \(table.description)", statement: "DO SETVAL(\(table.quoted), \(arguments ?? "1, 0"))")
         }
     }
 
@@ -90,7 +98,9 @@ final class SiteCopyReader: @unchecked Sendable {
                 try snapshot.query("ROLLBACK TO SAVEPOINT unlocked")
             } catch let error as SQLError {
                 volatile.insert(table.tableName)
-                throw DataTransferError("cannot copy the table \(table.description): \(error)")
+                let reason: String = "cannot copy the table \(table.description): \(error)"
+                if error.isDamage { throw DataTransferError(reason) }
+                throw TransientCopyError(reason)
             }
         }
     }
@@ -99,7 +109,10 @@ final class SiteCopyReader: @unchecked Sendable {
     private static func begin(_ session: SQLSession) throws -> (SQLSession, GTIDPosition, SiteDefinitions) {
         let login = session.configuration
         var before = try SiteDefinitions(session)
+        var implicit: ImplicitIndexCache = try ImplicitIndexCache(login)
+        defer { implicit.close() }
         for _ in 0..<Self.attemptsMax {
+            try implicit.annotate(&before)
             // With binary logging, a Galera node keeps metadata locks after ROLLBACK TO SAVEPOINT.
             let settings = TableRowDumper.settings + ["SET SESSION sql_log_bin = 0"]
             let snapshot = try SQLSession.snapshot(login, settings: settings)
@@ -108,15 +121,47 @@ final class SiteCopyReader: @unchecked Sendable {
                     "\(login.address) does not report its binlog position; set log_bin and log_slave_updates there"
                 )
             }
-            let after = try SiteDefinitions(session)
-            if after == before { return (snapshot, position, after) }
+            var after = try SiteDefinitions(session)
+            if after == before {
+                try implicit.annotate(&after)
+                return (snapshot, position, after)
+            }
             snapshot.close()
             before = after
         }
-        throw DataTransferError(
+        throw TransientCopyError(
             "tables are created or altered at \(login.address) all the time; try again when that has ended")
     }
+}
 
+/// Probes each version of a table for implicit indexes only once.
+private struct ImplicitIndexCache {
+    private let probe: ImplicitIndexProbe
+    private var results: [ExactText: Result<[String], SQLError>] = [:]
+
+    init(_ login: SQLConfiguration) throws(SQLError) { probe = try ImplicitIndexProbe(login) }
+
+    func close() { probe.close() }
+
+    mutating func annotate(_ definitions: inout SiteDefinitions) throws {
+        var unknown: [(table: String, reason: String)] = []
+        for (index, (entry, creation)) in definitions.createdTables.enumerated() {
+            guard let table = CreateTableStatement(creation) else { continue }
+            let key: ExactText = "\(entry.identity) \(SiteDefinitions.comparable(creation))"
+            let result: Result<[String], SQLError> =
+                results[key] ?? Result { () throws(SQLError) in try probe.indexes(of: table) }
+            results[key] = result
+            switch result {
+            case .success(let names): definitions.creations[index].implicitIndexes = names.isEmpty ? nil : names
+            case .failure(let error) where error.kind == .server: unknown.append((entry.description, error.message))
+            // Galera disconnects a session that is in the way of DDL.
+            case .failure(let error): throw TransientCopyError("cannot inspect the table \(entry.description): \(error)")
+            }
+        }
+        guard let first = unknown.first else { return }
+        let tables: String = first.table + (unknown.count > 1 ? " and \(unknown.count - 1) more tables" : "")
+        definitions.notes.append("which indexes of \(tables) belong to foreign keys: \(first.reason)")
+    }
 }
 
 /// The tables on which earlier copies have failed, usually because of DDL.

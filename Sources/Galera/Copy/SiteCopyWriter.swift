@@ -2,11 +2,12 @@ import ClusterCore
 import DataTransfer
 import Foundation
 import MariaDBClient
+import Reconciler
 import Synchronization
 
 /// Writes another site's data into a Galera cluster, through one of its nodes; the others get it from that one.
 ///
-/// Rows are written by several sessions at once. Everything else is done in order, after the rows before it.
+/// A ``TableLoader`` writes the tables. Everything else is done in order, after the rows before it.
 final class SiteCopyWriter: Sendable {
     struct Progress {
         /// The offset in the stream at which the copy resumes after an outage.
@@ -25,36 +26,35 @@ final class SiteCopyWriter: Sendable {
     private let administrator: SQLSession
     private let ownUser: String
     private let configuredAccounts: [String]?
-    private let rows: ParallelRowWriter
+    private let tables: TableLoader
     private let state = Mutex(Progress())
     /// The objects that are tried again at the end. A view of another view needs the privileges of its definer.
     private let postponed: Mutex<[NonTableSchemaObject]> = Mutex([])
-    /// The object names of the databases whose directories could not be removed.
-    private let emptiedDatabases: Mutex<Set<ExactText>> = Mutex([])
+    /// The tables and sequences that this copy has created.
+    private let created: Mutex<[TableName]> = Mutex([])
     /// The source's accounts; nil if it sends them as statements only.
     private var grantTables: GrantTables? { progress.header?.grantTables }
 
-    /// The session settings that are restored before each object is created. The source may hold definitions that this
-    /// server's `sql_mode` rejects.
-    private static let objectSettings: SQL =
-        "SET NAMES utf8mb4, SESSION sql_mode = 'NO_ENGINE_SUBSTITUTION,ALLOW_INVALID_DATES', time_zone = DEFAULT"
+    /// The session settings that are restored before each object is created.
+    private static let objectSettings: SQL = DataCopySessionSettings.definitions
 
     /// - Parameters:
     ///   - node: Where the rows are written, as the agent's account.
     ///   - logins: All nodes of the cluster, for what Galera does not replicate.
     ///   - serviceAccounts: The value of `galera.service_accounts`; nil for a scratch server, which keeps none.
-    init(to node: SQLConfiguration, of logins: [SQLConfiguration], serviceAccounts: [String]?) throws {
+    ///   - didLoad: Called for each large table that is complete.
+    init(
+        to node: SQLConfiguration, of logins: [SQLConfiguration], serviceAccounts: [String]?,
+        didLoad: TableLoader.CompletionHandler? = nil
+    ) throws {
         configuredAccounts = serviceAccounts
         let nodes = WsrepOffSQLWriter(logins)
         self.nodes = nodes
         ownUser = node.user
         var login = node
-        login.initStatements += [
-            DataCopySessionSettings.statement,
-            "SET SESSION foreign_key_checks = 0, lock_wait_timeout = 60 /*M!101000 , explicit_defaults_for_timestamp = 1 */",
-        ]
+        login.initStatements += [DataCopySessionSettings.statement, Self.objectSettings]
         administrator = try SQLSession(login)
-        rows = try ParallelRowWriter(node) { try nodes.write(rows: $0) }
+        tables = try TableLoader(node, writeOversizedRow: { try nodes.write(rows: $0) }, didLoad: didLoad)
     }
 
     var progress: Progress { state.withLock { $0 } }
@@ -76,22 +76,23 @@ final class SiteCopyWriter: Sendable {
             try begin(header)
             // The old databases are dropped only once the other site has started to send.
             for name in try administrator.applicationDatabases() { try dropDatabase(name) }
-        case .rows(let statement): try rows.write(statement)
+        case .rows(let statement): try tables.write(statement)
         case .localRows(let statement):
-            try rows.finish()
+            try tables.finish()
             try nodes.write(rows: statement)
         case .objects(let objects):
-            try rows.finish()
+            try tables.finish()
             try create(objects.filter { $0.user == nil })
             try createAccounts(objects.filter { $0.user != nil && $0.user != ownUser }.filter(progress.filter.allows))
         case .end(let more):
-            try rows.finish()
+            try tables.finish()
+            try requireEqualNodes()
             try writeGrantTables()
             if configuredAccounts != nil { try ServiceAccountFilter.finish(administrator) }
-            let refused = try execute(postponed.withLock { $0 })
+            let refused: [Refusal] = try createPostponed()
             // Create the marker table, which a verification against a third site may already be writing to.
             try administrator.query(MarkerTransactionTable.definition)
-            state.withLock { $0.leftOut += refused.map(\.description) + more }
+            state.withLock { $0.leftOut += refused.map(\.description) + tables.notes + more }
         case .failed(let reason): throw DataTransferError(reason)
         }
         state.withLock { state in
@@ -113,12 +114,12 @@ final class SiteCopyWriter: Sendable {
         state.withLock { $0.header = header }
     }
 
-    /// Waits until all rows so far are committed.
-    func finishRows() throws { try rows.finish() }
+    /// Waits until all rows so far are committed and indexed.
+    func finishRows() throws { try tables.finish() }
 
     /// Aborts all writes. May be called from any thread.
     func close() {
-        rows.close()
+        tables.close()
         nodes.close()
         administrator.interrupt()
     }
@@ -126,26 +127,74 @@ final class SiteCopyWriter: Sendable {
     // MARK: Definitions
 
     private func create(_ objects: [NonTableSchemaObject]) throws {
-        let failures = try execute(objects.map(reusingDirectory))
-        // A rejected table or database fails the copy, because its rows would be lost.
-        if let first = failures.first(where: { ["table", "database"].contains($0.name.cut(at: " ")?.before) }) {
-            throw DataTransferError("this cluster does not accept \(first)")
+        // A database that exists is from an interrupted copy, or its directory could not be removed.
+        let existing: Set<ExactText> = Set(try administrator.applicationDatabases().map { "database \($0)" })
+        let databases: [NonTableSchemaObject] = objects.filter { $0.kind == "database" }.map { database in
+            guard existing.contains(database.name.exact), let rest = database.statement.after(prefix: "CREATE") else {
+                return database
+            }
+            return NonTableSchemaObject(name: database.name, statement: "ALTER" + rest)
         }
-        let refused = Set(failures.map(\.name.exact))
-        postponed.withLock { $0 += objects.filter { refused.contains($0.name.exact) } }
+        if let first = try execute(databases).first { throw DataTransferError("this cluster does not accept \(first)") }
+        let creations: [NonTableSchemaObject] = objects.filter { $0.kind == "table" }
+        try tables.create(creations)
+        created.withLock { $0 += creations.compactMap(\.qualifiedName) }
+        let programs: [NonTableSchemaObject] = try objects.filter { !["database", "table"].contains($0.kind) }
+            .map(keepingIfExpired)
+        let refused: Set<ExactText> = Set(try execute(programs).map(\.name.exact))
+        postponed.withLock { $0 += programs.filter { refused.contains($0.name.exact) } }
+    }
+
+    /// The server drops a new event whose time has passed, but a later statement in the log may name it. So an event that
+    /// can expire is created as of an earlier time. It is disabled, and does not run.
+    private func keepingIfExpired(_ object: NonTableSchemaObject) throws(SQLError) -> NonTableSchemaObject {
+        guard object.kind == "event", object.statement.contains(/\ (SCHEDULE AT|ENDS) '/),
+            try administrator.query("SELECT @@secure_timestamp <> 'YES'").scalar == "1"
+        else { return object }
+        var event: NonTableSchemaObject = object
+        event.statement = "SET STATEMENT timestamp = 86400 FOR " + event.statement
+        return event
+    }
+
+    /// A view that is invalid at the source cannot be created. A placeholder takes its name, so that a later statement can
+    /// correct or drop it. Reading the placeholder fails, as reading the view does.
+    private func createPostponed() throws(SQLError) -> [Refusal] {
+        let objects: [NonTableSchemaObject] = postponed.withLock { $0 }
+        var refusals: [Refusal] = try execute(objects)
+        let missing: SQL = "mysql.wolfscale_invalid_view"
+        for (index, refusal) in refusals.enumerated() {
+            guard let view = objects.first(where: { $0.kind == "view" && $0.name.exact == refusal.name.exact })?.qualifiedName
+            else { continue }
+            try administrator.between("CREATE OR REPLACE TABLE \(missing) (id INT PRIMARY KEY)", and: "DROP TABLE \(missing)") {
+                () throws(SQLError) in
+                try administrator.query("CREATE OR REPLACE VIEW \(view.quoted) AS SELECT id FROM \(missing)")
+            }
+            refusals[index].reason += "; a placeholder keeps its name"
+        }
+        return refusals
+    }
+
+    /// Each node has run the DDL statements itself, and may have got another result, or left the cluster over an error.
+    private func requireEqualNodes() throws {
+        guard nodes.count > 1 else { return }
+        let names: Set<TableName> = Set(created.withLock { $0 })
+        var first: [TableName: ExactText]?
+        try nodes.forEach { node in
+            var definitions: [TableName: ExactText] = [:]
+            for table in try TableCatalogEntry.all(node) where names.contains(table.tableName) {
+                definitions[table.tableName] = SiteDefinitions.comparable(try SiteDefinitions.creation(of: table, node))
+            }
+            first = first ?? definitions
+            guard let table = names.first(where: { definitions[$0] != first?[$0] }) else { return }
+            throw DataTransferError(
+                "\(node.configuration.address) has created the table \(table) differently than the other nodes; compare "
+                    + "SHOW CREATE TABLE and their settings")
+        }
     }
 
     /// A power cut during DDL can leave a stray file. The server then empties the database, but keeps its directory.
     private func dropDatabase(_ name: String) throws(SQLError) {
-        do { try administrator.query("DROP DATABASE IF EXISTS \(identifier: name)") } catch {
-            guard error.errno == Self.directoryNotEmpty else { throw error }
-            emptiedDatabases.withLock { _ = $0.insert("database \(name)".exact) }
-        }
-    }
-
-    private func reusingDirectory(_ object: NonTableSchemaObject) -> NonTableSchemaObject {
-        guard emptiedDatabases.withLock({ $0.contains(object.name.exact) }) else { return object }
-        return NonTableSchemaObject(name: object.name, statement: "ALTER" + object.statement.dropFirst("CREATE".count))
+        try administrator.attempt("DROP DATABASE IF EXISTS \(identifier: name)", tolerating: Self.directoryNotEmpty)
     }
 
     private static let directoryNotEmpty: UInt32 = 1010
@@ -218,80 +267,5 @@ struct EOFOnDisconnectSource<Source: BlockingByteReader>: BlockingByteReader {
 
     func read(exactly count: Int) throws -> [UInt8] {
         do { return try source.read(exactly: count) } catch is DataTransferError { return [] }
-    }
-}
-
-/// Writes what Galera does not replicate to each node of the cluster separately, outside the binary logs.
-private final class WsrepOffSQLWriter: Sendable {
-    private let logins: [SQLConfiguration]
-    private let state = Mutex((rowSessions: [BulkInsertSession](), isClosed: false))
-    /// Held while the row sessions are in use.
-    private let writing = NSLock()
-
-    init(_ nodes: [SQLConfiguration]) {
-        logins = nodes.map { node in
-            var login = node
-            login.initStatements += [
-                DataCopySessionSettings.statement,
-                // The node must have applied the DDL statements that were executed at another node.
-                "SET SESSION wsrep_sync_wait = 1", "SELECT 1 FROM mysql.global_priv LIMIT 1",
-                "SET SESSION wsrep_on = OFF, sql_log_bin = 0",
-            ]
-            return login
-        }
-    }
-
-    /// Executes an INSERT of ``TableRowDumper``. All tables must exist before the first call.
-    func write(rows statement: [UInt8]) throws {
-        writing.lock()
-        defer { writing.unlock() }
-        if state.withLock({ $0.rowSessions.isEmpty }) {
-            let sessions = try logins.map { try BulkInsertSession($0) }
-            state.withLock { $0.rowSessions = sessions }
-        }
-        let (sessions, isClosed) = state.withLock { ($0.rowSessions, $0.isClosed) }
-        if isClosed { throw CancellationError() }
-        for session in sessions { try session.write(statement) }
-    }
-
-    /// Calls `body` with a new session at each node.
-    func forEach(_ body: (SQLSession) throws -> Void) throws {
-        for login in logins {
-            if state.withLock({ $0.isClosed }) { throw CancellationError() }
-            let session = try SQLSession(login)
-            defer { session.close() }
-            try body(session)
-        }
-    }
-
-    /// Aborts the writes on all nodes. May be called from any thread.
-    func close() {
-        state.withLock { state in
-            state.isClosed = true
-            for session in state.rowSessions { session.interrupt() }
-        }
-    }
-}
-
-/// The accounts, roles and servers that the last copy found at this site only, and kept. `wolfscale verify` accepts that the other
-/// site lacks them.
-enum AccountsKeptOnReload {
-    private static let table: BookkeepingTable = .ofAccounts("mysql.wolfscale_kept_accounts")
-
-    /// The preserved accounts' names, as in ``GrantTables/objects``. Empty if the site was never reloaded.
-    static func read(_ session: SQLSession) throws(SQLError) -> [String] {
-        try table.values(of: "name", session)
-    }
-
-    /// Replaces the list of preserved accounts on all nodes of the cluster.
-    static func record(_ names: Set<ExactText>, _ session: SQLSession) throws(SQLError) {
-        try table.create(session)
-        // A name that stays is never missing, because a resynchronisation that resumes would drop its account.
-        for name in try read(session) where !names.contains(name.exact) {
-            try session.execute("DELETE FROM \(table.name) WHERE name = ?", [.string(name)])
-        }
-        for name in names.sorted() {
-            try session.execute("REPLACE INTO \(table.name) VALUES (?)", [.string(name.description)])
-        }
     }
 }

@@ -10,7 +10,7 @@ struct SiteDefinitions: Equatable {
     let databases: [NonTableSchemaObject]
     let tables: [TableCatalogEntry]
     /// The statements that create ``tables``, except the views.
-    let creations: [NonTableSchemaObject]
+    var creations: [NonTableSchemaObject]
     let programs: [NonTableSchemaObject]
     let events: [NonTableSchemaObject]
     /// All programs and events, including those that could not be read.
@@ -18,7 +18,7 @@ struct SiteDefinitions: Equatable {
     let accounts: [NonTableSchemaObject]
     let grantTables: GrantTables
     /// The objects that could not be read, each with the error.
-    let notes: [String]
+    var notes: [String]
 
     /// The rows of these engines belong to other tables or servers. Inserting them would duplicate them there.
     private static let enginesWithoutRows: Set<String> = ["MRG_MyISAM", "FEDERATED", "SPIDER"]

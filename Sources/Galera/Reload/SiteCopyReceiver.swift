@@ -18,9 +18,13 @@ import WANLink
 package protocol SiteCopyReceiver: AnyObject, Sendable {
     /// Replaces this site's data with a consistent copy from the site of `other`, and returns its GTID position.
     ///
-    /// - Parameter nodes: All nodes of this site, which are fenced. The copy is written through the first.
-    func receive(from other: Member, into nodes: [PeerAddress]) async throws -> GTIDPosition
-    /// Has the result of ``receive(from:into:)``, but transfers only what differs. Rows are exported before they are
+    /// - Parameters:
+    ///   - nodes: All nodes of this site, which are fenced. The copy is written through the first.
+    ///   - mayResume: Whether the other site can send a difference, with which an interrupted copy keeps its tables.
+    func receive(from other: Member, into nodes: [PeerAddress], mayResume: Bool) async throws -> GTIDPosition
+    /// The position at which `wolfscale bridge seed` has left a node's data; nil unless that was done for this bridge.
+    func seedPosition(at node: PeerAddress) async throws -> GTIDPosition?
+    /// Has the result of ``receive(from:into:mayResume:)``, but transfers only what differs. Rows are exported before they are
     /// overwritten or deleted.
     ///
     /// - Parameter didExport: Called when the export is durable, before the first change to the site.
@@ -46,6 +50,8 @@ final class LogicalCopyReceiver: SiteCopyReceiver, NodeComponent {
     private var distrusted: VolatileTables = VolatileTables()
     /// What the copy in flight is doing; nil if there is none.
     private var step: String?
+    /// When the latest attempt began, and whether it completes an interrupted copy.
+    private var attempt: (start: ClusterCore.Instant, completesCopy: Bool) = (.zero, false)
 
     private static let reconnectPause: Duration = .milliseconds(300)
 
@@ -62,7 +68,16 @@ final class LogicalCopyReceiver: SiteCopyReceiver, NodeComponent {
         if progress.isComplete {
             (status.leftOut, status.serviceAccounts) = (progress.leftOut, progress.serviceAccounts)
         }
-        guard let compared = resync.running?.progress ?? resync.ended else { return }
+        let compared: SiteResync.Progress? = resync.running?.progress ?? resync.ended
+        if attempt.completesCopy, let compared {
+            status.totalBytes -= min(status.totalBytes, compared.totalBytes)
+            status.receivedBytes = compared.receivedBytes
+        }
+        guard let compared, !attempt.completesCopy else {
+            guard step != nil else { return }
+            return status.secondsLeft = TransferEstimate.secondsLeft(
+                doneBytes: status.copiedBytes, totalBytes: status.totalBytes, elapsed: clock.now - attempt.start)
+        }
         (status.copiedBytes, status.totalBytes) = (compared.comparedBytes, compared.totalBytes)
         (status.resync, status.receivedBytes) = (compared.counts, compared.receivedBytes)
         status.resync?.replaced = exports.rest
@@ -75,56 +90,86 @@ final class LogicalCopyReceiver: SiteCopyReceiver, NodeComponent {
         (resync, exports, distrusted) = ((nil, nil), (nil, nil), VolatileTables())
     }
 
-    func receive(from other: Member, into nodes: [PeerAddress]) async throws -> GTIDPosition {
-        try await withWriter(into: nodes) { writer, _ in
-            try await download(from: other, step: "copying") {
-                writer.progress.isComplete ? nil : writer.progress.receivedBytes
-            } read: { reader, _ in
-                try writer.receive(from: reader)
+    func seedPosition(at node: PeerAddress) async throws -> GTIDPosition? {
+        let seed: SeedRecord? = try await withSession(at: node, SeedRecord.read)
+        return seed?.bridge == identity.clusterID ? seed?.position.position : nil
+    }
+
+    func receive(from other: Member, into nodes: [PeerAddress], mayResume: Bool) async throws -> GTIDPosition {
+        resync = (nil, nil)
+        let kept: Int = mayResume ? try await withSession(at: nodes[0]) { try FinishedTables.dropOthers($0) } : 0
+        if kept == 0 { try await withSession(at: nodes[0]) { try FinishedTables.reset($0) } }
+        let position: GTIDPosition = try await withWriter(into: nodes, didLoad: FinishedTables.record) { writer, logins in
+            guard kept > 0 else { return try await copy(from: other, with: writer) }
+            logger.notice("the copy continues, and keeps the tables that are complete", metadata: ["tables": "\(kept)"])
+            let plan: SiteResyncPlan = SiteResyncPlan(held: GTIDPosition(), mayHaveOwnWrites: false)
+            return try await compare(with: other, writer, logins, plan: plan, completesCopy: true) { attempt in
+                try await run("writing the rows that differ") { try attempt.write() }
             }
-            guard let beginning = writer.progress.header else { throw AgentError("the copy has no header") }
-            return beginning.position.position
         }
+        try await withSession(at: nodes[0]) { try FinishedTables.reset($0) }
+        return position
+    }
+
+    private func copy(from other: Member, with writer: SiteCopyWriter) async throws -> GTIDPosition {
+        try await download(from: other, step: "copying") {
+            writer.progress.isComplete ? nil : writer.progress.receivedBytes
+        } read: { reader, _ in
+            try writer.receive(from: reader)
+        }
+        guard let beginning = writer.progress.header else { throw AgentError("the copy has no header") }
+        return beginning.position.position
     }
 
     func resync(
         from other: Member, into nodes: [PeerAddress], plan: SiteResyncPlan, didExport: @NodeLoop () throws -> Void
     ) async throws -> GTIDPosition {
-        let domain: UInt32? = cluster.membership[identity.number]?.galera?.domain
-        let (directory, parent): (String, String) = (configuration.node.dataDirectory, orphanDirectory)
-        return try await withWriter(into: nodes) { writer, logins in
-            let attempt: SiteResync = try await run("connecting") { [distrusted] in
-                try SiteResync(
-                    logins, writer: writer, domain: domain, distrusted: distrusted, scratchDirectory: directory)
-            }
-            resync.running = attempt
-            defer { resync = (nil, attempt.progress) }
-            try await run("computing checksums") { try attempt.survey() }
-            try await download(from: other, step: "comparing", plan: plan) {
-                attempt.progress.hasAnswer ? nil : attempt.progress.receivedBytes
-            } read: { reader, channel in
-                if attempt.progress.receivedBytes == 0 {
-                    // A failed write closes the channel, which the reader notices.
-                    try attempt.sendSignature { try? channel.writeAndFlush(ByteBuffer(bytes: $0)).wait() }
+        try await withWriter(into: nodes) { writer, logins in
+            try await compare(with: other, writer, logins, plan: plan, completesCopy: false) { attempt in
+                let export: ReplacedRowsExport = try await run("exporting the rows that differ") {
+                    [parent = orphanDirectory, date = clock.date] in try attempt.export(to: parent, at: date)
                 }
-                try attempt.receive(from: reader)
+                report(export, plan)
+                try didExport()
+                let position: GTIDPosition = try await run("writing the rows that differ") { try attempt.write() }
+                let counts: SiteResyncProgress = attempt.progress.counts
+                logger.notice(
+                    "this site is resynchronised",
+                    metadata: [
+                        "removed_rows": "\(counts.removedRows)", "written_rows": "\(counts.writtenRows)",
+                        "copied_tables": "\(counts.copiedTables)",
+                    ])
+                return position
             }
-            let export: ReplacedRowsExport = try await run("exporting the rows that differ") { [date = clock.date] in
-                try attempt.export(to: parent, at: date)
-            }
-            report(export, plan)
-            try didExport()
-            let position: GTIDPosition = try await run("writing the rows that differ") { try attempt.write() }
-            for note in writer.progress.leftOut { logger.warning("not taken over: \(note)") }
-            let counts: SiteResyncProgress = attempt.progress.counts
-            logger.notice(
-                "this site is resynchronised",
-                metadata: [
-                    "removed_rows": "\(counts.removedRows)", "written_rows": "\(counts.writtenRows)",
-                    "copied_tables": "\(counts.copiedTables)",
-                ])
-            return position
         }
+    }
+
+    /// Sends this site's checksums, receives the difference, and lets `finish` write it.
+    private func compare(
+        with other: Member, _ writer: SiteCopyWriter, _ logins: [SQLConfiguration], plan: SiteResyncPlan,
+        completesCopy: Bool, finish: @NodeLoop (SiteResync) async throws -> GTIDPosition
+    ) async throws -> GTIDPosition {
+        let domain: UInt32? = cluster.membership[identity.number]?.galera?.domain
+        let attempt: SiteResync = try await run("connecting") {
+            [distrusted, directory = configuration.node.dataDirectory] in
+            try SiteResync(
+                logins, writer: writer, domain: domain, distrusted: distrusted, scratchDirectory: directory,
+                completesCopy: completesCopy)
+        }
+        (resync.running, self.attempt.completesCopy) = (attempt, completesCopy)
+        defer { resync = (nil, attempt.progress) }
+        try await run("computing checksums") { try attempt.survey() }
+        self.attempt.start = clock.now
+        try await download(from: other, step: completesCopy ? "copying" : "comparing", plan: plan) {
+            attempt.progress.hasAnswer ? nil : attempt.progress.receivedBytes
+        } read: { reader, channel in
+            if attempt.progress.receivedBytes == 0 {
+                // A failed write closes the channel, which the reader notices.
+                try attempt.sendSignature { try? channel.writeAndFlush(ByteBuffer(bytes: $0)).wait() }
+            }
+            try attempt.receive(from: reader)
+        }
+        return try await finish(attempt)
     }
 
     private func report(_ export: ReplacedRowsExport, _ plan: SiteResyncPlan) {
@@ -152,20 +197,32 @@ final class LogicalCopyReceiver: SiteCopyReceiver, NodeComponent {
         return try await BlockingThread.run("site-copy", body)
     }
 
+    private func withSession<Value: Sendable>(
+        at node: PeerAddress, _ body: @escaping @Sendable (SQLSession) throws -> Value
+    ) async throws -> Value {
+        let settings: [SQL] = [DataCopySessionSettings.statement, DataCopySessionSettings.definitions]
+        return try await BlockingThread.run("site-copy") { [login = login.configuration(at: node, initStatements: settings)] in
+            let session: SQLSession = try SQLSession(login)
+            defer { session.close() }
+            return try body(session)
+        }
+    }
+
     private func withWriter(
-        into nodes: [PeerAddress],
+        into nodes: [PeerAddress], didLoad: TableLoader.CompletionHandler? = nil,
         _ transfer: @NodeLoop (SiteCopyWriter, [SQLConfiguration]) async throws -> GTIDPosition
     ) async throws -> GTIDPosition {
         let logins = nodes.map { login.configuration(at: $0) }
         let writer = try await BlockingThread.run("site-copy") { [accounts = configuration.galera.serviceAccounts] in
-            try SiteCopyWriter(to: logins[0], of: logins, serviceAccounts: accounts)
+            try SiteCopyWriter(to: logins[0], of: logins, serviceAccounts: accounts, didLoad: didLoad)
         }
-        self.writer = writer
+        (self.writer, attempt) = (writer, (clock.now, false))
         defer {
             writer.close()
             step = nil
         }
         let position: GTIDPosition = try await transfer(writer, logins)
+        for note in writer.progress.leftOut { logger.warning("not taken over: \(note)") }
         for account in writer.progress.serviceAccounts {
             logger.notice("kept with this site's password and privileges: account \(account)")
         }

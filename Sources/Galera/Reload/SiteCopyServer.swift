@@ -19,9 +19,9 @@ final class SiteCopyServer: UsesBridgeActionExecutor {
 
     private let volatileTables: VolatileTables = VolatileTables()
 
-    private nonisolated static let chunkBytes = 256 << 10
+    nonisolated static let chunkBytes = 256 << 10
     /// How much sent data may be lost in flight when the link fails. The spool keeps that much.
-    private static let inFlightBytesMax: UInt64 = 256 << 20
+    static let inFlightBytesMax: UInt64 = 256 << 20
     private static let logStallMax: Duration = .seconds(30)
 
     /// Called before a copy begins.

@@ -13,7 +13,7 @@ import ReplicatedLog
 import Replication
 
 /// Replaces this site's data with the primary site's: by a full copy, or by a resynchronisation, which transfers only
-/// what differs.
+/// what differs. A site that `wolfscale bridge seed` has filled takes the same steps, without a transfer.
 ///
 /// A marker table shows that a reload is unfinished, so that no agent applies the log to half a copy. The reload's own
 /// writes get GTIDs of this cluster, and are recorded as accepted, like accepted orphans.
@@ -24,7 +24,7 @@ final class SiteDataReload: UsesBridgeActionExecutor {
     let job: Job
     /// Checks whether a reload may start automatically.
     let startCheck: Job
-    private let copies: any SiteCopyReceiver
+    let copies: any SiteCopyReceiver
     private var exportDirectory: String?
     var journal: SiteResyncJournal
     private var isResync: Bool = false
@@ -195,11 +195,14 @@ final class SiteDataReload: UsesBridgeActionExecutor {
         try await setGalera(target.identity(accepting: nil), waits: true)
         job.step = "copying"
         let accepted: String? = cluster.membership[other.number]?.galera?.accepted
+        let seeded: GTIDPosition? = try await copies.seedPosition(at: target.endpoint.address)
         let position: GTIDPosition =
-            if let plan {
+            if let seeded {
+                seeded
+            } else if let plan {
                 try await copies.resync(from: other, into: target.addresses, plan: plan) { try journal.markExported() }
             } else {
-                try await copies.receive(from: other, into: target.addresses)
+                try await copies.receive(from: other, into: target.addresses, mayResume: clearance.source.sendsDifferences == true)
             }
         job.step = "waiting for the log"
         try await awaitLog(position)
@@ -216,8 +219,9 @@ final class SiteDataReload: UsesBridgeActionExecutor {
         site.memory.foreignBaseline = nil
         bridge.isReplacingData = false
         bridge.retry()
-        logger.notice("the other site's data is loaded", metadata: ["position": "\(position)"])
-        history.record(eventKind, "finished, at \(position)")
+        let result: String = seeded == nil ? "the other site's data is loaded" : "this site continues from its seed"
+        logger.notice("\(result)", metadata: ["position": "\(position)"])
+        history.record(eventKind, "finished, at \(position)" + (seeded == nil ? "" : ", with the data of a seed"))
         job.step = "this site follows the other one"
     }
 

@@ -9,6 +9,8 @@ struct ResyncColumn {
     let dataType: String
     /// False for a generated column, which is neither compared nor written.
     let isStored: Bool
+    /// Whether the column dates the table's history by the server's own transaction ids, which no copy can keep.
+    let holdsTransactionID: Bool
     let encoder: RowImageColumnEncoder
     private let columnType: String
     private let characterSet: String?
@@ -42,7 +44,8 @@ struct ResyncColumn {
 
     private init(_ row: [String?]) {
         (name, dataType, columnType, characterSet) = (row[0] ?? "", row[1] ?? "", row[2] ?? "", row[3])
-        isStored = row[5] != "ALWAYS"
+        holdsTransactionID = row[5] == "PERIOD" && dataType == "bigint"
+        isStored = row[5] != "ALWAYS" && !holdsTransactionID
         encoder = .lossless(quotedName: SQL(identifier: name), columnType: columnType, octets: Int(row[4] ?? "") ?? 0)
         family =
             switch dataType {

@@ -37,6 +37,7 @@ struct ResyncTable {
     let isPatchable: Bool
     let encoder: RowEventEncoder
     private let source: SQL
+    private let isVersioned: Bool
     private let selections: [SQL]
     /// For each column, the position in ``selections`` of its value for a row image.
     private let imagePositions: [Int]
@@ -71,8 +72,10 @@ struct ResyncTable {
             head?[0] == "InnoDB" && !primary.isEmpty && parts.allSatisfy { $0[1] == nil }
             && primary.allSatisfy { columns[$0].isOrdered }
         encoder = RowEventEncoder(table: name, columns: columns.map(\.encoder), key: key)
-        source =
-            "\(name.quoted)\(isVersioned ? " FOR SYSTEM_TIME ALL" : "")\(isPatchable ? " FORCE INDEX (PRIMARY)" : "")"
+        let history: SQL = isVersioned && !columns.contains(where: \.holdsTransactionID) ? " FOR SYSTEM_TIME ALL" : ""
+        // A table that is copied whole is read in the order of its rows, and not in that of a covering index.
+        source = "\(name.quoted)\(history) \(isPatchable ? "FORCE INDEX (PRIMARY)" as SQL : "USE INDEX ()")"
+        self.isVersioned = isVersioned
         let converted: [Int] = columns.indices.filter { columns[$0].needsConversionForImage }
         selections = columns.map(\.selection) + converted.map { columns[$0].encoder.selection }
         imagePositions = columns.indices.map { converted.firstIndex(of: $0).map { columns.count + $0 } ?? $0 }
@@ -174,11 +177,15 @@ struct ResyncTable {
         key.map { "\(columns[$0].quoted) = \(columns[$0].literal(row.values[$0] ?? []))" }.joined(separator: " AND ")
     }
 
-    /// A builder for the values of ``storedColumns``.
-    func makeInsertBuilder() -> InsertBuilder {
+    /// A builder for the statements that write rows, and the positions in ``ResyncRow/values`` of the values that it takes.
+    func makeBuilder(_ session: SQLSession) throws(SQLError) -> (builder: any RowStatementBuilder, positions: [Int]) {
+        if !isVersioned, let exact = try StoredColumn.all(of: name, session).rowEventEncoder(for: name) {
+            return (RowEventStatementBuilder(exact), imagePositions)
+        }
         let stored: [ResyncColumn] = columns.filter(\.isStored)
-        return InsertBuilder(
+        let inserts: InsertBuilder = InsertBuilder(
             into: name.quoted, columns: stored.map(\.quoted), kinds: stored.map { .init(dataType: $0.dataType) })
+        return (inserts, storedColumns)
     }
 }
 

@@ -23,7 +23,7 @@ struct ResyncCatalog: Codable, Equatable, Sendable {
     init(_ reader: SiteCopyReader) throws {
         let definitions: SiteDefinitions = reader.definitions
         (header, sequenceValues) = (reader.header, try reader.sequenceValues())
-        (databases, accounts, notes) = (definitions.databases, definitions.accounts, definitions.notes)
+        (databases, accounts, notes) = (definitions.databases, definitions.accounts, reader.notes)
         tables = definitions.createdTables.map { Table(name: $0.entry.tableName, creation: $0.creation) }
         (programs, programNames) = (definitions.programs + definitions.events, definitions.programNames)
     }
@@ -43,12 +43,13 @@ struct SchemaDifference {
 
     /// - Parameters:
     ///   - methods: How each table whose rows differ is written.
+    ///   - loaded: The tables that this site has got from the primary since `own` was read.
     ///   - keptAccounts: This site's own accounts, named as in ``GrantTables/objects``.
     init(
         from own: SiteDefinitions, to primary: ResyncCatalog, methods: [TableName: ResyncTableHeader.Method],
-        keptAccounts: Set<ExactText>
+        loaded: Set<TableName> = [], keptAccounts: Set<ExactText>
     ) {
-        let tables: [NonTableSchemaObject] = compareTables(own, primary, methods)
+        let tables: [NonTableSchemaObject] = compareTables(own, primary, methods, loaded: loaded)
         let programs: [NonTableSchemaObject] = comparePrograms(own, primary, written: droppedTables.union(methods.keys))
         let databases: [NonTableSchemaObject] = compareDatabases(own.databases, primary.databases)
         let users: Set<ExactText?> = compareAccounts(own, primary, kept: keptAccounts)
@@ -64,10 +65,11 @@ struct SchemaDifference {
     }
 
     private mutating func compareTables(
-        _ own: SiteDefinitions, _ primary: ResyncCatalog, _ methods: [TableName: ResyncTableHeader.Method]
+        _ own: SiteDefinitions, _ primary: ResyncCatalog, _ methods: [TableName: ResyncTableHeader.Method],
+        loaded: Set<TableName>
     ) -> [NonTableSchemaObject] {
         let wanted: [TableName: [ResyncCatalog.Table]] = Dictionary(grouping: primary.tables, by: \.name)
-        var kept: Set<TableName> = []
+        var kept: Set<TableName> = loaded
         for (entry, creation) in own.createdTables {
             let name: TableName = entry.tableName
             let isSame: Bool =

@@ -42,7 +42,8 @@ struct SiteDifferenceReader: Sendable {
                 name: table.name, method: .replace, isInnoDB: table.isInnoDB)
             guard let signature = signatures[table.name], signature.layout == table.layout else {
                 try send(.table(header))
-                return try TableRowDumper.read(entry, snapshot, into: entry.quoted) { try send(.insert($0)) }
+                try TableRowDumper.read(entry, snapshot, into: entry.tableName) { try send(.insert($0)) }
+                return
             }
             let isSameTable: Bool = signature.definition == SiteDefinitions.comparable(creation)
             header.method = isSameTable && table.isPatchable ? .patch : .rebuild

@@ -8,7 +8,8 @@ import Synchronization
 /// The fenced site's half of one attempt to resynchronise. (docs/decisions/0059)
 ///
 /// The steps block, and run in this order: ``survey()``, ``sendSignature(_:)``, ``receive(from:)``, ``export(to:at:)``
-/// and ``write()``. Only the last one changes the site. ``progress`` and ``close()`` may be used from any thread.
+/// and ``write()``. Only the last one changes the site, unless it completes an interrupted copy: that has nothing to export,
+/// and writes the missing tables as they arrive. ``progress`` and ``close()`` may be used from any thread.
 final class SiteResync: @unchecked Sendable {
     struct Progress {
         var counts: SiteResyncProgress = SiteResyncProgress()
@@ -31,6 +32,9 @@ final class SiteResync: @unchecked Sendable {
     private var site: FencedSiteSurvey?
     private var difference: StagedSiteDifference?
     private var schema: SchemaDifference?
+    private let completesCopy: Bool
+    /// The missing tables that are written as they arrive.
+    private var loaded: Set<TableName> = []
 
     /// - Parameters:
     ///   - logins: All nodes of the site. `writer` must write through the first.
@@ -38,7 +42,7 @@ final class SiteResync: @unchecked Sendable {
     ///   - distrusted: The tables that earlier attempts have failed to patch. They are copied whole.
     init(
         _ logins: [SQLConfiguration], writer: SiteCopyWriter, domain: UInt32?, distrusted: VolatileTables,
-        scratchDirectory: String
+        scratchDirectory: String, completesCopy: Bool = false
     ) throws {
         func connect(_ login: SQLConfiguration, _ settings: [SQL]) throws -> SQLSession {
             var login: SQLConfiguration = login
@@ -46,7 +50,7 @@ final class SiteResync: @unchecked Sendable {
             login.initStatements += settings + ["SET SESSION wsrep_sync_wait = 1, lock_wait_timeout = 60"]
             return try SQLSession(login)
         }
-        (self.writer, self.domain, self.distrusted) = (writer, domain, distrusted)
+        (self.writer, self.domain, self.distrusted, self.completesCopy) = (writer, domain, distrusted, completesCopy)
         readers = try logins.map { try connect($0, TableRowDumper.settings) }
         session = try connect(logins[0], [DataCopySessionSettings.statement, "SET SESSION foreign_key_checks = 0"])
         scratch = try ResyncScratchFile(in: scratchDirectory)
@@ -78,12 +82,15 @@ final class SiteResync: @unchecked Sendable {
             let (frame, bytes) = try ResyncFrame.read(from: EOFOnDisconnectSource(source: source))
         {
             if case .failed(let reason) = frame { throw DataTransferError(reason) }
-            if let difference {
+            if case .insert(let statement) = frame, let table = difference?.tables.last?.header, loaded.contains(table.name) {
+                try writer.write(table.isInnoDB ? .rows(statement) : .localRows(statement))
+            } else if let difference {
                 try difference.add(frame)
             } else {
                 guard case .catalog(let catalog) = frame else { throw ResyncFrame.unreadable }
                 difference = try StagedSiteDifference(
                     from: site, to: catalog, domain: domain, scratch: scratch, session)
+                if completesCopy { try createMissingTables(of: catalog, at: site) }
             }
             let (removed, written): (Int, Int) = (difference?.rows.ownRows ?? 0, difference?.rows.primaryRows ?? 0)
             state.withLock { state in
@@ -93,6 +100,12 @@ final class SiteResync: @unchecked Sendable {
                 if case .table(let header) = frame, header.method != .patch { state.counts.copiedTables += 1 }
             }
         }
+    }
+
+    private func createMissingTables(of catalog: ResyncCatalog, at site: FencedSiteSurvey) throws {
+        loaded = Set(catalog.tables.map(\.name)).subtracting(site.definitions.tables.map(\.tableName))
+        try writer.begin(catalog.header)
+        try writer.write(.objects(catalog.databases + catalog.tables.filter { loaded.contains($0.name) }.map(\.creation)))
     }
 
     func export(to parent: String, at date: Date) throws -> ReplacedRowsExport {
@@ -108,8 +121,13 @@ final class SiteResync: @unchecked Sendable {
 
     /// - Returns: The position of the primary site's snapshot, which the site now equals.
     func write() throws -> GTIDPosition {
+        // Like any copy, an interrupted one keeps the accounts that only this site has.
+        if completesCopy, let own = site?.definitions.grantTables.objects {
+            schema = difference?.schema(loaded: loaded, keepingAccounts: own)
+        }
         guard let difference, let schema else { preconditionFailure("the replaced rows were not exported") }
-        try writer.begin(difference.catalog.header)
+        try writer.finishRows()
+        if !completesCopy { try writer.begin(difference.catalog.header) }
         // Reading the definitions has selected a database, which may be dropped now.
         try session.query("USE mysql")
         for statement in schema.removals { try remove(by: statement) }

@@ -23,10 +23,11 @@ final class StagedSiteDifference {
         history = try PrimaryHistory(explaining: rows, at: site, domain: domain, scratch: scratch, session)
     }
 
-    func schema(keepingAccounts kept: Set<ExactText> = []) -> SchemaDifference {
+    func schema(loaded: Set<TableName> = [], keepingAccounts kept: Set<ExactText> = []) -> SchemaDifference {
         SchemaDifference(
             from: site.definitions, to: catalog,
-            methods: Dictionary(tables.map { ($0.header.name, $0.header.method) }) { $1 }, keptAccounts: kept)
+            methods: Dictionary(tables.map { ($0.header.name, $0.header.method) }) { $1 }, loaded: loaded,
+            keptAccounts: kept)
     }
 
     func add(_ frame: ResyncFrame) throws {

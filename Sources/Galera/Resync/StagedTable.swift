@@ -55,7 +55,9 @@ final class ResyncRowMatcher {
     private let own: FencedSiteSurvey.TableCopy
     private let differences: RowDifferences
     private var buckets: ResyncBuckets?
-    private var inserts: InsertBuilder
+    private var inserts: any RowStatementBuilder
+    /// Which of a row's values ``inserts`` takes.
+    private let positions: [Int]
     private var deletes: (conditions: [SQL], bytes: Int) = ([], 0)
 
     private var scratch: ResyncScratchFile { staged.scratch }
@@ -66,7 +68,7 @@ final class ResyncRowMatcher {
 
     init(_ staged: StagedTable, own: FencedSiteSurvey.TableCopy, differences: RowDifferences) throws {
         (self.staged, self.own, self.differences) = (staged, own, differences)
-        inserts = own.table.makeInsertBuilder()
+        (inserts, positions) = try own.table.makeBuilder(own.session)
         try scratch.run("CREATE TABLE IF NOT EXISTS unmatched (digest INTEGER PRIMARY KEY, copies INTEGER)")
     }
 
@@ -82,13 +84,12 @@ final class ResyncRowMatcher {
     }
 
     func match(_ rows: [ResyncRow]) throws {
-        let stored: [Int] = own.table.storedColumns
         for row in rows {
-            guard row.values.count >= own.table.columns.count else { throw ResyncFrame.unreadable }
+            guard row.values.count >= own.table.columns.count, positions.allSatisfy(row.values.indices.contains) else { throw ResyncFrame.unreadable }
             let isShared: Bool = try takeUnmatched(row)
             if isShared, isPatch { continue }
             if !isShared { try differences.add(primary: row, of: own.table) }
-            inserts.add(stored.map { row.values[$0] })
+            inserts.add(positions.map { row.values[$0] })
             if inserts.isFull { try flush() }
         }
     }
@@ -121,7 +122,7 @@ final class ResyncRowMatcher {
     }
 
     private func flush() throws {
-        if let statement = inserts.take() { try staged.insert(statement) }
+        if let statement = try inserts.take() { try staged.insert(statement) }
         if !deletes.conditions.isEmpty { try staged.delete(where: deletes.conditions) }
         deletes = ([], 0)
     }

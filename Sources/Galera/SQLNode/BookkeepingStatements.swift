@@ -1,3 +1,5 @@
+import ClusterCore
+import Foundation
 import MariaDBClient
 
 /// A marker row that keeps every agent from replicating into a partly loaded site.
@@ -10,6 +12,34 @@ enum IncompleteReloadMarker {
     }
 }
 
+/// What `wolfscale bridge seed` leaves in a data directory for the agent. It counts as a reload marker, and goes with that.
+package struct SeedRecord: Codable, Sendable {
+    /// The id of the bridge whose data this is.
+    let bridge: String
+    package let position: GTIDState
+    /// Whether the data is from a stored backup, so that it may also start a new bridge.
+    let isRestored: Bool
+    /// The events that stay off in a new bridge; nil for all.
+    let disabledEvents: [String]?
+
+    package init(bridge: String, position: GTIDPosition, isRestored: Bool, disabledEvents: [String]? = nil) {
+        (self.bridge, self.position) = (bridge, GTIDState(position.gtids))
+        (self.isRestored, self.disabledEvents) = (isRestored, disabledEvents)
+    }
+
+    static func read(_ session: SQLSession) throws -> SeedRecord? {
+        try IncompleteReloadMarker.table.values(of: "IF(id = 2, mark, NULL)", session).first.map {
+            try JSONDecoder().decode(SeedRecord.self, from: Data($0.utf8))
+        }
+    }
+
+    package func write(_ session: SQLSession) throws {
+        let table: SQL = IncompleteReloadMarker.table.name
+        try session.query("CREATE OR REPLACE TABLE \(table) (id TINYINT PRIMARY KEY, mark LONGBLOB) ENGINE=InnoDB")
+        try session.query("INSERT INTO \(table) VALUES (2, \(bytes: Array(try JSONEncoder().encode(self))))")
+    }
+}
+
 /// The blocking parts of ``NodeWriting``.
 extension SQLSession {
     func commit(_ write: BookkeepingWrite) throws(SQLError) {
@@ -19,7 +49,7 @@ extension SQLSession {
         case .marker: try MarkerTransactionTable.write(self)
         case .createReloadTable: try reloadTable.create(self)
         case .setReloadMarker: try query("REPLACE INTO \(reloadTable.name) VALUES (1, UUID())")
-        case .clearReloadMarker: try query("DELETE FROM \(reloadTable.name) WHERE id = 1")
+        case .clearReloadMarker: try query("DELETE FROM \(reloadTable.name) WHERE id >= 1")
         }
     }
 

@@ -12,8 +12,8 @@ struct BookkeepingTable: Sendable {
 
     private static let missingInEngine: Int = 1932
 
-    /// A table of account names.
-    static func ofAccounts(_ name: SQL) -> BookkeepingTable {
+    /// A table of the names of accounts or tables.
+    static func ofNames(_ name: SQL) -> BookkeepingTable {
         BookkeepingTable(
             name: name,
             definition: "(name VARCHAR(400) COLLATE utf8mb4_bin PRIMARY KEY) ENGINE=InnoDB ROW_FORMAT=DYNAMIC")

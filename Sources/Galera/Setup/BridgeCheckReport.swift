@@ -1,4 +1,5 @@
 import ClusterCore
+import Config
 import MariaDBClient
 import Platform
 import Probes
@@ -29,6 +30,10 @@ package struct BridgeCheckReport: Encodable {
     package var contents: SiteContents
     /// The accounts that this site would keep if it were loaded with a copy of another.
     package var serviceAccounts: [String]
+    /// Why an agent on this host cannot copy the cluster physically; nil if it can.
+    package var physicalCopyObstacle: String?
+    /// What a copy by SQL cannot reproduce.
+    package var logicalCopyLimits: [String]
     package var findings: [DiagnosticCheck]
     /// Whether `wolfscale bridge prepare` would write a transaction to align the nodes' GTIDs.
     package var changesGtids: Bool
@@ -51,6 +56,10 @@ package struct BridgeCheckReport: Encodable {
         nodes = try survey.nodes.map { try Self.entry($0, plan, survey[$0].session) }
         contents = try SiteContents.read(session, withSizes: true)
         serviceAccounts = try ServiceAccounts.find(session, configured: [])
+        physicalCopyObstacle = try survey.nodes.compactMap {
+            try DonorProfile(survey[$0].session).obstacle(Configuration().galera, requiresMethod: true)
+        }.first
+        logicalCopyLimits = try SiteCopyLimits.ofTables(session) + SiteCopyLimits.ofViews(session)
         let obstacles = survey.unreadable + survey.sessions.unreachableMembers + plan.obstacles
         findings = obstacles.map { DiagnosticCheck("galera", .failed, $0) }
         findings += plan.notes.map { DiagnosticCheck("galera", .warning, $0) }

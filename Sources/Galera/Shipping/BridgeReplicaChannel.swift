@@ -43,7 +43,7 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
     var site: GaleraSite { comparator.site }
 
     /// The address at which the Galera nodes reach the relay.
-    private static func relayAddress(_ configuration: Configuration, port: Int) throws -> PeerAddress {
+    static func relayAddress(_ configuration: Configuration, port: Int) throws -> PeerAddress {
         if let advertised = configuration.relay.advertiseAddress {
             guard let address = PeerAddress(advertised) else {
                 throw AgentError("relay.advertise_address = \(advertised) is not host:port")

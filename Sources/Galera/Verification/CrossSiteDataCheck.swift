@@ -6,9 +6,11 @@ import Foundation
 import Jobs
 import Logging
 import MariaDBClient
+import MariaDBWire
 import Platform
 import ReplicatedLog
 import Replication
+import Statements
 import Verification
 
 /// Compares the rows and definitions of a bridge's primary site with those of each standby site while clients write.
@@ -25,6 +27,9 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
     private var hasSentMarksTable = false
     /// Whether a verification is due regardless of the schedule.
     private var isRequested: Bool = false
+    /// The tables that an ALTER TABLE may have filled differently at each site, and that are yet to be compared.
+    private var suspects: Set<ExactText> = []
+    private var suspectsDueAt: ClusterCore.Instant = .zero
 
     /// How long a pair of snapshots is used before it is renewed. A snapshot keeps InnoDB from purging old row versions.
     static let roundMax = Duration.seconds(20)
@@ -34,6 +39,9 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
     private static let attemptsMax = 5
     private static let failuresPerTableMax = 3
     private static let retryDelay = Duration.seconds(1)
+    private static let suspectRetryDelay: Duration = .seconds(30)
+    /// How long a client has to read the result of its verification, before that of the suspects replaces it.
+    private static let resultReadDelay: Duration = .seconds(5)
     private static let captureMax = Duration.seconds(5)
     private static let capturePoll = Duration.milliseconds(5)
 
@@ -41,6 +49,17 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
         self.bridge = bridge
         standby = StandbyChecksumResponder(bridge)
         verifier = DataVerificationRunner(jobs: bridge.jobs, clock: bridge.clock)
+        bridge.capture.intake.onDefinition = { [weak self] in self?.note($0) }
+    }
+
+    /// Each node numbers the rows for a new AUTO_INCREMENT column in the order in which it has them, for example.
+    private func note(_ statement: BinlogDDLStatement) {
+        guard !cluster.otherSites.isEmpty,
+            let found = NondeterministicDDL(statement.text, dialect: SQLDialect(sqlMode: statement.sqlMode))
+        else { return }
+        let table: String = "\(found.schema ?? statement.schema).\(found.table)"
+        suspects.insert(table.exact)
+        logger.notice("comparing \(table) at all sites: its ALTER TABLE may have filled the rows differently at each")
     }
 
     func stop() {
@@ -55,11 +74,12 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
     func reconcile() {
         guard case .sourcing(.running, _) = site.state else { return }
         verifier.failInheritedRun()
+        let hasSuspects: Bool = !suspects.isEmpty && !verifier.isRunning && clock.now >= suspectsDueAt
         guard !cluster.isPaused, continuity.doubt == nil,
-            isRequested && !verifier.isRunning || verifier.isDue(everyHours: intervalHours),
+            hasSuspects || isRequested && !verifier.isRunning || verifier.isDue(everyHours: intervalHours),
             cluster.otherSites.allSatisfy({ cluster.recentReport(of: $0.number)?.database == .replica })
         else { return }
-        start(DataVerificationRequest(), isScheduled: true)
+        start(DataVerificationRequest(), isScheduled: !hasSuspects, suspects: hasSuspects ? suspects : [])
     }
 
     /// Runs a scheduled verification as soon as possible.
@@ -83,19 +103,30 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
         return status
     }
 
-    private func start(_ request: DataVerificationRequest, isScheduled: Bool) {
-        if request.table == nil { isRequested = false }
+    /// - Parameter suspects: If there are any, only these tables are compared.
+    private func start(_ request: DataVerificationRequest, isScheduled: Bool, suspects: Set<ExactText> = []) {
+        let selection: [String?] = suspects.isEmpty ? [request.table] : suspects.sorted().map(\.description)
+        if selection == [nil] { isRequested = false }
+        self.suspects.subtract(suspects)
         verifier.start { [self] in
+            var unchecked: Set<ExactText> = suspects
+            defer {
+                self.suspects.formUnion(unchecked)
+                suspectsDueAt = clock.now + (unchecked.isEmpty ? Self.resultReadDelay : Self.suspectRetryDelay)
+            }
             hasSentMarksTable = false
             for other in cluster.otherSites {
                 verifier.status.tables = 0
-                let drifted = try await compareDefinitions(only: request.table, with: other)
-                let differing = try await compareAll(
-                    only: request.table, except: drifted, with: other, isScheduled: isScheduled)
-                if request.repair == true { for table in differing { try await repair(table, at: other) } }
+                for only in selection {
+                    let drifted = try await compareDefinitions(only: only, with: other)
+                    let differing = try await compareAll(
+                        only: only, mayBeMissing: !suspects.isEmpty, except: drifted, with: other, isScheduled: isScheduled)
+                    if request.repair == true { for table in differing { try await repair(table, at: other) } }
+                }
             }
             try Task.checkCancellation()
-            verifier.status.finish(at: clock.date, isComplete: request.table == nil)
+            unchecked = []
+            verifier.status.finish(at: clock.date, isComplete: selection == [nil])
             let count = Set(status.differences.map(\.table.exact)).count
             let text =
                 "compared the rows of both sites: \(count) of \(status.tables) tables differ, "
@@ -229,14 +260,14 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
     // MARK: Comparing
 
     /// - Returns: The tables whose rows differ.
-    private func compareAll(only: String?, except drifted: TablesWithSchemaDrift, with other: Member, isScheduled: Bool)
+    private func compareAll(only: String?, mayBeMissing: Bool, except drifted: TablesWithSchemaDrift, with other: Member, isScheduled: Bool)
         async throws -> [TableChecksumQueries]
     {
         let round = isScheduled ? Self.scheduledRound : Self.roundMax
         var differing: [TableChecksumQueries] = []
         var snapshot = try await align(with: other)
         let tables: [TableChecksumQueries]
-        do { tables = try await find(only, except: drifted, snapshot) } catch {
+        do { tables = try await find(only, mayBeMissing: mayBeMissing, except: drifted, snapshot) } catch {
             await close(snapshot, other)
             throw error
         }
@@ -285,12 +316,12 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
     }
 
     private func find(
-        _ only: String?, except differing: TablesWithSchemaDrift, _ snapshot: ConsistentReadSession
+        _ only: String?, mayBeMissing: Bool, except differing: TablesWithSchemaDrift, _ snapshot: ConsistentReadSession
     ) async throws -> [TableChecksumQueries] {
         let found = try await snapshot.read { session throws(SQLError) in
             try TableChecksumQueries.find(only: only, session)
         }
-        if let only, found.tables.isEmpty, !status.differs {
+        if let only, found.tables.isEmpty, !status.differs, !mayBeMissing {
             throw DataVerificationRunner.noTable(only, reason: found.skipped.first)
         }
         if let (table, reason) = found.unreadable.first {

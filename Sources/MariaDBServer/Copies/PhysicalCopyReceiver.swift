@@ -16,11 +16,11 @@ package struct PhysicalCopyReceiver: Sendable {
     var log: String
     /// Whether to reject a copy in which a table lacks its data file. A restore accepts it, as better than nothing.
     package var needsAllData = true
+    /// How much is unpacked between syncs. Flushing gigabytes at once would stall the replicated log on the same disk.
+    package var unsyncedBytesMax: UInt64 = 8 << 20
 
     /// The name of the file that marks a copy as complete, and records its position.
     private static let markName = "wolfscale-copy"
-    /// How much is unpacked between syncs. Flushing gigabytes at once would stall the replicated log on the same disk.
-    private static let unsyncedBytesMax: UInt64 = 8 << 20
 
     package init(directory: String, backupProgram: String, unpackProgram: String, log: String) {
         self.directory = directory
@@ -52,10 +52,7 @@ package struct PhysicalCopyReceiver: Sendable {
         var removals = DatabaseRemovalFilter()
         let end = try unpack(source, through: &removals, progress)
         received()
-        // `mariadb-backup` has recorded the page size and the encryption plugin in `backup-my.cnf`.
-        let own = directory + "/backup-my.cnf"
-        let defaults = FileManager.default.fileExists(atPath: own) ? "--defaults-file=" + own : "--no-defaults"
-        try run([backupProgram, defaults, "--prepare", "--use-memory=128M", "--target-dir=" + directory])
+        try prepare()
         // Only a database that existed at the end of the copy has a `db.opt` in it.
         for name in removals.directories where FileStatus("\(directory)/\(name)/db.opt") == nil {
             try DurableFile.remove("\(directory)/\(name)")
@@ -68,6 +65,21 @@ package struct PhysicalCopyReceiver: Sendable {
         if let tables = end.tables.flatMap({ ServerVersion($0) }) { try UpgradeInfoFile.write(tables, in: directory) }
         let logged = end.binlogPosition.flatMap { GTIDPosition($0) } ?? GTIDPosition()
         try Self.mark(directory, as: end.wasPrimary ? .position(try recordedPosition()) : .inTable(atLeast: logged))
+    }
+
+    /// Makes the unpacked files consistent, and independent of any others on this host.
+    package func prepare() throws {
+        // A link to a table's DATA DIRECTORY would lead to the live file, if this host is the one that was copied.
+        for path in FileManager.default.subpaths(atPath: directory) ?? [] where path.hasSuffix(".isl") {
+            try DurableFile.remove("\(directory)/\(path)")
+        }
+        // `mariadb-backup` has recorded the page size and the encryption plugin in `backup-my.cnf`.
+        let own = directory + "/backup-my.cnf"
+        let defaults = FileManager.default.fileExists(atPath: own) ? "--defaults-file=" + own : "--no-defaults"
+        try run([backupProgram, defaults, "--prepare", "--use-memory=128M", "--target-dir=" + directory])
+        // The copy of a Galera node includes its last binlog file, which would not fit a new server's.
+        guard let binlog = BackupInfoFiles(in: directory).binlogFile, !binlog.contains("/") else { return }
+        try DurableFile.remove("\(directory)/\(binlog)")
     }
 
     private func unpack(
@@ -113,7 +125,7 @@ package struct PhysicalCopyReceiver: Sendable {
                 try write(removals.filter(piece))
                 bytes += UInt64(piece.count)
                 progress(bytes)
-                if bytes - synced > Self.unsyncedBytesMax {
+                if bytes - synced > unsyncedBytesMax {
                     try sync?.join()
                     sync = OneShotThread("copy-sync") { try DurableFile.syncFileSystem(of: directory) }
                     synced = bytes
@@ -138,14 +150,8 @@ package struct PhysicalCopyReceiver: Sendable {
 
     // MARK: The copy's GTID position
 
-    /// The GTID position of a leader's copy, from its binlog info file. MariaDB 11.1 renamed that file.
     private func recordedPosition() throws -> GTIDPosition {
-        for name in ["mariadb_backup_binlog_info", "xtrabackup_binlog_info"] {
-            guard let data = FileManager.default.contents(atPath: "\(directory)/\(name)") else { continue }
-            // The fields are binlog file, offset and GTIDs. GTIDs of several domains may span lines.
-            let fields = String(decoding: data, as: UTF8.self).split(whereSeparator: { $0.isWhitespace })
-            if let position = GTIDPosition(fields.dropFirst(2).joined()), !position.isEmpty { return position }
-        }
+        if let position = BackupInfoFiles(in: directory).binlogPosition, !position.isEmpty { return position }
         throw DataTransferError("the copy does not record its GTID position")
     }
 
@@ -173,7 +179,7 @@ package struct PhysicalCopyReceiver: Sendable {
     }
 
     /// Reads the position marker; nil unless the directory holds a complete, unused copy.
-    static func mark(in directory: String) -> PositionMarker? {
+    package static func mark(in directory: String) -> PositionMarker? {
         guard let text = FileManager.default.text(atPath: "\(directory)/\(markName)") else { return nil }
         guard text.isEmpty || text.hasPrefix(">=") else { return GTIDPosition(text).map { .position($0) } }
         return .inTable(atLeast: GTIDPosition(String(text.dropFirst(2))) ?? GTIDPosition())

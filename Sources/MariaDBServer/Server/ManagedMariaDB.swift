@@ -120,7 +120,8 @@ package struct ManagedMariaDB: DatabaseServer {
         try await threads.runIfActive(recovery.willStart)
         let logStart = errorLogEnd
         let process = try MariaDBProcess.spawn(
-            [try MariaDBExecutable.require("mariadbd"), paths.marker] + arguments, log: paths.errorLog)
+            paths.timeZonePrefix + [try MariaDBExecutable.require("mariadbd"), paths.marker] + arguments,
+            log: paths.errorLog)
         if await isUp(process, silentMax: Self.loginTimeout.started) {
             do { try await threads.runIfActive(didStart) } catch {
                 await process.stop()

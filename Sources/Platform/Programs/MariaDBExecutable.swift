@@ -43,7 +43,7 @@ package enum MariaDBExecutable {
     package static func require(_ name: String) throws(ServerControlError) -> String {
         if let path = MariaDBExecutable.find(name) { return path }
         let packages = ["mariadb-binlog": "client", "mariadb-backup": "backup", "mbstream": "backup"]
-        let package = "mariadb-" + packages[name, default: "server"]
+        let package = name == "garbd" ? "galera-arbitrator-4" : "mariadb-" + packages[name, default: "server"]
         throw ServerControlError.cannotStart("\(name) is not installed; on Debian: apt-get install \(package)")
     }
 

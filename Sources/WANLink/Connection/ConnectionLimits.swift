@@ -16,14 +16,14 @@ extension PeerConnection {
             switch purpose {
             case .control, .request: controlFrameBytesMax
             case .bulk: bulkFrameBytesMax
-            case .tunnel, .copy, .api: DatabaseTunnelLimits.frameBytesMax
+            case .tunnel, .copy, .api, .seed: DatabaseTunnelLimits.frameBytesMax
             }
         }
         func queueBytesMax(_ purpose: PeerConnectionPurpose) -> Int {
             switch purpose {
             case .control, .request: controlQueueBytesMax
             case .bulk: bulkConnectionBytesMax
-            case .tunnel, .copy, .api: DatabaseTunnelLimits.unsentBytesMax
+            case .tunnel, .copy, .api, .seed: DatabaseTunnelLimits.unsentBytesMax
             }
         }
     }

@@ -15,9 +15,13 @@ public enum PeerConnectionPurpose: UInt8, Sendable, CaseIterable {
     case copy = 5
     /// A tunnel for requests forwarded to the accepting node's HTTP API.
     case api = 6
+    /// A tunnel for a physical copy of a Galera site, from a host that need not belong to the cluster.
+    case seed = 7
 
     /// Whether the connection carries a raw byte stream in both directions.
-    var isTunnel: Bool { self == .tunnel || self == .copy || self == .api }
+    var isTunnel: Bool { self == .tunnel || self == .copy || self == .api || self == .seed }
+    /// Whether only a member of the cluster may open the connection.
+    var requiresMembership: Bool { self != .request && self != .seed }
 }
 
 /// Optional parts of the protocol; a connection uses those that both sides offer.

@@ -34,7 +34,7 @@ enum PeerHelloValidator {
         if hello.purpose.isTunnel, !hello.features.contains(.tunnels) {
             return .refusal("the caller's release does not support tunnels; upgrade it")
         }
-        if hello.purpose != .request, let reason = objection(to: hello, me: me) { return .refusal(reason) }
+        if hello.purpose.requiresMembership, let reason = objection(to: hello, me: me) { return .refusal(reason) }
         let version = min(hello.protocols.upperBound, mine.upperBound)
         return .welcome(
             PeerHelloReply(

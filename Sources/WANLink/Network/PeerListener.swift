@@ -81,13 +81,11 @@ final class PeerListener: PeerConnectionDelegate {
     private func forget(_ connection: PeerConnection) {
         gate.leave(ObjectIdentifier(connection))
         guard accepted.removeValue(forKey: ObjectIdentifier(connection)) != nil else { return }
-        guard let peer = connection.hello?.number, let purpose = connection.hello?.purpose else { return }
-        switch purpose {
-        case .control: if controlConnections[peer] === connection { controlConnections[peer] = nil }
-        case .bulk: receivers[peer]?.remove(connection)
-        case .tunnel, .copy, .api: tunnels.peerClosed(connection)
-        case .request: break
-        }
+        guard let hello = connection.hello else { return }
+        if hello.purpose.isTunnel { return tunnels.peerClosed(connection) }
+        guard let peer = hello.number else { return }
+        if hello.purpose == .bulk { receivers[peer]?.remove(connection) }
+        if controlConnections[peer] === connection { controlConnections[peer] = nil }
     }
 
     // MARK: PeerConnectionOwner
@@ -121,8 +119,13 @@ final class PeerListener: PeerConnectionDelegate {
     }
 
     func connectionEstablished(_ connection: PeerConnection) {
-        guard let network, let hello = connection.hello, let peer = hello.number else { return }
+        guard let network, let hello = connection.hello else { return }
         if hello.purpose != .request { gate.leave(ObjectIdentifier(connection)) }
+        if hello.purpose == .copy || hello.purpose == .seed {
+            let copy = network.delegate?.peerNetwork(network, copyFor: hello)
+            return tunnels.open(connection, copy: copy ?? .refused(network.unavailableReason))
+        }
+        guard let peer = hello.number else { return }
         switch hello.purpose {
         case .control:
             controlConnections[peer]?.close(reason: "replaced by a newer connection from the same member")
@@ -137,10 +140,7 @@ final class PeerListener: PeerConnectionDelegate {
             receivers[peer] = receiver
             receiver.add(connection)
         case .tunnel, .api: return tunnels.open(connection, to: network.tunnelTarget(for: hello))
-        case .copy:
-            let copy = network.delegate?.peerNetwork(network, copyFor: hello)
-            return tunnels.open(connection, copy: copy ?? .refused(network.unavailableReason))
-        case .request: return
+        case .request, .copy, .seed: return
         }
         logger.debug("\(hello.purpose) connection from member \(peer) at \(hello.remoteAddress) is up")
         network.redialNow(peer)
@@ -156,7 +156,8 @@ final class PeerListener: PeerConnectionDelegate {
         case (.control, .some(let peer)): delegate.peerNetwork(network, control: frame.payload, from: peer)
         case (.bulk, .some(let peer)): receivers[peer]?.received(frame.payload, on: connection)
         case (.request, _): answer(frame.payload, on: connection, network: network, delegate: delegate)
-        case (.tunnel, .some), (.copy, .some), (.api, .some): tunnels.received(frame.payload, on: connection)
+        case (.tunnel, .some), (.copy, .some), (.api, .some), (.seed, _):
+            tunnels.received(frame.payload, on: connection)
         case (.control, .none), (.bulk, .none), (.tunnel, .none), (.copy, .none), (.api, .none):
             connection.close(reason: "no member number")
         }

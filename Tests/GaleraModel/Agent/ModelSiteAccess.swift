@@ -56,7 +56,9 @@ final class ModelCopyReceiver: SiteCopyReceiver {
     func fill(_ status: inout SiteDataReloadStatus) {}
     func reset() {}
 
-    func receive(from other: Member, into nodes: [PeerAddress]) async throws -> GTIDPosition {
+    func seedPosition(at node: PeerAddress) -> GTIDPosition? { nil }
+
+    func receive(from other: Member, into nodes: [PeerAddress], mayResume: Bool) async throws -> GTIDPosition {
         let (rows, position) = try await snapshot(of: other)
         for contents in [[:], rows] { try await write(contents, at: site.node(at: nodes[0])) }
         return position

@@ -1,0 +1,43 @@
+import ClusterCore
+import Foundation
+import Platform
+
+/// What `mariadb-backup` has recorded about a copy.
+package struct BackupInfoFiles {
+    private let files: [String: String]
+
+    /// - Parameter files: As in ``MBStreamInfoReader/files``.
+    package init(_ files: [String: String]) { self.files = files }
+
+    package init(in directory: String) {
+        var files: [String: String] = [:]
+        for name in ["binlog_info", "galera_info", "checkpoints", "info"] {
+            files[name] =
+                MBStreamInfoReader.prefixes.compactMap { FileManager.default.text(atPath: "\(directory)/\($0)\(name)") }
+                .first
+        }
+        self.files = files
+    }
+
+    /// Whether this is a whole, full backup.
+    package var isFullBackup: Bool { files["checkpoints"].map { !$0.contains("= incremental") } ?? false }
+
+    /// The release of the server that was copied.
+    package var serverVersion: String? { files["info"]?.firstMatch(of: /server_version = (\S+)/).map { String($0.1) } }
+
+    /// The name of the binlog file that was current.
+    package var binlogFile: String? { fields("binlog_info").first.map(String.init) }
+
+    /// Nil if the server had no binlog. The GTIDs of several domains may span lines.
+    package var binlogPosition: GTIDPosition? {
+        files["binlog_info"] == nil ? nil : GTIDPosition(fields("binlog_info").dropFirst(2).joined())
+    }
+
+    /// The Galera cluster's UUID and seqno. Once the copy is prepared, they are those of its last commit in InnoDB.
+    package var galeraPosition: (stateID: String, seqno: UInt64)? {
+        guard let (stateID, seqno) = fields("galera_info").first.flatMap({ String($0).cut(at: ":") }) else { return nil }
+        return UInt64(seqno).map { (stateID, $0) }
+    }
+
+    private func fields(_ name: String) -> [Substring] { files[name]?.split(whereSeparator: \.isWhitespace) ?? [] }
+}

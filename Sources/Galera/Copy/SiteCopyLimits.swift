@@ -1,0 +1,45 @@
+import ClusterCore
+import DataTransfer
+import MariaDBClient
+import Probes
+
+/// Finds what a copy by SQL cannot reproduce. (I24) Each message starts with the name of that thing.
+enum SiteCopyLimits {
+    static func ofTables(_ session: SQLSession) throws(SQLError) -> [String] {
+        let generated: [[String?]] = try session.query(
+            """
+            SELECT DISTINCT BINARY TABLE_SCHEMA, BINARY TABLE_NAME FROM information_schema.COLUMNS \
+            WHERE IS_GENERATED = 'ALWAYS' AND TABLE_SCHEMA NOT IN \(SiteContents.systemSchemas) ORDER BY 1, 2
+            """
+        ).rows
+        var limits: [String] = []
+        for row in generated { limits += try of(TableName(schema: row[0] ?? "", name: row[1] ?? ""), session) }
+        return limits
+    }
+
+    private static func of(_ table: TableName, _ session: SQLSession) throws(SQLError) -> [String] {
+        let columns: [StoredColumn] = try StoredColumn.all(of: table, session)
+        var limits: [String] = []
+        if columns.hasHistoryByTransaction {
+            limits.append("the history of \(table), which is dated by transaction ids; its current rows are copied")
+        }
+        guard columns.dependsOnTimeZone else { return limits }
+        let definition: String = try ShowCreateTableReader.read(table.quoted, isSequence: false, session)
+        // The server computes all generated columns again for a unique hash index.
+        if columns.rowEventEncoder(for: table) == nil
+            || ["WITH SYSTEM VERSIONING", ") USING HASH"].contains(where: definition.contains)
+        {
+            limits.append("the time zone of the stored generated columns of \(table); they are computed again, in UTC")
+        }
+        return limits
+    }
+
+    static func ofViews(_ session: SQLSession) throws(SQLError) -> [String] {
+        try session.query(
+            """
+            SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES WHERE TABLE_TYPE = 'VIEW' \
+            AND TABLE_COMMENT <> 'VIEW' AND TABLE_SCHEMA NOT IN \(SiteContents.systemSchemas) ORDER BY 1, 2
+            """
+        ).rows.map { "the invalid view \($0[0] ?? "").\($0[1] ?? ""); a placeholder keeps its name" }
+    }
+}

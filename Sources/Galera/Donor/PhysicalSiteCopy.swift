@@ -1,0 +1,148 @@
+import ClusterCore
+import Config
+import DataTransfer
+import Foundation
+import Logging
+import MariaDBClient
+import Platform
+import Probes
+import Replication
+import Synchronization
+import WANLink
+
+/// A copy of a Galera node's files, which the node sends as a state transfer. (docs/decisions/0060)
+///
+/// The donor connects twice, ten seconds apart. It first repeats the request's secret, and then sends the output of
+/// `mariadb-backup`. All calls block, except ``interrupt()``.
+final class PhysicalSiteCopy: Sendable {
+    private let header: PhysicalCopyHeader
+    private let donor: DonorProfile
+    private let listener: StateTransferListener
+    /// The address from which the secret came. The copy is accepted only from there.
+    private let donorHost: String
+    private let pause: GlobalVariableOverride?
+    private let result: Mutex<GTIDPosition> = Mutex(GTIDPosition())
+
+    private static let secretTimeout: Duration = .seconds(30)
+    private static let copyTimeout: Duration = .seconds(120)
+    /// A donor whose `wsrep_sst_method` is exactly `mariabackup` applies write sets, even DDL, throughout the backup. Its
+    /// files and its binlog position then disagree. With any other value, it pauses for the last phase, as it does for an
+    /// ordinary `mariadb-backup`. A running server uses the variable for nothing else.
+    private static let pausingMethod: String = DonorProfile.mariabackup + ".wolfscale"
+
+    /// Returns when the donor has begun.
+    ///
+    /// - Parameter ownHost: The address at which the nodes reach the agent.
+    fileprivate init(
+        of login: SQLConfiguration, at host: String, ownHost: String, header: PhysicalCopyHeader, requiresMethod: Bool,
+        _ configuration: Configuration
+    ) throws {
+        let session: SQLSession = try SQLSession(login)
+        defer { session.close() }
+        (self.header, donor) = (header, try DonorProfile(session))
+        if let obstacle = donor.obstacle(configuration.galera, requiresMethod: requiresMethod) {
+            throw DataTransferError(obstacle)
+        }
+        listener = try StateTransferListener(
+            host: PeerAddress(configuration.relay.bindAddress)?.host ?? ownHost, configuration.galera)
+        let request: StateTransferRequest = StateTransferRequest(
+            donor: donor, donorHost: host, listener: PeerAddress(host: ownHost, port: listener.port),
+            listenerName: listener.name, secret: (0..<16).map { _ in UInt8.random(in: 0 ... .max) }.hex)
+        try request.send(configuration)
+        donorHost = try Self.awaitSecret(of: request, at: listener)
+        pause =
+            donor.method.hasPrefix(DonorProfile.mariabackup)
+            ? try GlobalVariableOverride(
+                "wsrep_sst_method", value: SQL(value: Self.pausingMethod), usual: SQL(value: DonorProfile.mariabackup), at: login)
+            : nil
+    }
+
+    /// The GTID position of the donor's binlog in the copy, once ``run(atLeast:_:)`` has returned.
+    var position: GTIDPosition { result.withLock { $0 } }
+
+    func interrupt() { listener.interrupt() }
+
+    /// Passes the copy to `send`, as encoded ``PhysicalCopyMessage``s.
+    ///
+    /// - Parameter known: What the donor had before the copy began, although its binlog may not show it.
+    func run(atLeast known: GTIDPosition, _ send: ([UInt8]) throws -> Void) throws {
+        defer {
+            interrupt()
+            pause?.end()
+        }
+        try send(PhysicalCopyCodec.encode(.begin(header)))
+        let stream: DonorStreamReader = try awaitCopy()
+        var info: MBStreamInfoReader = MBStreamInfoReader()
+        var lostBy: String = ""
+        while true {
+            var piece: [UInt8] = []
+            do { piece = try stream.read() } catch { lostBy = " (\(error))" }
+            if piece.isEmpty { break }
+            info.scan(piece)
+            try send(PhysicalCopyCodec.encode(.data(piece)))
+        }
+        guard info.isComplete else { throw failure("ended the copy early\(lostBy)") }
+        let files: BackupInfoFiles = BackupInfoFiles(info.files)
+        guard files.galeraPosition?.stateID == donor.stateID, let logged = files.binlogPosition else {
+            throw failure("has sent a copy without its position, or of another cluster")
+        }
+        guard try pause?.isInEffect() ?? true else {
+            throw DataTransferError("somebody has changed wsrep_sst_method at \(donor.nodeName), so the copy may be inconsistent")
+        }
+        result.withLock { $0 = logged }
+        let trailer: PhysicalCopyTrailer = PhysicalCopyTrailer(
+            wasPrimary: false, tables: header.version, binlogPosition: GTIDPosition(logged.gtids + known.gtids).description)
+        try send(PhysicalCopyCodec.encode(.end(trailer)))
+    }
+
+    private static func awaitSecret(of request: StateTransferRequest, at listener: StateTransferListener) throws -> String {
+        let deadline: ContinuousClock.Instant = .now + secretTimeout
+        var reason: String =
+            "It must reach \(request.listener), and have mariadb-backup and socat. If it verifies certificates in state "
+            + "transfers, set galera.tls_certificate"
+        while let connection = try listener.accept(until: deadline) {
+            do {
+                let stream: DonorStreamReader = try DonorStreamReader(connection.reader)
+                let text: String = String(decoding: try stream.read() + stream.read(), as: UTF8.self)
+                if text.contains("secret \(request.secret)") { return connection.host }
+            } catch { reason += ". The connection from \(connection.host) failed: \(error)" }
+        }
+        throw DataTransferError("\(request.donor.nodeName) has not begun the copy; see its error log. \(reason)")
+    }
+
+    private func awaitCopy() throws -> DonorStreamReader {
+        let deadline: ContinuousClock.Instant = .now + Self.copyTimeout
+        guard let connection = try listener.accept(from: donorHost, until: deadline) else { throw failure("has sent no data") }
+        return try DonorStreamReader(connection.reader)
+    }
+
+    private func failure(_ what: String) -> DataTransferError {
+        DataTransferError(
+            "\(donor.nodeName) \(what). See its error log, and mariabackup.backup.log in its data directory; "
+                + "wsrep_sst_auth must be valid there")
+    }
+}
+
+extension UsesBridgeActionExecutor {
+    /// The node to copy physically. Load balancers avoid a donor, so the cluster's last synced node is never taken.
+    func donorNode() async throws -> MonitoredGaleraNode {
+        guard site.endpoints.count == 1 || site.endpoints.count(where: \.verdict.isSynced) > 1 else {
+            throw DataTransferError("a physical copy needs two synced Galera nodes, so that applications keep one")
+        }
+        return try await snapshotNode()
+    }
+
+    /// - Parameter requiresMethod: See ``DonorProfile/obstacle(_:requiresMethod:)``.
+    func openPhysicalCopy(of node: MonitoredGaleraNode, _ survey: CopiedNodeSurvey, requiresMethod: Bool = false)
+        async throws -> PhysicalSiteCopy
+    {
+        logger.notice("asking for a state transfer", metadata: ["node": "\(node.name)"])
+        let header: PhysicalCopyHeader = PhysicalCopyHeader(
+            dataBytes: survey.dataBytes, version: survey.settings.values["version"] ?? "")
+        let ownHost: String = try BridgeReplicaChannel.relayAddress(configuration, port: 0).host
+        return try await BlockingThread.run("donor") { [login = node.login, host = node.address.host, configuration] in
+            try PhysicalSiteCopy(
+                of: login, at: host, ownHost: ownHost, header: header, requiresMethod: requiresMethod, configuration)
+        }
+    }
+}

@@ -1,0 +1,167 @@
+import ClusterCore
+import Config
+import DataTransfer
+import Foundation
+import Logging
+import Platform
+import Probes
+import Reconciler
+import ReplicatedLog
+import Replication
+import WANLink
+
+/// Answers `wolfscale bridge seed` at the primary site. It keeps one copy, so that the command can resume after an outage.
+@NodeLoop
+final class SeedServer: UsesBridgeActionExecutor {
+    private struct Copy {
+        let id: String
+        let reply: SeedReply
+        let spool: TransferSpoolFile
+        let source: PhysicalSiteCopy
+    }
+
+    let bridge: BridgeActionExecutor
+    private var copy: Copy?
+    private var isOpening: Bool = false
+    private var connections: Int = 0
+    /// Discards the copy when its command has been offline for ``outageMax``.
+    private var expiry: ScheduledTimer?
+    /// Called before a copy begins.
+    private let prepare: @NodeLoop () async throws -> Void
+
+    private static let outageMax: Duration = .seconds(3_600)
+    /// How long the donor is kept waiting while the spool is full. It may be holding up writes.
+    private nonisolated static let stallMax: Duration = .seconds(300)
+    /// How long to wait for the donor of a discarded copy to be synced again, and for the log to reach a backup.
+    private static let settleMax: Duration = .seconds(30)
+
+    init(_ bridge: BridgeActionExecutor, prepare: @escaping @NodeLoop () async throws -> Void) {
+        (self.bridge, self.prepare) = (bridge, prepare)
+    }
+
+    func open(for address: String) -> DatabaseCopyResponse {
+        let ends: (BlockingFileDescriptor, BlockingFileDescriptor)
+        do { ends = try BlockingFileDescriptor.socketPair() } catch { return .refused("\(error)") }
+        connections += 1
+        expiry.take()?.cancel()
+        // The end of the connection ends this task.
+        Task {
+            do { try await serve(ends.0, address) } catch {
+                logger.info("the connection to the seed at \(address) is lost", metadata: ["error": "\(error)"])
+            }
+            ends.0.close()
+            connections -= 1
+            if connections == 0 { expiry = clock.schedule(at: clock.now + Self.outageMax) { [weak self] in self?.stop() } }
+        }
+        return .socket(ends.1.number)
+    }
+
+    func stop() {
+        guard let copy = copy.take() else { return }
+        copy.spool.close()
+        copy.source.interrupt()
+    }
+
+    private func serve(_ socket: BlockingFileDescriptor, _ address: String) async throws {
+        let request: SeedRequest? = try await BlockingThread.run("seed") {
+            try JSONLine.read(from: socket, bytesMax: SeedRequest.bytesMax)
+        }
+        let reply: SeedReply
+        var stream: (spool: TransferSpoolFile, offset: UInt64)?
+        do {
+            switch request {
+            case .copy(let id, let offset)?:
+                let copy: Copy = try await findCopy(id, offset: offset, for: address)
+                (reply, stream) = (copy.reply, (copy.spool, offset))
+            case .locate(let backup)?: reply = try await locate(backup)
+            case nil: throw AgentError("the request cannot be read; run the same release on both hosts")
+            }
+        } catch {
+            logger.warning("cannot seed \(address): \(error)")
+            reply = .refused(reason: "\(error)")
+        }
+        try await BlockingThread.run("seed") { [stream] in
+            try socket.write(JSONLine.encode(reply))
+            guard let stream else { return }
+            _ = try stream.spool.stream(from: stream.offset, chunkBytes: SiteCopyServer.chunkBytes, socket.write)
+        }
+    }
+
+    private func requirePrimary() throws {
+        guard !site.isSource else { return }
+        let primary: String = cluster.leaderMember.flatMap { $0.id == identity.nodeID ? nil : ", at \($0.address)" } ?? ""
+        throw AgentError("the site of \(identity.nodeID) is \(site.state.name). Ask the primary site's agent\(primary)")
+    }
+
+    // MARK: Copying a node
+
+    private func findCopy(_ id: String, offset: UInt64, for address: String) async throws -> Copy {
+        while isOpening { try await clock.sleep(for: .milliseconds(100)) }
+        if let copy, copy.id == id, copy.spool.has(offset: offset) { return copy }
+        guard offset == 0 else {
+            throw AgentError("the copy is gone, because the agent has restarted or another seed has begun. Run the command again")
+        }
+        try requirePrimary()
+        isOpening = true
+        defer { isOpening = false }
+        if copy != nil {
+            stop()
+            try await clock.wait(upTo: Self.settleMax) { !site.endpoints.contains { $0.verdict == .donor } }
+        }
+        try await prepare()
+        let node: MonitoredGaleraNode = try await donorNode()
+        let known: GTIDPosition = try await site.requiredPosition(through: cluster.committed)
+        _ = try await site.observe(node, inSync: true)
+        let survey: CopiedNodeSurvey = try await survey(node, isPhysical: true)
+        let directory: String = configuration.node.dataDirectory
+        let spool: TransferSpoolFile = try TransferSpoolFile(
+            in: directory, unsentBytesMax: DiskSpace(of: directory).availableBytes / 2,
+            retainedBytes: SiteCopyServer.inFlightBytesMax)
+        let source: PhysicalSiteCopy = try await openPhysicalCopy(of: node, survey)
+        history.record("site.seed", "\(node.name) sends its files to \(address)")
+        OneShotThread("seed") { [logger, name = node.name] in
+            defer { spool.complete() }
+            do { try source.run(atLeast: known) { try spool.append($0, stallLimit: Self.stallMax) } } catch {
+                logger.warning("cannot copy \(name) for a seed: \(error)")
+                try spool.append(PhysicalCopyCodec.encode(.failed(reason: "\(error)")))
+            }
+        }
+        let reply: SeedReply = .accepted(bridge: identity.clusterID, settings: survey.settings.values, position: nil)
+        let opened: Copy = Copy(id: id, reply: reply, spool: spool, source: source)
+        copy = opened
+        return opened
+    }
+
+    // MARK: Locating an administrator's backup
+
+    private func locate(_ backup: BackupCoordinates) async throws -> SeedReply {
+        try requirePrimary()
+        guard let origin = cluster.membership.members.compactMap(\.galera).first(where: { $0.stateID == backup.stateID })
+        else { throw AgentError("the backup is of the Galera cluster \(backup.stateID), which is no site of this bridge") }
+        let claimed: GTIDPosition = GTIDPosition(backup.binlog.gtids + backup.replicated.gtids)
+        let isInLog: Bool = try await clock.wait(upTo: Self.settleMax) {
+            try await site.position(through: cluster.committed).covers(claimed.restricted(to: site.domains))
+        }
+        guard isInLog, let node = site.chosen else {
+            throw AgentError("the backup has transactions that the bridge has not shipped (\(claimed)); see `wolfscale status`")
+        }
+        let logged: GTIDPosition = try await readLog { [committed = cluster.committed] log in
+            var entries: ReverseLogEntries = ReverseLogEntries(log, from: committed)
+            let last: GTID? = try backup.lastTransaction(domain: origin.domain) {
+                while let entry = try entries.next() {
+                    guard let gtid = entry.gtid else { continue }
+                    return LoggedTransaction(gtid, endingWith: entry.body, isWhole: entry.part == nil)
+                }
+                return nil
+            }
+            return try log.state(through: last.flatMap { try log.locate($0) } ?? log.first.previous).position
+        }
+        let baseline: GTIDPosition = cluster.membership.galeraBaseline.position
+        guard claimed.covers(baseline), claimed.covers(logged) else {
+            throw AgentError("the backup is older than the bridge's log, which cannot continue it. Make a new one")
+        }
+        return .accepted(
+            bridge: identity.clusterID, settings: try await survey(node, isPhysical: true).settings.values,
+            position: GTIDState(GTIDPosition(logged.gtids + baseline.gtids).gtids))
+    }
+}

@@ -1,0 +1,167 @@
+import Backups
+import ClusterCore
+import Config
+import DataTransfer
+import Foundation
+import Galera
+import Logging
+import MariaDBClient
+import MariaDBServer
+import NIOCore
+import Platform
+import Probes
+
+/// Fills the data directory of a site's first Galera node with files. (docs/decisions/0060)
+///
+/// Each method returns the GTID position of the data. It leaves that in a ``SeedRecord``, from which the site's agent
+/// continues once the cluster runs.
+package struct SiteSeed {
+    private let directory: SeedDirectory
+    private let progress: (String) -> Void
+
+    /// Files that describe the server from which the data has come.
+    private static var leftovers: Regex<Substring> {
+        /(?:xtrabackup|mariadb_backup)_\w+|donor_galera_info|backup-my\.cnf|wolfscale-copy|(?:binlog|relay)\S*\.(?:[0-9]+|index|state)(?:\.idx)?|\S+\.info/
+    }
+
+    package init(into directory: SeedDirectory, progress: @escaping (String) -> Void) {
+        (self.directory, self.progress) = (directory, progress)
+    }
+
+    /// Receives a state transfer from a node of the primary site. Blocks.
+    package func copyPrimarySite(over link: SeedLink) throws -> GTIDPosition {
+        var receiver: PhysicalCopyReceiver = try makeReceiver()
+        // No replicated log shares this disk.
+        receiver.unsyncedBytesMax = 256 << 20
+        progress("asking \(link.address) for a copy")
+        let download: SeedDownload = try SeedDownload(over: link, report: progress)
+        defer { download.close() }
+        let header: PhysicalCopyHeader = try receiver.begin(from: download)
+        let program: String = try TemporaryServer.program(for: header.version, isPhysical: true)
+        try directory.requireRoom(for: header.dataBytes)
+        progress("receiving about \(header.dataBytes >> 20) MB")
+        var meter: RestoreProgressMeter = RestoreProgressMeter(totalBytes: header.dataBytes, report: progress)
+        try receiver.receive(from: download) {
+            meter.update($0)
+        } received: {
+            download.close()
+            progress("preparing the files")
+        }
+        guard case .inTable(let position)? = PhysicalCopyReceiver.mark(in: directory.draft) else {
+            throw CLIError("the copy does not record its GTID position")
+        }
+        return try finish(program, download.answer.settings) { _ in
+            SeedRecord(bridge: download.answer.bridge, position: position, isRestored: false)
+        }
+    }
+
+    /// Copies an administrator's own `mariadb-backup`, and asks the primary site's agent for its position. Blocks.
+    package func copyBackup(in source: String, locatedOver link: SeedLink) throws -> GTIDPosition {
+        let original: BackupInfoFiles = BackupInfoFiles(in: source)
+        guard original.isFullBackup, let version = original.serverVersion, let binlog = original.binlogPosition else {
+            throw CLIError("\(source) is not the unpacked --target-dir of a full mariadb-backup of a node with a binary log")
+        }
+        let program: String = try TemporaryServer.program(for: version, isPhysical: true)
+        try directory.requireRoom(for: DirectorySize.bytes(of: source))
+        progress("copying \(source)")
+        try MariaDBExecutable.run(try MariaDBExecutable.require("cp"), ["-aT", "--reflink=auto", source + "/.", directory.draft])
+        progress("preparing the files")
+        try makeReceiver().prepare()
+        if let release = ServerVersion(version) { try UpgradeInfoFile.write(release, in: directory.draft) }
+        guard let (stateID, seqno) = BackupInfoFiles(in: directory.draft).galeraPosition else {
+            throw CLIError("\(source) is not the backup of a Galera node")
+        }
+        let replicated: GTIDPosition = try withServer(program, SiteServerSettings([:]), Self.replicatedPosition)
+        let (answer, _, channel) = try link.askFirst(
+            .locate(BackupCoordinates(stateID: stateID, seqno: seqno, binlog: binlog, replicated: replicated)))
+        channel.close(promise: nil)
+        guard let position = answer.position else { throw CLIError("\(link.address) reports no position") }
+        return try finish(program, answer.settings) { _ in
+            SeedRecord(bridge: answer.bridge, position: position, isRestored: false)
+        }
+    }
+
+    /// Restores one of the bridge's stored backups, and the log after it.
+    package func restore(_ point: BackupRestorePlan, from catalog: BackupCatalog, with configuration: Configuration)
+        async throws -> GTIDPosition
+    {
+        guard point.copy.site != nil, let bridge = catalog.clusterID else {
+            throw CLIError("these are not the backups of a Galera cluster; use `wolfscale restore`")
+        }
+        let program: String = try TemporaryServer.program(for: point.copy.version, isPhysical: !point.copy.isLogical)
+        let scratch: ScratchRestoreServer = try ScratchRestoreServer(in: directory.work + "/scratch")
+        defer { scratch.remove() }
+        try await scratch.restore(point, from: catalog, of: configuration, progress).close()
+        try scratch.stop()
+        try DurableFile.move(MariaDBPaths(dataDirectory: scratch.folder).data, to: directory.draft)
+        let settings: SiteServerSettings = point.copy.siteSettings
+        let disabled: [String]? = catalog.disabledEvents(at: point, Logger(label: "wolfscale"))
+        return try finish(program, settings) { session in
+            // Domain 0 is the scratch server's own.
+            let applied: [GTID] = try Self.replicatedPosition(session).gtids.filter { $0.domain != 0 }
+            let position: GTIDPosition = GTIDPosition(applied + (settings.baseline?.gtids ?? []))
+            return SeedRecord(bridge: bridge, position: position, isRestored: true, disabledEvents: disabled)
+        }
+    }
+
+    private func makeReceiver() throws -> PhysicalCopyReceiver {
+        try .forRestore(into: directory.draft, log: directory.work + "/prepare.log")
+    }
+
+    private static func replicatedPosition(_ session: SQLSession) throws(SQLError) -> GTIDPosition {
+        try session.query("SELECT @@global.gtid_slave_pos").scalar.flatMap { GTIDPosition($0) } ?? GTIDPosition()
+    }
+
+    /// Removes what belongs to the source's site, writes the record, and moves the files into place.
+    private func finish(_ program: String, _ settings: SiteServerSettings, makeRecord: (SQLSession) throws -> SeedRecord)
+        throws -> GTIDPosition
+    {
+        let record: SeedRecord = try withServer(program, settings) { session in
+            let record: SeedRecord = try makeRecord(session)
+            try record.write(session)
+            // Events run only at the primary site.
+            try session.query("UPDATE mysql.event SET status = 'SLAVESIDE_DISABLED', modified = modified WHERE status = 'ENABLED'")
+            for table in ["gtid_slave_pos", "wsrep_cluster", "wsrep_cluster_members", "wsrep_streaming_log"] {
+                _ = try session.rowsIfTableExists("DELETE FROM mysql.\(identifier: table)")
+            }
+            // Each site's agent has an account of its own.
+            try session.query("FLUSH PRIVILEGES")
+            for account in [settings.agentAccount, "\(literal: AgentAccount.name)@localhost"].compactMap(\.self) {
+                try session.query("DROP USER IF EXISTS \(account)")
+            }
+            return record
+        }
+        for name in try FileManager.default.contentsOfDirectory(atPath: directory.draft)
+        where name.wholeMatch(of: Self.leftovers) != nil && FileStatus("\(directory.draft)/\(name)/.") == nil {
+            try DurableFile.remove("\(directory.draft)/\(name)")
+        }
+        try directory.publish()
+        return record.position.position
+    }
+
+    private func withServer<Value>(_ program: String, _ settings: SiteServerSettings, _ body: (SQLSession) throws -> Value)
+        throws -> Value
+    {
+        // The server checks no passwords, so only this user may reach its socket.
+        let sockets: String = NSTemporaryDirectory() + "/wolfscale-\(UUID())"
+        try DurableFile.makeDirectory(sockets)
+        defer { try? DurableFile.remove(sockets) }
+        let recorded: String = directory.draft + "/backup-my.cnf"
+        var command: [String] =
+            FileStatus(recorded) != nil
+            ? [program, "--defaults-file=" + recorded]
+            : [program, "--no-defaults"] + settings.serverOptions.filter { $0.hasPrefix("innodb_") }.map { "--" + $0 }
+        command += [
+            "--datadir=" + directory.draft, "--socket=\(sockets)/socket", "--pid-file=\(sockets)/pid", "--skip-grant-tables",
+            "--skip-slave-start", "--tc-heuristic-recover=ROLLBACK", "--innodb-undo-directory=.", "--innodb-log-file-size=32M",
+            "--innodb-buffer-pool-load-at-startup=0", "--innodb-buffer-pool-dump-at-shutdown=0",
+        ]
+        if geteuid() == 0 { command.append("--user=root") }
+        let login: SQLConfiguration = SQLConfiguration(address: .unix(sockets + "/socket"), user: "root")
+        return try TemporaryServer.run(command, login: login, log: directory.work + "/server.log") {
+            let session: SQLSession = try SQLSession(login)
+            defer { session.close() }
+            return try body(session)
+        }
+    }
+}
