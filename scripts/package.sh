@@ -110,6 +110,7 @@ Installed-Size: $(du -sk --apparent-size "$to" | cut -f1)
 Pre-Depends: init-system-helpers (>= 1.54~)
 Depends: ${libraries#shlibs:Depends=}, systemd | systemd-standalone-sysusers, systemd | systemd-standalone-tmpfiles
 Recommends: mariadb-server (>= 1:10.6.19), mariadb-client, mariadb-backup
+Suggests: galera-arbitrator-4
 Description: strongly consistent replication for MariaDB
  WolfScale turns stock MariaDB servers into one cluster. A write is confirmed
  only when a majority of the hosts has it on disk. If the leader fails, another

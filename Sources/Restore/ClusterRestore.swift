@@ -139,13 +139,16 @@ extension PhysicalCopyReceiver {
 struct RestoreProgressMeter {
     let totalBytes: UInt64
     let report: (String) -> Void
-    let start: ContinuousClock.Instant = .now
-    var reportedAt: ContinuousClock.Instant = .now
+    /// When the first data arrived.
+    var start: ContinuousClock.Instant?
+    var reportedAfter: Duration = .zero
 
     mutating func update(_ bytes: UInt64) {
+        let start: ContinuousClock.Instant = start ?? .now
+        self.start = start
         let elapsed: Duration = .now - start
-        guard .now - reportedAt > max(.seconds(2), min(elapsed / 20, .seconds(60))) else { return }
-        reportedAt = .now
+        guard elapsed - reportedAfter > max(.seconds(2), min(elapsed / 20, .seconds(60))) else { return }
+        reportedAfter = elapsed
         let left: Int? = TransferEstimate.secondsLeft(doneBytes: bytes, totalBytes: totalBytes, elapsed: elapsed)
         report("\(bytes >> 20) of \(max(bytes, totalBytes) >> 20) MB" + TransferEstimate.suffix(left))
     }

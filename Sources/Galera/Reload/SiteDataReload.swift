@@ -223,6 +223,8 @@ final class SiteDataReload: UsesBridgeActionExecutor {
         logger.notice("\(result)", metadata: ["position": "\(position)"])
         history.record(eventKind, "finished, at \(position)" + (seeded == nil ? "" : ", with the data of a seed"))
         job.step = "this site follows the other one"
+        // Nothing has fenced a seeded cluster between its bootstrap and this agent's start.
+        if seeded != nil { _ = try? await site.askPrimary(.verify) }
     }
 
     /// Makes the site a standby that holds `position`, also after a power cut.
