@@ -346,8 +346,8 @@ let package = Package(
             name: "BackupsTests",
             dependencies: [
                 "APIModel", "Backups", "ClusterCore", "Config", "ControlPlaneSupport", "Cryptography", "DataTransfer",
-                "Jobs", "LabSupport", "MariaDBClient", "MariaDBServer", "Platform", "Probes", "Reconciler",
-                "ReplicatedLog", "Replication", "Restore", "WANLink",
+                "Jobs", "LabSupport", "MariaDBClient", "MariaDBServer", "MariaDBWire", "Platform", "Probes",
+                "Reconciler", "ReplicatedLog", "Replication", "Restore", "WANLink",
             ],
             swiftSettings: strict),
         .testTarget(

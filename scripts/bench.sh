@@ -10,6 +10,7 @@
 #                             [--parts backlog delay memory primary] [--nodes N] [--rate N] [--gigabytes N]; all but primary need root
 #   scripts/bench.sh copy     [--json] [--gigabytes N] [--clients N]
 #   scripts/bench.sh site-copy [--json] [--gigabytes N] [--nodes N] [--megabits N] [--cuts N] [--row-bytes N] [--resync ROWS]
+#   scripts/bench.sh large-copy [--json] [--parts sql physical restore] [--rows N] [--gigabytes N]
 #   scripts/bench.sh site-backup [--json] [--gigabytes N] [--tables N] [--rounds N] [--single-site]
 #   scripts/bench.sh restore  [--json] [--gigabytes N] [--nodes N]
 #   scripts/bench.sh sites    [--moves N] [--disasters N] [--witness]
@@ -20,15 +21,16 @@ set -euo pipefail
 . "$(dirname "$0")/lib/setup.sh"
 
 case "${1:-}" in
-commit | copy | failover | proxy | wan | bridge | site-copy | site-backup | restore | sites) bench=bench-$1 ;;
+commit | copy | failover | proxy | wan | bridge | site-copy | large-copy | site-backup | restore | sites) bench=bench-$1 ;;
 log | link)
     need_build_packages
     # These need the modules' internals, so they are in the test bundle. Its release build must not replace the product's.
     WAL_BENCHMARK=${WAL_BENCHMARK:-1} LINK_BENCHMARK=1 exec swift test --package-path "$root" -c release \
         --scratch-path "$root/.build-benchmarks" --no-parallel --filter "${1^}(Bytes)?Benchmarks"
     ;;
-*) die "which measurement: scripts/bench.sh commit | copy | failover | proxy | wan | bridge | site-copy | site-backup | restore | sites | log | link" ;;
+*) die "which measurement: scripts/bench.sh commit | copy | failover | proxy | wan | bridge | site-copy | large-copy | site-backup | restore | sites | log | link" ;;
 esac
+[ "$1" != large-copy ] || need_packages galera-arbitrator-4 mydumper zstd >&2
 [ "$1" != proxy ] || need_packages haproxy >&2
 shift
 { need_build_packages; need_server_packages; need_packages sysbench iproute2; build --product wolfscale; build --product wolfscale-lab; } >&2

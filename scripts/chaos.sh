@@ -1,12 +1,14 @@
 #!/usr/bin/env bash
 # Faults at random on a cluster under load; nothing acknowledged may be missing, nothing refused may be there.
-#   scripts/chaos.sh [bridge | install | backup] [--faults N] [--seed S] [--acts] [--json] [--only a,b] [--through-proxy [--pool N]] [--tls] [--no-build]
+#   scripts/chaos.sh [bridge | install | copies | backup] [--faults N] [--seed S] [--acts] [--json] [--only a,b] [--through-proxy [--pool N]] [--tls] [--no-build]
 #   bridge            two Galera clusters and the bridge between them; --witness adds automatic failover.
 #                     The standby site is kept behind, so that faults hit batches; --no-backlog lets it keep up
 #                     --restores N also makes backups, and restores N random moments
 #   bridge --power    power cuts of nodes, agents and sites, with the sync settings that the seed picks; needs root.
 #                     --seeds N runs N seeds from --seed on, and --list only prints them
 #   install           no faults: adds a bridge to somebody else's clusters under load. --seeds N runs N seeds from --seed on
+#   copies            no faults: copies a site at a random point of a history, and compares each node and a restore afterwards.
+#                     --seeds N runs N seeds; --mariadb-tests takes the histories from MariaDB's own test files
 #   backup            backups to MinIO, and restores to random moments
 #   --power           power cuts and hung disks, on loop devices; needs root. --durability log lets the databases skip syncs
 #   --starved         no faults, but a busy machine, long statements and locks; nothing may fail over
@@ -21,7 +23,7 @@ set -euo pipefail
 arguments=()
 wants_build=yes
 what=chaos
-case "${1:-}" in bridge | install | backup) what=chaos-$1; shift ;; esac
+case "${1:-}" in bridge | install | copies | backup) what=chaos-$1; shift ;; esac
 [ "$what" != chaos-backup ] || need_minio || die "this needs MinIO: install micromamba, or set WOLFSCALE_MINIO to the program"
 series=
 run=()
@@ -38,6 +40,8 @@ while [ $# -gt 0 ]; do
     esac
     shift
 done
+[ "$what" != chaos-copies ] || need_packages galera-arbitrator-4 >&2
+[[ " ${arguments[*]} " != *" --mariadb-tests "* ]] || need_packages mariadb-test-data >&2
 if [ $wants_build = yes ]; then
     { need_build_packages; need_server_packages; need_packages iproute2 nftables e2fsprogs xfsprogs; build --product wolfscale; build --product wolfscale-lab; } >&2
 fi

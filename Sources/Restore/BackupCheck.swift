@@ -61,7 +61,9 @@ extension ScratchRestoreServer {
         }
         if point.copy.site != nil {
             progress("reading the data as a restore into Galera would")
-            for note in try GaleraRestoreTarget.rehearse(from: session.configuration) { progress("not restorable: \(note)") }
+            for note in try GaleraRestoreTarget.rehearse(from: session.configuration) {
+                progress("not restorable: \(note)")
+            }
         }
         do { try catalog.recordTrial(of: point.copy, at: begun, on: configuration.node.id) } catch {
             progress("the date of this check could not be stored: \(error)")

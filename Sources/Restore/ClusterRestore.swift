@@ -32,7 +32,8 @@ package struct ClusterRestore {
     }
 
     /// - Parameter runsEvents: Whether scheduled events are enabled again; false for a server that is only inspected.
-    package func run(to point: BackupRestorePlan, scope: RestoreScope = RestoreScope(), runsEvents: Bool = false) throws {
+    package func run(to point: BackupRestorePlan, scope: RestoreScope = RestoreScope(), runsEvents: Bool = false) throws
+    {
         guard configuration.node.role == .voter else {
             throw CLIError(
                 "a restore makes the first node of a new cluster, which must vote. Set node.role = \"voter\"")
@@ -54,6 +55,7 @@ package struct ClusterRestore {
             try DurableFile.remove(log)
             try DurableFile.makeDirectory(log)
             let filter: RestoreFilter = try RestoreFilter(scope, point, catalog)
+            for warning in filter.warnings { FileHandle.standardError.write(Data("warning: \(warning)\n".utf8)) }
             try unpack(point.copy, filter, paths)
             try makeLog(point, filter, in: log)
             if runsEvents, let disabled = catalog.disabledEvents(at: point, logger) {
@@ -157,7 +159,9 @@ struct RestoreProgressMeter {
 extension LogBatch {
     /// This batch for the new cluster's log: filtered, truncated after the target, and with the new membership in place of
     /// the old. Nil if nothing remains.
-    fileprivate func restored(as number: LSN, for point: BackupRestorePlan, _ filter: RestoreFilter, _ membership: Membership)
+    fileprivate func restored(
+        as number: LSN, for point: BackupRestorePlan, _ filter: RestoreFilter, _ membership: Membership
+    )
         throws -> LogBatch?
     {
         // A membership entry is not replaced with a no-op, which would abort a fragmented transaction around it.

@@ -33,7 +33,8 @@ struct LogicalBackupLoader {
         try DurableFile.write(options.render(), to: paths.optionFile)
         try DurableFile.write(account.statements.script, to: paths.initFile)
 
-        let command: [String] = paths.timeZonePrefix + [program, paths.marker, "--datadir=\(paths.copy)"] + Self.loadOptions
+        let command: [String] =
+            paths.timeZonePrefix + [program, paths.marker, "--datadir=\(paths.copy)"] + Self.loadOptions
         let login = account.login(paths, timeout: .seconds(60))
         return try TemporaryServer.run(command, login: login, log: paths.errorLog) {
             try LogicalBackup.load(subset, from: source, settings: copy.siteSettings, into: login, progress: progress)

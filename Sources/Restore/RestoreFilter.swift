@@ -25,6 +25,8 @@ struct RestoreFilter {
     private var dependencies: TableDependencies?
     /// The fragmented transactions that are not needed.
     private var unneeded: Set<GTID> = []
+    /// The tables with a foreign key to a skipped one.
+    private var orphaned: Set<TableName> = []
 
     /// Reads the backup's definitions and its log, unless all data is wanted.
     init(_ scope: RestoreScope, _ point: BackupRestorePlan, _ catalog: BackupCatalog) throws {
@@ -32,15 +34,25 @@ struct RestoreFilter {
         guard point.copy.isLogical || scope.skippedTables.isEmpty else {
             throw CLIError("--skip-table needs a logical backup, and \(point.copy.id) is physical")
         }
-        guard point.copy.isLogical, let selection = scope.selection else { return }
+        guard point.copy.isLogical, scope.selection != nil || !scope.skippedTables.isEmpty else { return }
         let (logged, fragmented): ([StatementScope], [GTID: TransactionScope]) = try Self.scanLog(point, catalog)
-        if logged.contains(.unknown) { return }
         let statements: [StatementScope.Tables] =
             (try LogicalBackup.creations(in: catalog.data(of: point.copy)).map(\.scope) + logged).compactMap(\.tables)
+        for table in scope.skippedTables {
+            guard statements.contains(where: { $0.subjects.contains(table) }) else {
+                throw CLIError("--skip-table: the backup has no table \(table)")
+            }
+            if case .tables(let names)? = scope.selection, names.contains(table) {
+                throw CLIError("--table and --skip-table both name \(table)")
+            }
+            orphaned.formUnion(statements.filter { $0.parents.contains(table) }.flatMap(\.subjects))
+        }
+        guard let selection = scope.selection, !logged.contains(.unknown) else { return }
         let wanted: [TableName] =
             switch selection {
             case .tables(let names): names
-            case .schema(let schema): statements.flatMap(\.subjects).filter { $0.schema.lowercased() == schema.lowercased() }
+            case .schema(let schema):
+                statements.flatMap(\.subjects).filter { $0.schema.lowercased() == schema.lowercased() }
             }
         let found: TableDependencies = TableDependencies(
             wanted: wanted, statements: statements, indivisible: Array(fragmented.values))
@@ -71,7 +83,9 @@ struct RestoreFilter {
         if case .tables? = scope.selection { dependencies == nil } else { true }
     }
 
-    private func keeps(_ statement: StatementScope) -> Bool { keepsAllDefinitions || dependencies?.needs(statement) == true }
+    private func keeps(_ statement: StatementScope) -> Bool {
+        keepsAllDefinitions || dependencies?.needs(statement) == true
+    }
 
     private func keepsRows(of table: TableName) -> Bool {
         !scope.skippedTables.contains(table) && dependencies?.fills(table) ?? true
@@ -79,6 +93,13 @@ struct RestoreFilter {
 
     /// Whether tables are left out, so that messages about the others are of no interest.
     var isPartial: Bool { dependencies != nil }
+
+    /// What the skipped tables mean for the others.
+    var warnings: [String] {
+        orphaned.filter(keepsRows).map {
+            "\($0) has a foreign key to a skipped table. It and its child tables may lack changes that cascaded after the copy"
+        }.sorted()
+    }
 
     /// The part of a logical backup to load; nil for all of it.
     var subset: LogicalBackup.Subset? {
@@ -101,8 +122,9 @@ struct RestoreFilter {
         guard let gtid = entry.gtid else { return entry }
         if scope.skippedTransactions.contains(gtid) || unneeded.contains(gtid) { return nil }
         guard entry.part == nil, isPartial || !scope.skippedTables.isEmpty else { return entry }
-        let subset: TransactionSubset = TransactionSubset(
-            keepsRows: keepsRows, keepsStatement: keeps, checksForeignKeys: dependencies?.checksForeignKeys ?? true)
+        let subset: TransactionSubset = TransactionSubset(keepsRows: keepsRows, keepsStatement: keeps) {
+            dependencies?.checksForeignKeys != false && !orphaned.contains($0)
+        }
         return subset.filter(entry.body).map { .transaction(gtid, source: entry.source, events: $0) }
     }
 }

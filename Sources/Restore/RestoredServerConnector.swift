@@ -34,7 +34,8 @@ package enum RestoredServerConnector {
                 if !error.isEmpty {
                     let since = failing?.since ?? .now
                     failing = (row[1], since)
-                    guard .now - since < (error.contains(" on query. ") ? statementErrorLimit : applierErrorLimit) else {
+                    guard .now - since < (error.contains(" on query. ") ? statementErrorLimit : applierErrorLimit)
+                    else {
                         throw failure(error, after: row[1] ?? "", paths)
                     }
                 }
@@ -51,7 +52,8 @@ package enum RestoredServerConnector {
         // Only the error log names the transaction that has failed.
         let log: Data = FileManager.default.contents(atPath: paths.errorLog)?.suffix(1 << 20) ?? Data()
         let gtid: Substring? = String(decoding: log, as: UTF8.self).matches(of: /Gtid ([0-9]+-[0-9]+-[0-9]+)/).last?.1
-        let skip: String = gtid.map { "To restore without this transaction, add --skip-gtid \($0). Otherwise restore" } ?? "Restore"
+        let skip: String =
+            gtid.map { "To restore without this transaction, add --skip-gtid \($0). Otherwise restore" } ?? "Restore"
         return CLIError(
             "the log cannot be applied to the backup after '\(position)': \(error). \(skip) an earlier moment. "
                 + "Then run `wolfscale verify` and `wolfscale backup now`")
@@ -121,7 +123,8 @@ extension Configuration {
 /// Derives a scratch server's options from the live server's: it keeps what the data needs, but uses less memory,
 /// and writes nothing outside its own folder.
 package enum ScratchServerOptions {
-    private static let leftOut = ["innodb_buffer_pool", "large_pages", "memlock", "event_scheduler",
+    private static let leftOut = [
+        "innodb_buffer_pool", "large_pages", "memlock", "event_scheduler",
         "innodb_data_home_dir", "innodb_log_group_home_dir", "innodb_undo_directory", "innodb_temp_data_file_path",
         "innodb_tmpdir", "aria_log_dir_path", "slave_load_tmpdir", "general_log", "slow_query_log", "log_slow_query",
         "log_bin_index", "relay_log_index", "relay_log_info_file", "master_info_file", "server_audit_file_path",

@@ -91,8 +91,11 @@ package final class ScratchRestoreServer: Sendable {
         guard let running = agent.withLock({ $0.take() }) else { return }
         kill(running, SIGTERM)
         let paths: MariaDBPaths = MariaDBPaths(dataDirectory: folder)
-        guard ChildProcess.wait(for: running) == 0, !MariaDBProcess.isRunning(pidFile: paths.pidFile, marker: paths.marker)
-        else { throw CLIError("the restored server did not stop: \(ChildProcess.lastError(in: folder + "/agent.log"))") }
+        guard ChildProcess.wait(for: running) == 0,
+            !MariaDBProcess.isRunning(pidFile: paths.pidFile, marker: paths.marker)
+        else {
+            throw CLIError("the restored server did not stop: \(ChildProcess.lastError(in: folder + "/agent.log"))")
+        }
     }
 
     private func removeAll() {

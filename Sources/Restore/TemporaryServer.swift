@@ -14,7 +14,8 @@ enum TemporaryServer {
     {
         // The server is killed with this thread, so that an interrupted command leaves none running.
         let guardian: [String] = [try MariaDBExecutable.require("setpriv"), "--pdeathsig", "KILL"]
-        let server: pid_t = try ChildProcess.spawn(guardian + command + ["--skip-networking", "--skip-log-bin"], log: log)
+        let server: pid_t = try ChildProcess.spawn(
+            guardian + command + ["--skip-networking", "--skip-log-bin"], log: log)
         let deadline: ContinuousClock.Instant = .now + startTimeout
         while (try? SQLSession(login).close()) == nil {
             if .now > deadline { kill(server, SIGKILL) }
@@ -41,7 +42,8 @@ enum TemporaryServer {
     static func program(for version: String, isPhysical: Bool) throws(CLIError) -> String {
         let program: String? = MariaDBExecutable.find("mariadbd")
         if let program, let installed = MariaDBExecutable.version(of: program)?.series,
-            case let needed = ServerVersion(version)?.series ?? installed, isPhysical ? installed == needed : installed >= needed
+            case let needed = ServerVersion(version)?.series ?? installed,
+            isPhysical ? installed == needed : installed >= needed
         {
             return program
         }

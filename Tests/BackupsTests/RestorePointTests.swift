@@ -49,6 +49,22 @@ import Testing
         try catalog.finish(record)
     }
 
+    @Test func aSkippedTransactionIsInNeitherTheCopyNorTheLog() throws {
+        try withCatalog { catalog in
+            try store(copy: 3, 5, in: catalog)
+            try store(4...12, in: catalog)
+            try store(copy: 15, 15, in: catalog)
+            try store(13...30, in: catalog)
+            func point(without sequence: UInt64) throws -> BackupRestorePlan {
+                try BackupRestorePlan.find(
+                    .latest, without: [GTID(domain: 0, server: 1, sequence: sequence)], in: catalog)
+            }
+            #expect(try point(without: 16).copy.end == LSN(15))
+            #expect(try point(without: 15).copy.end == LSN(5) && point(without: 15).end == LSN(30))
+            for sequence: UInt64 in [5, 31] { #expect(throws: (any Error).self) { try point(without: sequence) } }
+        }
+    }
+
     @Test func aMomentIsFoundExactly() throws {
         try withCatalog { catalog in
             try store(copy: 3, 5, in: catalog)
@@ -132,13 +148,16 @@ import Testing
         #expect(RestoreTimeFormat.show(now, zone: .gmt) == "2026-07-17T15:00:00Z")
     }
 
-    @Test func aScratchServerLeavesTheMemoryToTheLiveOne() {
+    @Test func aScratchServerLeavesTheMemoryAndTheFoldersToTheLiveOne() {
         let options = ScratchServerOptions.make(
             from: [
                 "innodb_page_size=8K", "innodb-buffer-pool-size=100G", "loose_innodb_buffer_pool_chunk_size=1G",
-                "large-pages",
+                "large-pages", "innodb_undo_directory=/undo",
             ],
             availableBytes: 2 << 30)
-        #expect(options == ["innodb_page_size=8K", "innodb_buffer_pool_size=512M", "event_scheduler=OFF"])
+        #expect(
+            options == [
+                "innodb_page_size=8K", "innodb_buffer_pool_size=512M", "event_scheduler=OFF", "symbolic_links=0",
+            ])
     }
 }

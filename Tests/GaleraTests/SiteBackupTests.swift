@@ -24,7 +24,7 @@ import Testing
 
     @Test func aBackupSetsOnlyKnownServerOptions() {
         let settings = ["time_zone": "Europe/Berlin", "init_file": "/x", "old_mode": "x\ninit_file=/x", "version": "1"]
-        #expect(LogicalBackup.serverOptions(settings) == ["default_time_zone=Europe/Berlin"])
+        #expect(SiteServerSettings(settings).serverOptions == ["default_time_zone=Europe/Berlin"])
     }
 
     @Test func ddlIsNeverBlockedAndFailsACopyOnlyIfItsTableIsUnfinished() async throws {
@@ -55,20 +55,20 @@ import Testing
             }
             try copy(running: "ALTER TABLE a ADD x INT", whileReading: "b")
             let volatile = VolatileTables()
-            #expect(throws: DataTransferError.self) {
+            #expect(throws: TransientCopyError.self) {
                 try copy(running: "ALTER TABLE c ADD x INT", whileReading: "b", volatile)
             }
             try copy(running: "ALTER TABLE c ADD y INT", whileReading: "b", volatile)
-            #expect(throws: DataTransferError.self) {
+            #expect(throws: TransientCopyError.self) {
                 try copy(running: "RENAME TABLE a TO t, c TO a, t TO c", whileReading: "b")
             }
-            #expect(throws: DataTransferError.self) { try copy(running: "TRUNCATE c", whileReading: "b") }
+            #expect(throws: TransientCopyError.self) { try copy(running: "TRUNCATE c", whileReading: "b") }
 
             // This table exceeds the socket's buffers, so the server waits for the reader when the DDL arrives.
             try session.query(
                 "CREATE TABLE d (id INT PRIMARY KEY, v TEXT) SELECT seq AS id, REPEAT('x', 5000) AS v FROM seq_1_to_8000"
             )
-            #expect(throws: DataTransferError.self) { try copy(running: "ALTER TABLE d ADD x INT", whileReading: "d") }
+            #expect(throws: TransientCopyError.self) { try copy(running: "ALTER TABLE d ADD x INT", whileReading: "d") }
         }
     }
 }

@@ -41,7 +41,9 @@ extension LabCluster {
 
 extension LabNode {
     /// Runs `wolfscale restore --inspect`, and calls `body` with a session at the restored server.
-    public func inspectBackup<Value>(_ arguments: [String], _ body: (SQLSession) throws -> Value) throws -> (
+    public func inspectBackup<Value>(
+        _ arguments: [String], within limit: Duration = .seconds(240), _ body: (SQLSession) throws -> Value
+    ) throws -> (
         value: Value, output: String
     ) {
         let (directory, log) = ((folder as NSString).deletingLastPathComponent + "/restored", folder + "/restored.log")
@@ -52,7 +54,7 @@ extension LabNode {
             for path in [directory, log] { try? FileManager.default.removeItem(atPath: path) }
         }
         let output = { try String(contentsOfFile: log, encoding: .utf8) }
-        try Lab.eventually("the backup is restored", within: .seconds(240), every: .milliseconds(100)) {
+        try Lab.eventually("the backup is restored", within: limit, every: .milliseconds(100)) {
             try !process.isRunning || output().contains("everything is there")
         }
         guard process.isRunning else { throw LabError(try output()) }
@@ -80,6 +82,8 @@ public struct ListedBackup: Decodable {
 
     public var id: String
     public var node: String
+    /// Nil from an earlier release.
+    public var method: String?
     public var since: Date
     public var until: Date?
     public var excluded: [Exclusion]

@@ -14,12 +14,13 @@ package struct BackupRestorePlan {
     package let time: Date?
     /// The last transaction, if the log after the copy has one.
     package let gtid: GTID?
-    package let pieces: [ArchivedLogRange]
-    let era: UInt64
+    private let chain: BackupChain
+
+    package var pieces: [ArchivedLogRange] { chain.pieces.filter { $0.last > copy.position.lsn } }
+    var era: UInt64 { chain.era }
 
     private init(_ copy: BaseBackupMetadata, _ chain: BackupChain, end: LSN, time: Date?, gtid: GTID?) {
-        (self.copy, self.end, self.time, self.gtid) = (copy, end, time, gtid)
-        (pieces, era) = (chain.pieces.filter { $0.last > copy.position.lsn }, chain.era)
+        (self.copy, self.chain, self.end, self.time, self.gtid) = (copy, chain, end, time, gtid)
     }
 
     /// The backups do not cover the requested time or transaction.
@@ -30,7 +31,31 @@ package struct BackupRestorePlan {
     }
 
     /// Finds the newest base backup that holds nothing beyond the target, and the target's position in the log.
-    package static func find(_ target: RestoreTargetPoint, in catalog: BackupCatalog) throws -> BackupRestorePlan {
+    ///
+    /// - Parameter skipped: The transactions that will not be replayed. The base backup must not have them either.
+    package static func find(_ target: RestoreTargetPoint, without skipped: Set<GTID> = [], in catalog: BackupCatalog)
+        throws -> BackupRestorePlan
+    {
+        let newest: BackupRestorePlan = try fromNewestCopy(target, in: catalog)
+        if skipped.isEmpty { return newest }
+        let chain: BackupChain = newest.chain
+        let candidates: [BaseBackupMetadata] = chain.copies.filter { $0.end <= newest.copy.end }
+        guard let copy = candidates.last(where: { !skipped.contains(where: $0.endState.position.covers) }) else {
+            throw CLIError(
+                "--skip-gtid needs a copy from before that transaction, and the log since then. The backups have none")
+        }
+        for gtid in skipped {
+            let found: LSN? = try firstTransaction(after: copy, chain, catalog) { $0 == gtid }?.lsn
+            guard let found, found <= newest.end else {
+                throw CLIError("--skip-gtid: the log up to the restored moment has no transaction \(gtid)")
+            }
+        }
+        return BackupRestorePlan(copy, chain, end: newest.end, time: newest.time, gtid: newest.gtid)
+    }
+
+    private static func fromNewestCopy(_ target: RestoreTargetPoint, in catalog: BackupCatalog) throws
+        -> BackupRestorePlan
+    {
         let inventory = try catalog.inventory()
         let intervals = try RestorableInterval.all(inventory, in: catalog)
         let chains = inventory.chains

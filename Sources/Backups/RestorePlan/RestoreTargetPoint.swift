@@ -72,8 +72,10 @@ package enum RestoreTimeFormat {
 package struct RestoreSourceAndTarget {
     package let catalog: BackupCatalog
     package let target: RestoreTargetPoint
+    private let skipped: Set<GTID>
 
-    package init(catalog: BackupCatalog, target: RestoreTargetPoint) {
+    package init(catalog: BackupCatalog, target: RestoreTargetPoint, without skipped: Set<GTID> = []) {
+        self.skipped = skipped
         self.catalog = catalog
         self.target = target
     }
@@ -86,7 +88,7 @@ package struct RestoreSourceAndTarget {
         let deadline = ContinuousClock.now + interval + Self.archivingTimeout
         var hasReported = false
         while true {
-            do { return try BackupRestorePlan.find(target, in: catalog) } catch let error
+            do { return try BackupRestorePlan.find(target, without: skipped, in: catalog) } catch let error
                 as BackupRestorePlan.NotRestorable
             {
                 guard error.isNewer, isRecent, ContinuousClock.now < deadline else { throw error }

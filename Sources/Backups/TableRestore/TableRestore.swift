@@ -204,7 +204,8 @@ package final class TableRestore: Sendable {
                         + (sent < total ? " of about \(total >> 20)" : ""))
             }
             try writers.finish()
-            tables.append(TableResult(table: "\(item.tableName)", restoredAs: "\(new)", rows: count, engine: item.engine))
+            tables.append(
+                TableResult(table: "\(item.tableName)", restoredAs: "\(new)", rows: count, engine: item.engine))
             renames.append("\(unfinished.quoted) TO \(new.quoted)")
         }
         // One statement renames all tables atomically.

@@ -80,10 +80,12 @@ struct BackupCommand: AsyncParsableCommand {
             if copies.isEmpty, inventory.unreadable.isEmpty {
                 return print("there are no backups yet" + catalog.recoveryHint)
             }
-            var table = TextTable(["ID (UTC)", "DATA MB", "STORED MB", "MARIADB", "MADE BY", "METHOD"], rightAligned: [1, 2])
+            var table = TextTable(
+                ["ID (UTC)", "DATA MB", "STORED MB", "MARIADB", "MADE BY", "METHOD"], rightAligned: [1, 2])
             for copy in copies {
                 table.add([
-                    copy.id, "\(copy.dataBytes >> 20)", "\(copy.storedBytes >> 20)", copy.version, copy.node, copy.method,
+                    copy.id, "\(copy.dataBytes >> 20)", "\(copy.storedBytes >> 20)", copy.version, copy.node,
+                    copy.method,
                 ])
             }
             print(table.render())

@@ -64,7 +64,8 @@ struct BridgeCheckCommand: ParsableCommand {
             "Galera cluster \(report.cluster) (\(report.clusterID)): \(contents.text)", table(nodes),
             section("Channels into the cluster", channels), section("Replicas and binlog readers", readers),
             section("Service accounts, which this site keeps in a copy", report.serviceAccounts),
-            "Physical backups and seeds: " + (report.physicalCopyObstacle.map { "not yet, because \($0)" } ?? "possible"),
+            "Physical backups and seeds: "
+                + (report.physicalCopyObstacle.map { "not yet, because \($0)" } ?? "possible"),
             section("What a copy by SQL cannot reproduce", report.logicalCopyLimits),
             section("Findings", report.findings.map { "\($0.result.rawValue): \($0.message)" }),
             section("`wolfscale bridge prepare` would", changes), section("Changes that need a restart", restarts),

@@ -7,7 +7,8 @@ struct BridgeCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "bridge", abstract: "Administer this site of a bridge between Galera clusters.",
         subcommands: [
-            BridgeCheckCommand.self, BridgePrepareCommand.self, BridgeAdoptCommand.self, BridgeSeedCommand.self, Resync.self, Reload.self,
+            BridgeCheckCommand.self, BridgePrepareCommand.self, BridgeAdoptCommand.self, BridgeSeedCommand.self,
+            Resync.self, Reload.self,
             Retry.self,
             Conflict.self,
         ])

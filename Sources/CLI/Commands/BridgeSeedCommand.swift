@@ -9,7 +9,8 @@ import WANLink
 
 struct BridgeSeedCommand: AsyncParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
-        commandName: "seed", abstract: "Fill the empty data directory of a site's first Galera node with a physical copy.",
+        commandName: "seed",
+        abstract: "Fill the empty data directory of a site's first Galera node with a physical copy.",
         discussion: """
             Run it on that node's host, while its MariaDB is stopped. The copy comes from the primary site over the agents' \
             port, from your own mariadb-backup, or from the bridge's stored backups. Then bootstrap the cluster. Its agent \
@@ -26,7 +27,9 @@ struct BridgeSeedCommand: AsyncParsableCommand {
             host's configuration is used.
             """)
     var token: String?
-    @Option(help: ArgumentHelp("Copy this --target-dir of your own mariadb-backup, which stays unchanged.", valueName: "directory"))
+    @Option(
+        help: ArgumentHelp(
+            "Copy this --target-dir of your own mariadb-backup, which stays unchanged.", valueName: "directory"))
     var backupDir: PathArgument?
     @Flag(help: "Restore from backup.destination.") var fromBackup: Bool = false
     @Option(help: ArgumentHelp("With --from-backup, the point in time; the latest if not given.", valueName: "time"))
@@ -39,7 +42,9 @@ struct BridgeSeedCommand: AsyncParsableCommand {
         guard fromBackup == (agent == nil), !fromBackup || backupDir == nil else {
             throw ValidationError("give either the primary site's agent, as bridge-a:7654, or --from-backup")
         }
-        guard fromBackup || to == nil && toGtid == nil else { throw ValidationError("--to and --to-gtid need --from-backup") }
+        guard fromBackup || to == nil && toGtid == nil else {
+            throw ValidationError("--to and --to-gtid need --from-backup")
+        }
         if let agent, !PeerAddressArgument.isValid(agent) {
             throw ValidationError("\(agent) is not HOST:PORT, as bridge-a:7654")
         }
@@ -79,7 +84,9 @@ struct BridgeSeedCommand: AsyncParsableCommand {
             try JoinToken($0)
         }
         let link: SeedLink = try await SeedLink(
-            to: address, token: token, configuration: token == nil ? options.loadIfPresent() : nil, directory: directory.work)
-        return try backupDir.map { try seed.copyBackup(in: $0.path, locatedOver: link) } ?? seed.copyPrimarySite(over: link)
+            to: address, token: token, configuration: token == nil ? options.loadIfPresent() : nil,
+            directory: directory.work)
+        return try backupDir.map { try seed.copyBackup(in: $0.path, locatedOver: link) }
+            ?? seed.copyPrimarySite(over: link)
     }
 }

@@ -59,7 +59,8 @@ struct RestoreCommand: AsyncParsableCommand {
                 throw CLIError("--inspect starts a server for all data; leave out --table and --schema")
             }
             let configuration = try options.load()
-            let backup = RestoreSourceAndTarget(catalog: try catalog(for: configuration), target: target)
+            let backup = RestoreSourceAndTarget(
+                catalog: try catalog(for: configuration), target: target, without: scope.skippedTransactions)
             return try await tables.run(request, scope, backup, configuration, directory: dataDir?.path)
         }
         if !inspect, case let configuration = try options.load(), configuration.replication.mode == .async {
@@ -77,7 +78,7 @@ struct RestoreCommand: AsyncParsableCommand {
         let isSilent = tables.json && !inspect
         let point: BackupRestorePlan
         do {
-            point = try BackupRestorePlan.find(target, in: catalog)
+            point = try BackupRestorePlan.find(target, without: scope.skippedTransactions, in: catalog)
             guard inspect || point.copy.site == nil else {
                 throw CLIError(
                     "these are the backups of a Galera cluster. Restore them with the configuration of a bridge, or use --schema or --inspect"
@@ -113,11 +114,13 @@ struct RestoreCommand: AsyncParsableCommand {
         try await runAgent(configuration: configuration, mode: .resume, stopsOnHangup: true)
     }
 
-    private func restoreGalera(to target: RestoreTargetPoint, _ scope: RestoreScope, _ configuration: Configuration) async throws {
+    private func restoreGalera(to target: RestoreTargetPoint, _ scope: RestoreScope, _ configuration: Configuration)
+        async throws
+    {
         StderrLogHandler.bootstrap(level: .warning, format: .text)
         do {
             let (restore, catalog) = (try GaleraRestore(configuration), try catalog(for: configuration))
-            let point = try BackupRestorePlan.find(target, in: catalog)
+            let point = try BackupRestorePlan.find(target, without: scope.skippedTransactions, in: catalog)
             if !tables.json { announce(point) }
             let scratch = try ScratchRestoreServer(in: dataDir?.path ?? configuration.backupCheckDirectory)
             defer { scratch.remove() }
@@ -158,7 +161,8 @@ struct RestoreSkipOptions: ParsableArguments {
     @Option(help: ArgumentHelp("Do not replay this transaction; may be given several times.", valueName: "gtid"))
     var skipGtid: [String] = []
     @Option(
-        help: ArgumentHelp("Leave this table of a logical backup empty, as shop.log; may be given several times.", valueName: "table"))
+        help: ArgumentHelp(
+            "Leave this table of a logical backup empty, as shop.log; may be given several times.", valueName: "table"))
     var skipTable: [String] = []
 
     func scope() throws(CLIError) -> RestoreScope {

@@ -50,7 +50,8 @@ struct TableRestoreOptions: ParsableArguments {
     }
 
     func run(
-        _ request: TableRestoreRequest, _ scope: RestoreScope, _ backup: RestoreSourceAndTarget, _ configuration: Configuration,
+        _ request: TableRestoreRequest, _ scope: RestoreScope, _ backup: RestoreSourceAndTarget,
+        _ configuration: Configuration,
         directory: String?
     ) async throws {
         StderrLogHandler.bootstrap(level: .error, format: .text)

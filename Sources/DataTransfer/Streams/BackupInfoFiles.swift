@@ -20,7 +20,9 @@ package struct BackupInfoFiles {
     }
 
     /// Whether this is a whole, full backup.
-    package var isFullBackup: Bool { files["checkpoints"].map { !$0.contains("= incremental") } ?? false }
+    package var isFullBackup: Bool {
+        files["checkpoints"]?.contains("= incremental") == false && files["info"]?.contains("partial = Y") == false
+    }
 
     /// The release of the server that was copied.
     package var serverVersion: String? { files["info"]?.firstMatch(of: /server_version = (\S+)/).map { String($0.1) } }
@@ -35,7 +37,9 @@ package struct BackupInfoFiles {
 
     /// The Galera cluster's UUID and seqno. Once the copy is prepared, they are those of its last commit in InnoDB.
     package var galeraPosition: (stateID: String, seqno: UInt64)? {
-        guard let (stateID, seqno) = fields("galera_info").first.flatMap({ String($0).cut(at: ":") }) else { return nil }
+        guard let (stateID, seqno) = fields("galera_info").first.flatMap({ String($0).cut(at: ":") }) else {
+            return nil
+        }
         return UInt64(seqno).map { (stateID, $0) }
     }
 

@@ -76,7 +76,8 @@ package struct TableCatalogEntry {
             """, [.string(schema)]
         ).rows.compactMap { row in
             guard let name = row[0] else { return nil }
-            return TableCatalogEntry(schema: schema, name: name, bytes: UInt64(row[2] ?? "") ?? 0, engine: row[3] ?? "", type: row[1] ?? "")
+            return TableCatalogEntry(
+                schema: schema, name: name, bytes: UInt64(row[2] ?? "") ?? 0, engine: row[3] ?? "", type: row[1] ?? "")
         }
     }
 

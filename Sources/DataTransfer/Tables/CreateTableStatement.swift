@@ -160,12 +160,14 @@ package struct CreateTableStatement: Sendable {
         var standIns: [SQL] = []
         let others: [String] = wanted.filter { $0.kind != .foreignKey }.map { clause in
             guard isImplicit(clause) else { return clause.text }
-            if let own = keys.firstIndex(where: { $0.name.exact == clause.name.exact && $0.columns == clause.columns }) {
+            if let own = keys.firstIndex(where: { $0.name.exact == clause.name.exact && $0.columns == clause.columns })
+            {
                 return keys.remove(at: own).text
             }
             let name: SQL = SQL(identifier: clause.name)
             standIns.append("DROP FOREIGN KEY \(name)")
-            return "CONSTRAINT \(name) FOREIGN KEY (\(clause.columnList)) REFERENCES wolfscale_none (\(clause.columnList))"
+            return
+                "CONSTRAINT \(name) FOREIGN KEY (\(clause.columnList)) REFERENCES wolfscale_none (\(clause.columnList))"
         }
         let cleanup: String = "ALTER TABLE \(table.quoted) \(standIns.joined(separator: ", "))"
         return (keys.map(\.text) + others, standIns.isEmpty ? [] : [cleanup])

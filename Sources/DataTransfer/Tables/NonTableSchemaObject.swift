@@ -36,7 +36,9 @@ package struct NonTableSchemaObject: Codable, Equatable, Sendable {
 
     /// The name of a table, view, trigger or event; nil for an object outside any schema.
     package var qualifiedName: TableName? {
-        guard let schema = settings.first?.text.after(prefix: "USE ").flatMap(TableName.parts)?.first else { return nil }
+        guard let schema = settings.first?.text.after(prefix: "USE ").flatMap(TableName.parts)?.first else {
+            return nil
+        }
         return name.after(prefix: "\(kind) \(schema).").map { TableName(schema: schema, name: $0) }
     }
 }

@@ -47,7 +47,9 @@ package final class ParallelRowWriter: @unchecked Sendable {
         try add(to: table, isExclusive: true) { _ in try body() }
     }
 
-    private func add(to table: TableName?, isExclusive: Bool, run: @escaping @Sendable (BulkInsertSession) throws -> Void)
+    private func add(
+        to table: TableName?, isExclusive: Bool, run: @escaping @Sendable (BulkInsertSession) throws -> Void
+    )
         throws
     {
         condition.lock()

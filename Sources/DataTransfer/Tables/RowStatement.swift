@@ -33,7 +33,8 @@ package enum RowStatement {
 
     /// Whether the statement was ended for its size, so that more rows of its table are likely to follow.
     static func isFull(_ statement: [UInt8]) -> Bool {
-        statement.count >= (statement.first == UInt8(ascii: "/") ? RowEventStatementBuilder.bytesMax / 4 : InsertBuilder.bytesMax)
+        statement.count
+            >= (statement.first == UInt8(ascii: "/") ? RowEventStatementBuilder.bytesMax / 4 : InsertBuilder.bytesMax)
     }
 }
 

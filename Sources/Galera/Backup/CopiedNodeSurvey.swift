@@ -28,11 +28,14 @@ struct CopiedNodeSurvey: Sendable {
             ? "SELECT SUM(FILE_SIZE) FROM information_schema.INNODB_SYS_TABLESPACES WHERE NAME <> 'innodb_temporary'"
             : "SELECT SUM(DATA_LENGTH + INDEX_LENGTH) FROM information_schema.TABLES"
         dataBytes = try session.query(size).scalar.flatMap { UInt64($0) } ?? 0
-        let local: [String] = try DatabaseProbe.nonTransactionalTables(session, limit: Self.listedMax + 1).map(\.description)
-        let names: String = local.prefix(Self.listedMax).joined(separator: ", ") + (local.count > Self.listedMax ? ", …" : "")
+        let local: [String] = try DatabaseProbe.nonTransactionalTables(session, limit: Self.listedMax + 1).map(
+            \.description)
+        let names: String =
+            local.prefix(Self.listedMax).joined(separator: ", ") + (local.count > Self.listedMax ? ", …" : "")
         notes =
             local.isEmpty
-            ? [] : ["tables outside InnoDB are not replicated, so it has only the rows that \(server.address) had: \(names)"]
+            ? []
+            : ["tables outside InnoDB are not replicated, so it has only the rows that \(server.address) had: \(names)"]
     }
 }
 

@@ -117,7 +117,8 @@ package struct GaleraRestoreTarget {
         }
         guard seed.isRestored else {
             throw AgentError(
-                "this Galera cluster was seeded from a running bridge, and must join that one: wolfscale join HOST:PORT")
+                "this Galera cluster was seeded from a running bridge, and must join that one: wolfscale join HOST:PORT"
+            )
         }
         let seen: GaleraObservation = try GaleraProbe.observeInSync(session, channel: ChannelSource.bridgeChannel)
         let last: UInt64 = (seed.position.gtids + seen.binlogPosition.gtids).map(\.sequence).max() ?? 0

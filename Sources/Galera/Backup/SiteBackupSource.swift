@@ -70,7 +70,8 @@ final class SiteBackupSource: BackupCapableDatabase, StreamedBackupSource, UsesB
         var stream: BackupStream = BackupStream(
             isPhysical: false, dataBytes: survey.dataBytes, settings: survey.settings.values,
             dump: { consume in try reader.run { try consume($0.encoded()) } },
-            end: { [position = reader.position] in try await self.lastEntry(in: position, orIn: required, atLeast: lsn) },
+            end: { [position = reader.position] in try await self.lastEntry(in: position, orIn: required, atLeast: lsn)
+            },
             close: reader.interrupt)
         stream.notes = survey.notes + reader.notes.map { "it lacks \($0)" }
         return stream

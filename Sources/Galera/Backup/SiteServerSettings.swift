@@ -58,7 +58,9 @@ package struct SiteServerSettings: Sendable {
 
     /// The quoted name of the account with which the node's agent logs in.
     package var agentAccount: SQL? {
-        values[Self.agentAccountKey].flatMap { $0.utf8.contains(UInt8(ascii: "@")) ? GaleraAccountName($0).quoted : nil }
+        values[Self.agentAccountKey].flatMap {
+            $0.utf8.contains(UInt8(ascii: "@")) ? GaleraAccountName($0).quoted : nil
+        }
     }
 
     /// Nil in the backups of earlier releases, like ``baseline``.

@@ -15,7 +15,8 @@ package struct SystemTimeZone: Equatable, Sendable, CustomStringConvertible {
     init(of session: SQLSession) throws(SQLError) {
         func offsets(at times: [Int]) throws(SQLError) -> [Int32] {
             let terms: [SQL] = times.map { "TIMESTAMPDIFF(SECOND, '1970-01-01', FROM_UNIXTIME(\($0))) - \($0)" }
-            let query: SQL = "SET STATEMENT time_zone = SYSTEM FOR SELECT CONCAT_WS(',', 0, \(terms.joined(separator: ", ")))"
+            let query: SQL =
+                "SET STATEMENT time_zone = SYSTEM FOR SELECT CONCAT_WS(',', 0, \(terms.joined(separator: ", ")))"
             let values: [Int32] = try session.query(query).scalar?.split(separator: ",").compactMap { Int32($0) } ?? []
             if values.count == times.count + 1 { return Array(values.dropFirst()) }
             throw SQLError(kind: .client, message: "the server does not report the offsets of its time zone")
@@ -36,7 +37,8 @@ package struct SystemTimeZone: Equatable, Sendable, CustomStringConvertible {
             }
         }
         transitions =
-            [Transition(time: 0, offset: sampled[0])] + changes.map { Transition(time: Int32($0.high), offset: $0.offset) }
+            [Transition(time: 0, offset: sampled[0])]
+            + changes.map { Transition(time: Int32($0.high), offset: $0.offset) }
     }
 
     /// Reads a ``description``.
@@ -52,7 +54,9 @@ package struct SystemTimeZone: Equatable, Sendable, CustomStringConvertible {
 
     /// The zone as a file of version 1 of RFC 8536, which the variable `TZ` can name.
     package var zoneFile: [UInt8] {
-        func bytes(_ number: some BinaryInteger) -> [UInt8] { withUnsafeBytes(of: Int32(number).bigEndian) { Array($0) } }
+        func bytes(_ number: some BinaryInteger) -> [UInt8] {
+            withUnsafeBytes(of: Int32(number).bigEndian) { Array($0) }
+        }
         var offsets: [Int32] = []
         for transition in transitions where !offsets.contains(transition.offset) { offsets.append(transition.offset) }
         let abbreviation: [UInt8] = Array("SRC\0".utf8)

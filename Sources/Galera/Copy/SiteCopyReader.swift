@@ -155,7 +155,8 @@ private struct ImplicitIndexCache {
             case .success(let names): definitions.creations[index].implicitIndexes = names.isEmpty ? nil : names
             case .failure(let error) where error.kind == .server: unknown.append((entry.description, error.message))
             // Galera disconnects a session that is in the way of DDL.
-            case .failure(let error): throw TransientCopyError("cannot inspect the table \(entry.description): \(error)")
+            case .failure(let error):
+                throw TransientCopyError("cannot inspect the table \(entry.description): \(error)")
             }
         }
         guard let first = unknown.first else { return }

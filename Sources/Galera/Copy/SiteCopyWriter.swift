@@ -163,9 +163,13 @@ final class SiteCopyWriter: Sendable {
         var refusals: [Refusal] = try execute(objects)
         let missing: SQL = "mysql.wolfscale_invalid_view"
         for (index, refusal) in refusals.enumerated() {
-            guard let view = objects.first(where: { $0.kind == "view" && $0.name.exact == refusal.name.exact })?.qualifiedName
+            guard
+                let view = objects.first(where: { $0.kind == "view" && $0.name.exact == refusal.name.exact })?
+                    .qualifiedName
             else { continue }
-            try administrator.between("CREATE OR REPLACE TABLE \(missing) (id INT PRIMARY KEY)", and: "DROP TABLE \(missing)") {
+            try administrator.between(
+                "CREATE OR REPLACE TABLE \(missing) (id INT PRIMARY KEY)", and: "DROP TABLE \(missing)"
+            ) {
                 () throws(SQLError) in
                 try administrator.query("CREATE OR REPLACE VIEW \(view.quoted) AS SELECT id FROM \(missing)")
             }

@@ -30,7 +30,8 @@ final class WsrepOffSQLWriter: Sendable {
         writing.lock()
         defer { writing.unlock() }
         if state.withLock({ $0.rowSessions.isEmpty }) {
-            let sessions = try logins.map { login in try connect { () throws(SQLError) in try BulkInsertSession(login) } }
+            let sessions = try logins.map { login in try connect { () throws(SQLError) in try BulkInsertSession(login) }
+            }
             state.withLock { $0.rowSessions = sessions }
         }
         let (sessions, isClosed) = state.withLock { ($0.rowSessions, $0.isClosed) }

@@ -19,13 +19,18 @@ struct DonorProfile {
     init(_ session: SQLSession) throws(SQLError) {
         let values: [String: String] = try DatabaseProbe.variables(
             session,
-            ["wsrep_node_name", "wsrep_cluster_name", "wsrep_sst_method", "wsrep_sst_donor_rejects_queries", "wsrep_provider_options"])
+            [
+                "wsrep_node_name", "wsrep_cluster_name", "wsrep_sst_method", "wsrep_sst_donor_rejects_queries",
+                "wsrep_provider_options",
+            ])
         (nodeName, clusterName) = (values["wsrep_node_name"] ?? "", values["wsrep_cluster_name"] ?? "")
         (method, rejectsQueries) = (values["wsrep_sst_method"] ?? "", values["wsrep_sst_donor_rejects_queries"] == "ON")
         stateID = try session.query("SHOW GLOBAL STATUS LIKE 'wsrep_cluster_state_uuid'").rows.first?[1] ?? ""
         // The variable's value in SHOW VARIABLES may be cut off.
         let options: String = try session.query("SELECT @@global.wsrep_provider_options").scalar ?? ""
-        providerOptions = Dictionary(options.matches(of: /([\w.]+) = ([^;]*)/).map { (String($0.1), String($0.2)) }) { $1 }
+        providerOptions = Dictionary(options.matches(of: /([\w.]+) = ([^;]*)/).map { (String($0.1), String($0.2)) }) {
+            $1
+        }
     }
 
     var usesTLS: Bool { ["YES", "TRUE", "1", "ON"].contains(providerOptions["socket.ssl"]?.uppercased()) }
@@ -43,13 +48,16 @@ struct DonorProfile {
     ///   shows beforehand that the node has the program, and an account for it.
     func obstacle(_ settings: Configuration.Galera, requiresMethod: Bool) -> String? {
         if requiresMethod, !method.hasPrefix(Self.mariabackup) {
-            return "\(nodeName) has wsrep_sst_method = \(method), so it may lack mariadb-backup, socat or wsrep_sst_auth"
+            return
+                "\(nodeName) has wsrep_sst_method = \(method), so it may lack mariadb-backup, socat or wsrep_sst_auth"
         }
         if rejectsQueries {
-            return "\(nodeName) would reject all queries during the copy; SET GLOBAL wsrep_sst_donor_rejects_queries = OFF"
+            return
+                "\(nodeName) would reject all queries during the copy; SET GLOBAL wsrep_sst_donor_rejects_queries = OFF"
         }
         if usesTLS, settings.tlsCertificate == nil || settings.tlsPrivateKey == nil {
-            return "the cluster uses TLS between its nodes; set galera.tls_certificate, galera.tls_private_key and galera.tls_ca"
+            return
+                "the cluster uses TLS between its nodes; set galera.tls_certificate, galera.tls_private_key and galera.tls_ca"
         }
         guard MariaDBExecutable.find("garbd") == nil else { return nil }
         return "garbd is not installed on the agent's host; on Debian: apt-get install galera-arbitrator-4"

@@ -22,10 +22,12 @@ final class DonorStreamReader {
             return
         }
         guard let name = Self.decompressors.first(where: { start.starts(with: $0.magic) })?.program else {
-            throw DataTransferError("the donor sends no mbstream. Its [sst] options must not have encrypt=1 or streamfmt=tar")
+            throw DataTransferError(
+                "the donor sends no mbstream. Its [sst] options must not have encrypt=1 or streamfmt=tar")
         }
         guard let program = MariaDBExecutable.find(name) else {
-            throw DataTransferError("the donor compresses its state transfers with \(name); install that on the agent's host")
+            throw DataTransferError(
+                "the donor compresses its state transfers with \(name); install that on the agent's host")
         }
         let (compressed, plain) = (try BlockingFileDescriptor.pipe(), try BlockingFileDescriptor.pipe())
         defer { for end in [compressed.0, plain.1] { end.close() } }
@@ -38,7 +40,9 @@ final class DonorStreamReader {
             }
         }
         source = plain.0
-        decompressor = (try ChildProcess.spawn([program, "-dc"], log: "/dev/null", input: compressed.0, output: plain.1), plain.0)
+        decompressor = (
+            try ChildProcess.spawn([program, "-dc"], log: "/dev/null", input: compressed.0, output: plain.1), plain.0
+        )
     }
 
     deinit {

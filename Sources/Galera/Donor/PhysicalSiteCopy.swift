@@ -53,7 +53,8 @@ final class PhysicalSiteCopy: Sendable {
         pause =
             donor.method.hasPrefix(DonorProfile.mariabackup)
             ? try GlobalVariableOverride(
-                "wsrep_sst_method", value: SQL(value: Self.pausingMethod), usual: SQL(value: DonorProfile.mariabackup), at: login)
+                "wsrep_sst_method", value: SQL(value: Self.pausingMethod), usual: SQL(value: DonorProfile.mariabackup),
+                at: login)
             : nil
     }
 
@@ -87,15 +88,19 @@ final class PhysicalSiteCopy: Sendable {
             throw failure("has sent a copy without its position, or of another cluster")
         }
         guard try pause?.isInEffect() ?? true else {
-            throw DataTransferError("somebody has changed wsrep_sst_method at \(donor.nodeName), so the copy may be inconsistent")
+            throw DataTransferError(
+                "somebody has changed wsrep_sst_method at \(donor.nodeName), so the copy may be inconsistent")
         }
         result.withLock { $0 = logged }
         let trailer: PhysicalCopyTrailer = PhysicalCopyTrailer(
-            wasPrimary: false, tables: header.version, binlogPosition: GTIDPosition(logged.gtids + known.gtids).description)
+            wasPrimary: false, tables: header.version,
+            binlogPosition: GTIDPosition(logged.gtids + known.gtids).description)
         try send(PhysicalCopyCodec.encode(.end(trailer)))
     }
 
-    private static func awaitSecret(of request: StateTransferRequest, at listener: StateTransferListener) throws -> String {
+    private static func awaitSecret(of request: StateTransferRequest, at listener: StateTransferListener) throws
+        -> String
+    {
         let deadline: ContinuousClock.Instant = .now + secretTimeout
         var reason: String =
             "It must reach \(request.listener), and have mariadb-backup and socat. If it verifies certificates in state "
@@ -112,7 +117,9 @@ final class PhysicalSiteCopy: Sendable {
 
     private func awaitCopy() throws -> DonorStreamReader {
         let deadline: ContinuousClock.Instant = .now + Self.copyTimeout
-        guard let connection = try listener.accept(from: donorHost, until: deadline) else { throw failure("has sent no data") }
+        guard let connection = try listener.accept(from: donorHost, until: deadline) else {
+            throw failure("has sent no data")
+        }
         return try DonorStreamReader(connection.reader)
     }
 

@@ -45,13 +45,15 @@ package struct BackupCoordinates: Codable, Sendable {
             let gtid: GTID = transaction.gtid
             guard let number = transaction.seqno, !transaction.isStatement else {
                 // A standby's node stores a statement's position before it runs it.
-                let isPassed: Bool = gtid.domain != domain && replicated.position.sequence(in: gtid.domain) > gtid.sequence
+                let isPassed: Bool =
+                    gtid.domain != domain && replicated.position.sequence(in: gtid.domain) > gtid.sequence
                 if binlog.position.covers(gtid) || isPassed { statement = statement ?? gtid }
                 continue
             }
             if gtid.domain == domain ? number <= seqno : replicated.position.covers(gtid) { return statement ?? gtid }
             guard let statement else { continue }
-            throw DataTransferError("the backup is inconsistent, because the statement \(statement) ran as it ended. Make a new one")
+            throw DataTransferError(
+                "the backup is inconsistent, because the statement \(statement) ran as it ended. Make a new one")
         }
         return statement
     }

@@ -51,7 +51,9 @@ final class SeedServer: UsesBridgeActionExecutor {
             }
             ends.0.close()
             connections -= 1
-            if connections == 0 { expiry = clock.schedule(at: clock.now + Self.outageMax) { [weak self] in self?.stop() } }
+            if connections == 0 {
+                expiry = clock.schedule(at: clock.now + Self.outageMax) { [weak self] in self?.stop() }
+            }
         }
         return .socket(ends.1.number)
     }
@@ -89,7 +91,8 @@ final class SeedServer: UsesBridgeActionExecutor {
 
     private func requirePrimary() throws {
         guard !site.isSource else { return }
-        let primary: String = cluster.leaderMember.flatMap { $0.id == identity.nodeID ? nil : ", at \($0.address)" } ?? ""
+        let primary: String =
+            cluster.leaderMember.flatMap { $0.id == identity.nodeID ? nil : ", at \($0.address)" } ?? ""
         throw AgentError("the site of \(identity.nodeID) is \(site.state.name). Ask the primary site's agent\(primary)")
     }
 
@@ -99,7 +102,8 @@ final class SeedServer: UsesBridgeActionExecutor {
         while isOpening { try await clock.sleep(for: .milliseconds(100)) }
         if let copy, copy.id == id, copy.spool.has(offset: offset) { return copy }
         guard offset == 0 else {
-            throw AgentError("the copy is gone, because the agent has restarted or another seed has begun. Run the command again")
+            throw AgentError(
+                "the copy is gone, because the agent has restarted or another seed has begun. Run the command again")
         }
         try requirePrimary()
         isOpening = true
@@ -136,14 +140,18 @@ final class SeedServer: UsesBridgeActionExecutor {
 
     private func locate(_ backup: BackupCoordinates) async throws -> SeedReply {
         try requirePrimary()
-        guard let origin = cluster.membership.members.compactMap(\.galera).first(where: { $0.stateID == backup.stateID })
-        else { throw AgentError("the backup is of the Galera cluster \(backup.stateID), which is no site of this bridge") }
+        guard
+            let origin = cluster.membership.members.compactMap(\.galera).first(where: { $0.stateID == backup.stateID })
+        else {
+            throw AgentError("the backup is of the Galera cluster \(backup.stateID), which is no site of this bridge")
+        }
         let claimed: GTIDPosition = GTIDPosition(backup.binlog.gtids + backup.replicated.gtids)
         let isInLog: Bool = try await clock.wait(upTo: Self.settleMax) {
             try await site.position(through: cluster.committed).covers(claimed.restricted(to: site.domains))
         }
         guard isInLog, let node = site.chosen else {
-            throw AgentError("the backup has transactions that the bridge has not shipped (\(claimed)); see `wolfscale status`")
+            throw AgentError(
+                "the backup has transactions that the bridge has not shipped (\(claimed)); see `wolfscale status`")
         }
         let logged: GTIDPosition = try await readLog { [committed = cluster.committed] log in
             var entries: ReverseLogEntries = ReverseLogEntries(log, from: committed)

@@ -40,7 +40,8 @@ final class StateTransferListener: Sendable {
         let type: CInt = CInt(SOCK_STREAM.rawValue) | CInt(SOCK_CLOEXEC.rawValue)
         let socket: BlockingFileDescriptor = BlockingFileDescriptor(Glibc.socket(address.protocol.rawValue, type, 0))
         Self.set(SOL_SOCKET, SO_REUSEADDR, to: 1, on: socket)
-        guard address.withSockAddr({ bind(socket.number, $0, socklen_t($1)) }) == 0, listen(socket.number, 8) == 0 else {
+        guard address.withSockAddr({ bind(socket.number, $0, socklen_t($1)) }) == 0, listen(socket.number, 8) == 0
+        else {
             let reason: BlockingFileDescriptor.Failure = BlockingFileDescriptor.Failure(code: errno)
             socket.close()
             throw DataTransferError(
@@ -71,7 +72,9 @@ final class StateTransferListener: Sendable {
             }
             let connection: BlockingFileDescriptor = BlockingFileDescriptor(number)
             var first: UInt8 = 0
-            guard let host = peer?.ipAddress, try replaceConnection(with: connection), host == donor ?? host else { continue }
+            guard let host = peer?.ipAddress, try replaceConnection(with: connection), host == donor ?? host else {
+                continue
+            }
             // The donor may be silent for long, so only the kernel can notice that its host has vanished.
             Self.set(SOL_SOCKET, SO_KEEPALIVE, to: 1, on: connection)
             for option in [TCP_KEEPIDLE, TCP_KEEPINTVL] {
@@ -81,7 +84,8 @@ final class StateTransferListener: Sendable {
             var limit: timeval = timeval(tv_sec: donor == nil ? Self.strangerSilenceSeconds : 0, tv_usec: 0)
             setsockopt(number, SOL_SOCKET, SO_RCVTIMEO, &limit, socklen_t(MemoryLayout<timeval>.size))
             _ = recv(number, &first, 1, CInt(MSG_PEEK))
-            return Connection(host: host, reader: first == Self.tlsHandshakeRecord ? try decrypt(connection) : connection)
+            return Connection(
+                host: host, reader: first == Self.tlsHandshakeRecord ? try decrypt(connection) : connection)
         }
         return nil
     }
@@ -132,7 +136,8 @@ final class StateTransferListener: Sendable {
                 return nil
             }
             let version4: sockaddr_in = bytes.load(as: sockaddr_in.self)
-            return version4.sin_family == AF_INET ? SocketAddress(version4) : SocketAddress(bytes.load(as: sockaddr_in6.self))
+            return version4.sin_family == AF_INET
+                ? SocketAddress(version4) : SocketAddress(bytes.load(as: sockaddr_in6.self))
         }
     }
 }

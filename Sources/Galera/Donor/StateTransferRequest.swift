@@ -45,12 +45,14 @@ struct StateTransferRequest {
             host: listener.isLoopback ? listener.host : donorHost.contains(":") ? "::" : "0.0.0.0",
             port: try FreePortProbe.freePort())
         var options: [String: String?] = [
-            "pc.weight": "0", "pc.recovery": "false", "pc.wait_prim_timeout": "PT20S", "gmcast.segment": "\(donor.segment)",
+            "pc.weight": "0", "pc.recovery": "false", "pc.wait_prim_timeout": "PT20S",
+            "gmcast.segment": "\(donor.segment)",
             "gmcast.listen_addr": "\(donor.usesTLS ? "ssl" : "tcp")://\(anyAddress)",
         ]
         if donor.usesTLS {
             options.merge([
-                "socket.ssl": "yes", "socket.ssl_cert": settings.tlsCertificate, "socket.ssl_key": settings.tlsPrivateKey,
+                "socket.ssl": "yes", "socket.ssl_cert": settings.tlsCertificate,
+                "socket.ssl_key": settings.tlsPrivateKey,
                 "socket.ssl_ca": settings.tlsCA ?? settings.tlsCertificate,
             ]) { $1 }
         }

@@ -99,7 +99,8 @@ final class LogicalCopyReceiver: SiteCopyReceiver, NodeComponent {
         resync = (nil, nil)
         let kept: Int = mayResume ? try await withSession(at: nodes[0]) { try FinishedTables.dropOthers($0) } : 0
         if kept == 0 { try await withSession(at: nodes[0]) { try FinishedTables.reset($0) } }
-        let position: GTIDPosition = try await withWriter(into: nodes, didLoad: FinishedTables.record) { writer, logins in
+        let position: GTIDPosition = try await withWriter(into: nodes, didLoad: FinishedTables.record) {
+            writer, logins in
             guard kept > 0 else { return try await copy(from: other, with: writer) }
             logger.notice("the copy continues, and keeps the tables that are complete", metadata: ["tables": "\(kept)"])
             let plan: SiteResyncPlan = SiteResyncPlan(held: GTIDPosition(), mayHaveOwnWrites: false)
@@ -201,7 +202,8 @@ final class LogicalCopyReceiver: SiteCopyReceiver, NodeComponent {
         at node: PeerAddress, _ body: @escaping @Sendable (SQLSession) throws -> Value
     ) async throws -> Value {
         let settings: [SQL] = [DataCopySessionSettings.statement, DataCopySessionSettings.definitions]
-        return try await BlockingThread.run("site-copy") { [login = login.configuration(at: node, initStatements: settings)] in
+        return try await BlockingThread.run("site-copy") {
+            [login = login.configuration(at: node, initStatements: settings)] in
             let session: SQLSession = try SQLSession(login)
             defer { session.close() }
             return try body(session)

@@ -152,7 +152,10 @@ final class SiteDataReload: UsesBridgeActionExecutor {
         guard let other = cluster.sourceSite, obstacle == nil else {
             throw AgentError(obstacle ?? "there is no other site")
         }
-        if plan == nil {
+        let isSeeded: Bool = await hasSeed()
+        if isSeeded {
+            history.record("site.reload", "this site was seeded, and keeps that data")
+        } else if plan == nil {
             history.record("site.reload", "the data of \(other.id)'s site replaces this site's")
             logger.notice("loading the other site's data", metadata: ["from": "\(other.id)"])
         } else {
@@ -167,7 +170,10 @@ final class SiteDataReload: UsesBridgeActionExecutor {
         job.step = "fencing this site"
         bridge.isReplacingData = true
         defer { bridge.isReplacingData = false }
-        site.reconciler.handle(.reload(reason: "the data of \(other.id)'s site is being loaded"))
+        site.reconciler.handle(
+            .reload(
+                reason: isSeeded
+                    ? "this site is being set up from its seed" : "the data of \(other.id)'s site is being loaded"))
         let target = try await awaitCluster()
         let clearance = try await SiteReloadClearance(for: site, mayErase: mayErase)
         if plan != nil { try clearance.requireResync() }
@@ -202,7 +208,8 @@ final class SiteDataReload: UsesBridgeActionExecutor {
             } else if let plan {
                 try await copies.resync(from: other, into: target.addresses, plan: plan) { try journal.markExported() }
             } else {
-                try await copies.receive(from: other, into: target.addresses, mayResume: clearance.source.sendsDifferences == true)
+                try await copies.receive(
+                    from: other, into: target.addresses, mayResume: clearance.source.sendsDifferences == true)
             }
         job.step = "waiting for the log"
         try await awaitLog(position)
@@ -225,6 +232,12 @@ final class SiteDataReload: UsesBridgeActionExecutor {
         job.step = "this site follows the other one"
         // Nothing has fenced a seeded cluster between its bootstrap and this agent's start.
         if seeded != nil { _ = try? await site.askPrimary(.verify) }
+    }
+
+    /// Only messages depend on this answer, which is given before all nodes are ready.
+    private func hasSeed() async -> Bool {
+        guard let node = site.chosen ?? site.endpoints.first(where: \.isReachable) else { return false }
+        return (try? await copies.seedPosition(at: node.address)) != nil
     }
 
     /// Makes the site a standby that holds `position`, also after a power cut.

@@ -82,7 +82,9 @@ final class SiteResync: @unchecked Sendable {
             let (frame, bytes) = try ResyncFrame.read(from: EOFOnDisconnectSource(source: source))
         {
             if case .failed(let reason) = frame { throw DataTransferError(reason) }
-            if case .insert(let statement) = frame, let table = difference?.tables.last?.header, loaded.contains(table.name) {
+            if case .insert(let statement) = frame, let table = difference?.tables.last?.header,
+                loaded.contains(table.name)
+            {
                 try writer.write(table.isInnoDB ? .rows(statement) : .localRows(statement))
             } else if let difference {
                 try difference.add(frame)
@@ -105,7 +107,8 @@ final class SiteResync: @unchecked Sendable {
     private func createMissingTables(of catalog: ResyncCatalog, at site: FencedSiteSurvey) throws {
         loaded = Set(catalog.tables.map(\.name)).subtracting(site.definitions.tables.map(\.tableName))
         try writer.begin(catalog.header)
-        try writer.write(.objects(catalog.databases + catalog.tables.filter { loaded.contains($0.name) }.map(\.creation)))
+        try writer.write(
+            .objects(catalog.databases + catalog.tables.filter { loaded.contains($0.name) }.map(\.creation)))
     }
 
     func export(to parent: String, at date: Date) throws -> ReplacedRowsExport {

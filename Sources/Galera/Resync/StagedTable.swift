@@ -85,7 +85,9 @@ final class ResyncRowMatcher {
 
     func match(_ rows: [ResyncRow]) throws {
         for row in rows {
-            guard row.values.count >= own.table.columns.count, positions.allSatisfy(row.values.indices.contains) else { throw ResyncFrame.unreadable }
+            guard row.values.count >= own.table.columns.count, positions.allSatisfy(row.values.indices.contains) else {
+                throw ResyncFrame.unreadable
+            }
             let isShared: Bool = try takeUnmatched(row)
             if isShared, isPatch { continue }
             if !isShared { try differences.add(primary: row, of: own.table) }

@@ -26,7 +26,7 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
         + "their grastate.dat before you start them. Otherwise this site must be resynchronised; if it "
         + "still leads, first run `wolfscale switchover --to NODE`"
     private static let partlyLoaded: String =
-        "this site holds only a part of the other site's data. Loading resumes automatically"
+        "this site was seeded, or holds only a part of the other site's data. The agent completes it automatically"
     private static let notAdopted: String =
         "this site joined with data or channels of its own. If it replicates the primary site, `wolfscale bridge adopt` takes it "
         + "over without a copy. Otherwise `wolfscale bridge reload` replaces its data"

@@ -72,8 +72,8 @@ extension GaleraSite {
             if reader == nil || endpoint === chosen { reader = endpoint }
         }
         guard let reader, let topology else {
-            throw ServerControlError.wrongState(
-                "no Galera node of \(identity.nodeID) is ready: \(named(choice.reason))")
+            let reason: String = choice.id == nil ? named(choice.reason) : "the agent is still examining them"
+            throw ServerControlError.wrongState("no Galera node of \(identity.nodeID) is ready: \(reason)")
         }
         let contents = try await reader.connection.contents(withSizes: withSizes)
         return SiteSummary(topology, contents: contents, nodes: observations)

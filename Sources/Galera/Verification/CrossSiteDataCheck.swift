@@ -120,7 +120,8 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
                 for only in selection {
                     let drifted = try await compareDefinitions(only: only, with: other)
                     let differing = try await compareAll(
-                        only: only, mayBeMissing: !suspects.isEmpty, except: drifted, with: other, isScheduled: isScheduled)
+                        only: only, mayBeMissing: !suspects.isEmpty, except: drifted, with: other,
+                        isScheduled: isScheduled)
                     if request.repair == true { for table in differing { try await repair(table, at: other) } }
                 }
             }
@@ -260,7 +261,9 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
     // MARK: Comparing
 
     /// - Returns: The tables whose rows differ.
-    private func compareAll(only: String?, mayBeMissing: Bool, except drifted: TablesWithSchemaDrift, with other: Member, isScheduled: Bool)
+    private func compareAll(
+        only: String?, mayBeMissing: Bool, except drifted: TablesWithSchemaDrift, with other: Member, isScheduled: Bool
+    )
         async throws -> [TableChecksumQueries]
     {
         let round = isScheduled ? Self.scheduledRound : Self.roundMax

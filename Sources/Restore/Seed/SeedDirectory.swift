@@ -46,7 +46,9 @@ package final class SeedDirectory: Sendable {
     /// Moves the files into place, and gives them to the directory's owner.
     package func publish() throws {
         if !isComplete {
-            if geteuid() == 0 { try MariaDBExecutable.run(try MariaDBExecutable.require("chown"), ["-R", "--reference", path, draft]) }
+            if geteuid() == 0 {
+                try MariaDBExecutable.run(try MariaDBExecutable.require("chown"), ["-R", "--reference", path, draft])
+            }
             try DurableFile.syncFileSystem(of: draft)
             try DurableFile.move(draft, to: complete)
         }

@@ -25,7 +25,9 @@ package struct SeedLink: Sendable {
     /// - Parameters:
     ///   - token: Obtains a certificate for this command alone, which is kept in `directory`.
     ///   - configuration: That of this site's agent, whose certificate is used if there is no token.
-    package init(to address: PeerAddress, token: JoinToken?, configuration: Configuration?, directory: String) async throws {
+    package init(to address: PeerAddress, token: JoinToken?, configuration: Configuration?, directory: String)
+        async throws
+    {
         let logger: Logger = Logger(label: "wolfscale")
         var own: Configuration = Configuration()
         (own.node.id, own.node.dataDirectory) = ("seed", directory)
@@ -50,7 +52,10 @@ package struct SeedLink: Sendable {
         channel.writeAndFlush(ByteBuffer(bytes: try JSONLine.encode(request)), promise: nil)
         let reply: SeedReply? = try JSONLine.read(from: reader, bytesMax: SeedRequest.bytesMax)
         if case .accepted(let bridge, let settings, let position)? = reply {
-            return (Answer(bridge: bridge, settings: SiteServerSettings(settings), position: position?.position), reader, channel)
+            return (
+                Answer(bridge: bridge, settings: SiteServerSettings(settings), position: position?.position), reader,
+                channel
+            )
         }
         channel.close(promise: nil)
         if case .refused(let reason)? = reply { throw CLIError("\(address) refuses: \(reason)") }
@@ -58,10 +63,13 @@ package struct SeedLink: Sendable {
     }
 
     /// Like ``ask(_:)``, with advice on a connection that fails.
-    func askFirst(_ request: SeedRequest) throws -> (answer: Answer, reader: BlockingChannelReader, channel: any Channel) {
+    func askFirst(_ request: SeedRequest) throws -> (
+        answer: Answer, reader: BlockingChannelReader, channel: any Channel
+    ) {
         do { return try ask(request) } catch let error as CLIError { throw error } catch {
             let credentials: String =
-                network.security == nil ? ". If it uses TLS, run `wolfscale cert token` there, and add --token here" : ""
+                network.security == nil
+                ? ". If it uses TLS, run `wolfscale cert token` there, and add --token here" : ""
             throw CLIError(
                 "cannot ask \(address): \(error). Check that this is the port for members (7654 by default) of an agent "
                     + "that runs this release\(credentials)")
@@ -111,7 +119,9 @@ final class SeedDownload: BlockingByteReader {
                 let (_, reader, channel) = try link.ask(.copy(id: id, offset: offset))
                 return connection = (reader, channel)
             } catch let error as CLIError { throw error } catch {
-                guard .now < deadline else { throw CLIError("\(link.address) has been unreachable for an hour: \(error)") }
+                guard .now < deadline else {
+                    throw CLIError("\(link.address) has been unreachable for an hour: \(error)")
+                }
             }
         }
     }

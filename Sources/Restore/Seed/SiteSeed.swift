@@ -59,14 +59,24 @@ package struct SiteSeed {
     package func copyBackup(in source: String, locatedOver link: SeedLink) throws -> GTIDPosition {
         let original: BackupInfoFiles = BackupInfoFiles(in: source)
         guard original.isFullBackup, let version = original.serverVersion, let binlog = original.binlogPosition else {
-            throw CLIError("\(source) is not the unpacked --target-dir of a full mariadb-backup of a node with a binary log")
+            throw CLIError(
+                "\(source) is not the unpacked --target-dir of a full mariadb-backup, of all tables of a node with a binary log"
+            )
         }
         let program: String = try TemporaryServer.program(for: version, isPhysical: true)
         try directory.requireRoom(for: DirectorySize.bytes(of: source))
+        if let file = BackupFolderDamage.truncatedFile(in: source) {
+            throw CLIError("\(source)/\(file) is truncated or unreadable. Copy the backup again")
+        }
         progress("copying \(source)")
-        try MariaDBExecutable.run(try MariaDBExecutable.require("cp"), ["-aT", "--reflink=auto", source + "/.", directory.draft])
+        try MariaDBExecutable.run(
+            try MariaDBExecutable.require("cp"), ["-aT", "--reflink=auto", source + "/.", directory.draft])
         progress("preparing the files")
         try makeReceiver().prepare()
+        if let table = BackupFolderDamage.tableWithoutData(in: directory.draft) {
+            throw CLIError(
+                "\(source) lacks the data file of \(table). Copy the backup again, or seed without --backup-dir")
+        }
         if let release = ServerVersion(version) { try UpgradeInfoFile.write(release, in: directory.draft) }
         guard let (stateID, seqno) = BackupInfoFiles(in: directory.draft).galeraPosition else {
             throw CLIError("\(source) is not the backup of a Galera node")
@@ -113,14 +123,17 @@ package struct SiteSeed {
     }
 
     /// Removes what belongs to the source's site, writes the record, and moves the files into place.
-    private func finish(_ program: String, _ settings: SiteServerSettings, makeRecord: (SQLSession) throws -> SeedRecord)
+    private func finish(
+        _ program: String, _ settings: SiteServerSettings, makeRecord: (SQLSession) throws -> SeedRecord
+    )
         throws -> GTIDPosition
     {
         let record: SeedRecord = try withServer(program, settings) { session in
             let record: SeedRecord = try makeRecord(session)
             try record.write(session)
             // Events run only at the primary site.
-            try session.query("UPDATE mysql.event SET status = 'SLAVESIDE_DISABLED', modified = modified WHERE status = 'ENABLED'")
+            try session.query(
+                "UPDATE mysql.event SET status = 'SLAVESIDE_DISABLED', modified = modified WHERE status = 'ENABLED'")
             for table in ["gtid_slave_pos", "wsrep_cluster", "wsrep_cluster_members", "wsrep_streaming_log"] {
                 _ = try session.rowsIfTableExists("DELETE FROM mysql.\(identifier: table)")
             }
@@ -139,7 +152,9 @@ package struct SiteSeed {
         return record.position.position
     }
 
-    private func withServer<Value>(_ program: String, _ settings: SiteServerSettings, _ body: (SQLSession) throws -> Value)
+    private func withServer<Value>(
+        _ program: String, _ settings: SiteServerSettings, _ body: (SQLSession) throws -> Value
+    )
         throws -> Value
     {
         // The server checks no passwords, so only this user may reach its socket.
@@ -152,8 +167,10 @@ package struct SiteSeed {
             ? [program, "--defaults-file=" + recorded]
             : [program, "--no-defaults"] + settings.serverOptions.filter { $0.hasPrefix("innodb_") }.map { "--" + $0 }
         command += [
-            "--datadir=" + directory.draft, "--socket=\(sockets)/socket", "--pid-file=\(sockets)/pid", "--skip-grant-tables",
-            "--skip-slave-start", "--tc-heuristic-recover=ROLLBACK", "--innodb-undo-directory=.", "--innodb-log-file-size=32M",
+            "--datadir=" + directory.draft, "--socket=\(sockets)/socket", "--pid-file=\(sockets)/pid",
+            "--skip-grant-tables",
+            "--skip-slave-start", "--tc-heuristic-recover=ROLLBACK", "--innodb-undo-directory=.",
+            "--innodb-log-file-size=32M",
             "--innodb-buffer-pool-load-at-startup=0", "--innodb-buffer-pool-dump-at-shutdown=0",
         ]
         if geteuid() == 0 { command.append("--user=root") }

@@ -111,3 +111,46 @@ extension BridgeTests {
         }
     }
 }
+
+extension BridgeTests {
+    @Test func anInterruptedCopyKeepsItsFinishedTablesAndDDLThatDependsOnOrderIsChecked() throws {
+        let lab = try BridgeLab(
+            name: "resumed-copy", nodes: 1, timeouts: GaleraCluster.patient,
+            wan: Line(delay: .milliseconds(5), bytesPerSecond: 1_000_000))
+        try Self.run(lab) {
+            try lab.startClusters()
+            let (source, target) = (lab.a.nodes[0], lab.b.nodes[0])
+            try BigTable.fill(source.client(), gigabytes: 0.02, rowBytes: 1_000)
+            try source.execute(
+                "USE shop", "CREATE TABLE first (id INT PRIMARY KEY, v CHAR(200), KEY (v))",
+                "CREATE TABLE visits (n INT)",
+                "INSERT INTO first SELECT seq, REPEAT(MD5(seq), 6) FROM seq_1_to_8000",
+                "INSERT INTO visits VALUES (1), (2)",
+                "ANALYZE TABLE first, big")
+            try lab.agentA.start(.bootstrap)
+            try lab.waitUntil(lab.agentA, is: "primary")
+            try lab.agentB.start(.join(lab.joinAddress))
+            _ = try Lab.eventually("the first table is finished") {
+                try target.execute("SELECT name FROM mysql.wolfscale_copied_tables").scalar
+            }
+            lab.agentB.endAgent(SIGKILL)
+            let identity = "SELECT TABLE_ID FROM information_schema.INNODB_SYS_TABLES WHERE NAME = 'shop/first'"
+            let finished = try target.execute(identity).scalar
+            try source.execute(
+                "UPDATE shop.first SET v = 'changed' WHERE id = 7", "CREATE TABLE shop.later (id INT PRIMARY KEY)")
+            try lab.agentB.start(.again)
+            try lab.waitUntil(lab.agentB, is: "replica")
+            #expect(try target.execute(identity).scalar == finished)
+            let sums = "CHECKSUM TABLE shop.first, shop.big, shop.visits, shop.later"
+            #expect(try target.execute(sums).rows == source.execute(sums).rows)
+            #expect(!FileManager.default.fileExists(atPath: lab.agentB.dataDirectory + "/orphans"))
+
+            // An earlier release may have copied these rows in another order.
+            try target.execute(
+                "SET SESSION wsrep_on = OFF, sql_log_bin = 0", "DELETE FROM shop.visits WHERE n = 1",
+                "INSERT INTO shop.visits VALUES (1)")
+            try source.execute("ALTER TABLE shop.visits ADD id INT AUTO_INCREMENT PRIMARY KEY")
+            try Lab.eventually("the difference is reported") { try lab.agentA.warnings().contains("shop.visits") }
+        }
+    }
+}

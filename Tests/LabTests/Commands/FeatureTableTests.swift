@@ -251,6 +251,9 @@ private struct FeatureTour {
         try column.route("POST /bridge/reload", #"{"dry_run": true}"#)
         for name in ["GET /bridge/reload", "GET /health/galera", "POST /bridge/retry"] { try column.route(name) }
         try column.command("bridge retry")
+        try FileManager.default.createDirectory(atPath: node.folder + "/seed", withIntermediateDirectories: true)
+        try column.command(
+            "bridge seed", "\(node.address) --datadir \(node.folder)/seed", unless: "Ask the primary site")
         try waitUntilActive(members.count)
     }
 

@@ -16,6 +16,8 @@ public enum StatementScope: Equatable, Sendable {
         public var parents: [TableName] = []
         /// Whether a foreign key has an action that changes rows. The log does not show those changes.
         public var cascades: Bool = false
+
+        public init() {}
     }
 
     case tables(Tables)
@@ -128,7 +130,9 @@ private struct StatementScopeParser {
 
     private mutating func skipToMovedTable() -> Bool {
         if ["with", "to", "convert"].contains(where: { skip($0, "table") }) { return true }
-        guard !["column", "index", "key"].contains(rest.dropFirst().first?.keyword), skip("rename") else { return false }
+        guard !["column", "index", "key"].contains(rest.dropFirst().first?.keyword), skip("rename") else {
+            return false
+        }
         _ = skip("to") || skip("as") || skip("=")
         return true
     }

@@ -17,7 +17,11 @@ public struct TransactionScope: Sendable {
             case .gtid, .annotateRows, .intvar, .rand, .userVariable, .xid: break
             case let type where type.hasRows: break
             case .tableMap:
-                if let map = TableMapEvent(event.bytes) { rowTables.insert(map.table) } else { statements += [.unknown] }
+                if let map = TableMapEvent(event.bytes) {
+                    rowTables.insert(map.table)
+                } else {
+                    statements += [.unknown]
+                }
             default: statements.append(StatementScope(event))
             }
         }
@@ -28,17 +32,17 @@ public struct TransactionScope: Sendable {
 public struct TransactionSubset {
     private let keepsRows: (TableName) -> Bool
     private let keepsStatement: (StatementScope) -> Bool
-    private let checksForeignKeys: Bool
+    private let checksForeignKeys: (TableName) -> Bool
 
     private static let rowsFlagsOffset: Int = 6
     /// Where Q_FLAGS2 has its code in a QUERY event's body, and its bit for `foreign_key_checks = 0`.
     private static let queryFlagsOffset: Int = 13
     private static let queryWithoutForeignKeyChecks: UInt32 = 1 << 26
 
-    /// - Parameter checksForeignKeys: False if the server lacks the rows of parent tables. Nothing cascades then.
+    /// - Parameter checksForeignKeys: False for a table whose parents lack their rows. Nothing cascades from it then.
     public init(
         keepsRows: @escaping (TableName) -> Bool, keepsStatement: @escaping (StatementScope) -> Bool,
-        checksForeignKeys: Bool
+        checksForeignKeys: @escaping (TableName) -> Bool
     ) {
         (self.keepsRows, self.keepsStatement, self.checksForeignKeys) = (keepsRows, keepsStatement, checksForeignKeys)
     }
@@ -46,13 +50,15 @@ public struct TransactionSubset {
     /// The events of a whole transaction that remain; nil if it changes nothing that is kept.
     public func filter(_ events: ByteBuffer) -> ByteBuffer? {
         var (rest, kept): (ByteBuffer, ByteBuffer) = (events, ByteBuffer())
-        var (mappedIDs, isNeeded): (Set<UInt64>, Bool) = ([], false)
+        var (mappedIDs, isNeeded, isChecked): (Set<UInt64>, Bool, Bool) = ([], false, true)
         while let event = rest.readEvent() {
             var body: ByteBuffer = event.body.slice()
             switch event.header.type {
             case .annotateRows: continue
             case .tableMap:
                 guard let map = TableMapEvent(event.bytes), keepsRows(map.table) else { continue }
+                // The server reads the flag once for all tables of a statement.
+                isChecked = (isChecked || mappedIDs.isEmpty) && checksForeignKeys(map.table)
                 mappedIDs.insert(map.id)
             case let type where type.hasRows:
                 let flags: UInt16 = body.getInteger(at: Self.rowsFlagsOffset, endianness: .little) ?? 0
@@ -62,13 +68,16 @@ public struct TransactionSubset {
                 guard isKept || endsStatement && !mappedIDs.isEmpty else { continue }
                 if endsStatement { mappedIDs = [] }
                 isNeeded = isNeeded || isKept
-                guard !checksForeignKeys else { break }
+                guard !isChecked else { break }
                 body.setInteger(flags | RowChange.noForeignKeyChecks, at: Self.rowsFlagsOffset, endianness: .little)
             case .query where Self.controlsTransaction(event): break
             case .query, .queryCompressed:
-                guard keepsStatement(StatementScope(event)) else { continue }
+                let statement: StatementScope = StatementScope(event)
+                guard keepsStatement(statement) else { continue }
                 isNeeded = true
-                if !checksForeignKeys, event.header.type == .query { Self.disableForeignKeyChecks(in: &body) }
+                if case .tables(let tables) = statement, !tables.subjects.allSatisfy(checksForeignKeys) {
+                    Self.disableForeignKeyChecks(in: &body)
+                }
             default: break
             }
             kept.writeEvent(event.header, body: body)
@@ -82,8 +91,9 @@ public struct TransactionSubset {
     }
 
     private static func disableForeignKeyChecks(in body: inout ByteBuffer) {
-        guard let (code, flags) = body.getMultipleIntegers(
-            at: queryFlagsOffset, endianness: .little, as: (UInt8, UInt32).self), code == 0
+        guard
+            let (code, flags) = body.getMultipleIntegers(
+                at: queryFlagsOffset, endianness: .little, as: (UInt8, UInt32).self), code == 0
         else { return }
         body.setInteger(flags | queryWithoutForeignKeyChecks, at: queryFlagsOffset + 1, endianness: .little)
     }

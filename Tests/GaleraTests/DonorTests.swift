@@ -1,0 +1,56 @@
+import ClusterCore
+import Config
+import DataTransfer
+import Foundation
+import LabSupport
+import MariaDBWire
+import NIOCore
+import Testing
+
+@testable import Galera
+
+@Suite struct DonorTests {
+    @Test func theCopyIsAcceptedOnlyFromTheDonor() throws {
+        let listener = try StateTransferListener(host: "127.0.0.1", Configuration().galera)
+        for sender in ["127.0.0.2", "127.0.0.3"] {
+            try Lab.run("socat", ["-u", "STDIN", "TCP:127.0.0.1:\(listener.port),bind=\(sender)"], input: sender)
+        }
+        let connection = try #require(try listener.accept(from: "127.0.0.3", until: .now + .seconds(60)))
+        #expect(try connection.reader.read(exactly: 100) == Array("127.0.0.3".utf8))
+        listener.interrupt()
+        #expect(throws: CancellationError.self) { try listener.accept(until: .now + .seconds(60)) }
+    }
+
+    @Test func anOwnBackupEndsAtItsRowsAndAtTheStatementsThatItsBinlogHas() throws {
+        // Domain 1 has rows with the seqnos 10, 12 and 13, and a statement between the first two.
+        let log = [Self.rows(1, seqno: 10), Self.statement(2), Self.rows(3, seqno: 12), Self.rows(4, seqno: 13)]
+        func last(domain: UInt32 = 1, seqno: UInt64, binlog: UInt64, replicated: UInt64 = 0) throws -> UInt64? {
+            var rest = log
+            return try BackupCoordinates(
+                stateID: "", seqno: seqno, binlog: GTIDPosition([Self.gtid(binlog)]),
+                replicated: GTIDPosition([Self.gtid(replicated)])
+            ).lastTransaction(domain: domain) { rest.popLast() }?.sequence
+        }
+        #expect(try last(seqno: 12, binlog: 4) == 3)
+        #expect(try last(seqno: 11, binlog: 4) == 2)
+        #expect(try last(seqno: 10, binlog: 1) == 1)
+        #expect(try last(seqno: 9, binlog: 0) == nil)
+        #expect(throws: DataTransferError.self) { try last(seqno: 9, binlog: 2) }
+        // A standby site has seqnos of its own, and may have stored a statement's position without running it.
+        #expect(try last(domain: 2, seqno: 99, binlog: 4, replicated: 3) == 3)
+        #expect(try last(domain: 2, seqno: 99, binlog: 1, replicated: 2) == 1)
+    }
+
+    private static func gtid(_ sequence: UInt64) -> GTID { GTID(domain: 1, server: 1, sequence: sequence) }
+
+    private static func statement(_ sequence: UInt64) -> LoggedTransaction {
+        LoggedTransaction(gtid(sequence), endingWith: ByteBuffer(), isWhole: true)
+    }
+
+    private static func rows(_ sequence: UInt64, seqno: UInt64) -> LoggedTransaction {
+        var xid = ByteBuffer()
+        xid.writeMultipleIntegers(
+            UInt32(0), UInt8(16), UInt32(1), UInt32(31), UInt32(0), UInt16(0), seqno, UInt32(0), endianness: .little)
+        return LoggedTransaction(gtid(sequence), endingWith: xid, isWhole: true)
+    }
+}

@@ -1,0 +1,158 @@
+import Foundation
+import LabSupport
+import MariaDBClient
+import Testing
+
+@Suite(.serialized) struct PhysicalCopyTests {
+    @Test(.needs(.program("garbd")))
+    func aSeedUnderWritesAndDDLIsExactOverTLSAndALinkThatIsCut() throws {
+        let files = try TestCertificates(host: "DNS:api")
+        defer { files.remove() }
+        let galera = [
+            "tls_certificate = \"\(files.certificate)\"", "tls_private_key = \"\(files.key)\"",
+            "tls_ca = \"\(files.ca)\"",
+        ]
+        let group =
+            ";socket.ssl=yes;socket.ssl_cert=\(files.certificate);socket.ssl_key=\(files.key);socket.ssl_ca=\(files.ca)"
+        let transfers = [
+            "[sst]", "ssl-mode=VERIFY_IDENTITY", "tcert=\(files.certificate)", "tkey=\(files.key)", "tca=\(files.ca)",
+            "compressor=gzip -1", "decompressor=gzip -d",
+        ]
+        let lab = try BridgeLab(
+            name: "seed", nodes: 2, settings: ["galera": galera], serverOptions: transfers,
+            timeouts: GaleraCluster.patient + group, wan: Line(delay: .milliseconds(5), bytesPerSecond: 2_000_000))
+        try BridgeTests.run(lab) {
+            try lab.a.start()
+            try BigTable.fill(lab.a.nodes[0].client(), gigabytes: 0.01)
+            try lab.agentA.start(.bootstrap)
+            try lab.waitUntil(lab.agentA, is: "primary")
+            lab.b.forget(lab.b.nodes[1])
+            let load = try Self.startLoad(at: lab.a.nodes[0])
+            defer { load.end() }
+
+            try lab.b.nodes[0].wipe()
+            let log = lab.folder + "/seed.log"
+            let seed = try Child(
+                [Lab.agent, "bridge", "seed", lab.joinAddress, "--datadir", lab.b.nodes[0].data], output: .file(log))
+            defer { seed.end() }
+            func output() throws -> String { try String(contentsOfFile: log, encoding: .utf8) }
+            try Lab.eventually("files arrive", every: .milliseconds(10)) {
+                !seed.isRunning
+                    || FileManager.default.fileExists(atPath: lab.b.nodes[0].data + "/.wolfscale-seed/draft/ibdata1")
+            }
+            for line in lab.lines { line.cut() }
+            let (status, said) = (seed.wait(), try output())
+            try #require(status == 0, "\(said)")
+            #expect(said.contains("the link is down"))
+            load.end()
+
+            try lab.startSeeded(lab.b)
+            try LabTests.requireRefusal(lab.agentB, ["start", "--bootstrap"], saying: ["must join"])
+            try lab.agentB.start(.join(lab.joinAddress))
+            try Self.requireFollowing(lab)
+            #expect(!lab.tail(lab.agentA, lines: 100_000).contains("sending this site's data"))
+            for node in lab.a.nodes { #expect(try node.execute("SELECT @@wsrep_sst_method").scalar == "mariabackup") }
+        }
+    }
+
+    @Test(.needs(.program("garbd")))
+    func aSiteIsSeededFromAnOwnBackupAndAgainFromAStoredOne() throws {
+        let store = try Lab.makeFolder("backups")
+        defer { try? FileManager.default.removeItem(atPath: store) }
+        let backup = ["destination = \"\(store)\"", "log_interval_seconds = 1", "method = \"auto\""]
+        let lab = try BridgeLab(
+            name: "own-seed", nodes: 1, settings: ["backup": backup], timeouts: GaleraCluster.patient)
+        try BridgeTests.run(lab) {
+            try lab.a.start()
+            let source = lab.a.nodes[0]
+            try source.execute("SET GLOBAL wsrep_sst_method = 'rsync'")
+            try lab.agentA.start(.bootstrap)
+            try lab.waitUntil(lab.agentA, is: "primary")
+            #expect(try lab.agentA.run("backup", "now").contains("it is logical, because"))
+            try source.execute("SET GLOBAL wsrep_sst_method = 'mariabackup'")
+
+            let load = try Self.startLoad(at: source, withDDL: false)
+            defer { load.end() }
+            let own = lab.folder + "/own"
+            try source.runClient("mariadb-backup", ["--backup", "--target-dir=\(own)"])
+            // A node that does not pause reports a position beyond its rows.
+            let copied = try String(contentsOfFile: Self.binlogInfo(in: own), encoding: .utf8).split(
+                whereSeparator: \.isWhitespace)
+            let later = try Lab.eventually("more is written") {
+                try source.execute("SELECT @@gtid_binlog_pos").scalar.flatMap { $0 == copied[2] ? nil : $0 }
+            }
+            try "\(copied[0])\t\(copied[1])\t\(later)\n".write(
+                toFile: Self.binlogInfo(in: own), atomically: true, encoding: .utf8)
+            try Self.refusesDamagedCopies(of: own, lab)
+            #expect(try lab.seed(lab.b, [lab.joinAddress, "--backup-dir", own]).contains("through GTID \(copied[2]),"))
+            try LabTests.requireRefusal(
+                lab.agentB, ["bridge", "seed", lab.joinAddress, "--datadir", lab.b.nodes[0].data],
+                saying: ["is not empty"])
+            try lab.startSeeded(lab.b)
+            try lab.agentB.start(.join(lab.joinAddress))
+            try lab.waitUntil(lab.agentB, is: "replica")
+
+            try Lab.eventually("the standby site makes a physical backup") {
+                try lab.agentA.run("backup", "now")
+                let newest = try lab.agentA.listBackups().last
+                return newest?.node == lab.agentB.id && newest?.method == "physical"
+            }
+            load.end()
+            try Self.requireFollowing(lab)
+
+            // The site's cluster is lost, and its agent keeps running.
+            lab.b.nodes[0].kill()
+            try lab.seed(lab.b, ["--from-backup", "--config", lab.agentB.configuration])
+            try source.execute("INSERT INTO shop.events (n) VALUES (0)")
+            try lab.startSeeded(lab.b)
+            try Self.requireFollowing(lab)
+            #expect(!lab.tail(lab.agentA, lines: 100_000).contains("sending this site's data"))
+        }
+    }
+
+    private static func refusesDamagedCopies(of backup: String, _ lab: BridgeLab) throws {
+        let damages = [
+            "sed -i 's/partial = N/partial = Y/' *_info": "of all tables",
+            "truncate -s 32K mysql/innodb_table_stats.ibd": "innodb_table_stats.ibd is truncated",
+            "cp shop/swapped.frm shop/lost.frm": "lacks the data file of shop/lost",
+        ]
+        for (damage, message) in damages {
+            let (copy, data) = (lab.folder + "/damaged", lab.folder + "/empty")
+            try Lab.run(
+                "bash", ["-ec", "rm -rf \(copy); mkdir -p \(data); cp -a \(backup) \(copy); cd \(copy); \(damage)"])
+            try LabTests.requireRefusal(
+                lab.agentB, ["bridge", "seed", lab.joinAddress, "--datadir", data, "--backup-dir", copy],
+                saying: [message])
+        }
+    }
+
+    /// Inserts rows as long as it runs, and replaces a table after every twenty.
+    private static func startLoad(at node: GaleraNode, withDDL: Bool = true) throws -> Child {
+        try node.execute(
+            "CREATE TABLE shop.events (id INT AUTO_INCREMENT PRIMARY KEY, n INT)",
+            "CREATE TABLE shop.swapped (id INT PRIMARY KEY)")
+        let swap =
+            withDDL ? "CREATE OR REPLACE TABLE swapped (id INT PRIMARY KEY); INSERT INTO swapped VALUES (&);" : ""
+        let script =
+            "seq 1000000 | sed -e '0~20{s/.*/\(swap)/;b}' -e 's/.*/INSERT INTO events (n) VALUES (&); DO SLEEP(0.01);/'"
+        let client =
+            "mariadb --no-defaults --skip-ssl -h\(node.place.host) -P\(node.port) -u\(node.login.user) -p\(node.login.password) shop"
+        let load = try Child(["bash", "-c", "exec \(client) < <(\(script))"], output: .file(node.folder + "/load.log"))
+        try Lab.eventually("the load runs") { try node.execute("SELECT 1 FROM shop.events LIMIT 1").scalar != nil }
+        return load
+    }
+
+    private static func requireFollowing(_ lab: BridgeLab) throws {
+        try Lab.eventually("site B has the rows of site A") {
+            let sums = try [lab.a, lab.b].map {
+                try $0.nodes[0].execute("CHECKSUM TABLE shop.events, shop.swapped").rows
+            }
+            return try sums[0] == sums[1] && lab.agentB.status().database.state == "replica"
+        }
+    }
+
+    private static func binlogInfo(in folder: String) throws -> String {
+        let name = try FileManager.default.contentsOfDirectory(atPath: folder).first { $0.hasSuffix("_binlog_info") }
+        return folder + "/" + (try #require(name))
+    }
+}

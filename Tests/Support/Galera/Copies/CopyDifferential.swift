@@ -1,0 +1,173 @@
+import ClusterCore
+import Foundation
+import MariaDBClient
+
+/// Copies a site at some point of its history, applies the remainder, and compares each standby node and a restore with the
+/// source. (I24)
+public struct CopyDifferential {
+    public let seed: UInt64
+    /// Whether the site is seeded and backed up physically, or else by SQL.
+    public let isPhysical: Bool
+    /// Of the nodes' hosts. The agents' host keeps its own.
+    public let timeZone: String
+    private let histories: [SchemaHistory]
+
+    private static let timeZones: [String] = ["UTC", "America/New_York", "Asia/Kathmandu"]
+    private static let mariaDBTests: [String] = ["/usr/share/mysql/mysql-test", "/usr/share/mariadb/mariadb-test"]
+
+    /// Six consecutive seeds cover both kinds of copy in each time zone.
+    ///
+    /// - Parameter testFiles: How many of MariaDB's own test files make the history; 0 for a generated one.
+    public init(seed: UInt64, testFiles: Int = 0) throws {
+        (self.seed, isPhysical, timeZone) = (seed, seed % 2 == 0, Self.timeZones[Int(seed % 3)])
+        var (generator, random): (SchemaHistoryGenerator, SplitMix64) = (.init(seed: seed), SplitMix64(seed: seed))
+        guard testFiles > 0 else {
+            histories = [.knownHazards] + (1...3).map { generator.history(of: "generated_\($0)") }
+            return
+        }
+        guard let root = Self.mariaDBTests.first(where: { FileManager.default.fileExists(atPath: $0 + "/main") }) else {
+            throw LabError("MariaDB's test files are missing; install mariadb-test-data")
+        }
+        let files: [String] = try FileManager.default.contentsOfDirectory(atPath: root + "/main").filter {
+            $0.hasSuffix(".test")
+        }
+        var found: [SchemaHistory] = []
+        for file in files.sorted().shuffled(using: &random) where found.count < testFiles {
+            if let history = SchemaHistory(mariaDBTest: "\(root)/main/\(file)", using: &random) {
+                found.append(history)
+            }
+        }
+        histories = found
+    }
+
+    /// Throws at the first difference, after printing the logs.
+    public func run() throws {
+        Lab.tell("seed \(seed): \(isPhysical ? "physical" : "logical") copies in \(timeZone)")
+        let store: String = try Lab.makeFolder("backups")
+        defer { try? FileManager.default.removeItem(atPath: store) }
+        let backup: [String] = [
+            "destination = \"\(store)\"", "log_interval_seconds = 1",
+            "method = \"\(isPhysical ? "physical" : "logical")\"",
+        ]
+        let lab: BridgeLab = try BridgeLab(
+            name: "copies", nodes: 2, settings: ["backup": backup, "log": ["level = \"info\""]],
+            timeouts: GaleraCluster.patient
+        ) { _ in GaleraNode.Place(prefix: ["env", "TZ=\(timeZone)"]) }
+        defer { lab.remove() }
+        do { try run(lab) } catch {
+            lab.printLogs()
+            throw LabError("seed \(seed): \(error)")
+        }
+    }
+
+    private func run(_ lab: BridgeLab) throws {
+        try lab.a.start()
+        let source: GaleraNode = lab.a.nodes[0]
+        for history in histories { try source.execute("CREATE DATABASE `\(history.schema)`") }
+        var count: Int = try apply(\.before, at: source)
+        try lab.agentA.start(.bootstrap)
+        try Lab.eventually("the first backup is complete", within: .seconds(600)) {
+            let backup: LabStatus.Backup? = try lab.agentA.status().backup
+            return backup?.lastCopy != nil
+        }
+        if isPhysical {
+            try lab.a.waitUntilComplete()
+            try lab.seed(lab.b, [lab.joinAddress])
+            try lab.startSeeded(lab.b)
+        } else {
+            try lab.b.start()
+        }
+        // The standby site would take over the backups, and the restore would not start at the copy's point.
+        try Lab.run("sed", ["-i", "/^destination/d", lab.agentB.configuration])
+        try lab.agentB.start(.join(lab.joinAddress))
+        try lab.waitUntil(lab.agentB, is: "replica", within: .seconds(600))
+        count += try apply(\.after, at: source)
+        let gtid: String = try lab.agentA.archiveLog(of: source)
+        try lab.waitUntilEqualPositions(from: lab.a)
+
+        let expected: String = try dump(source.administrator().configuration, to: lab.folder + "/source.sql")
+        for node in lab.b.nodes { try requireEqual(expected, node.administrator().configuration, as: node.name) }
+        _ = try lab.agentA.inspectBackup(["--to-gtid", gtid]) {
+            try requireEqual(expected, $0.configuration, as: "the restore")
+        }
+        if !isPhysical { try restoreSingleTables(lab, through: gtid) }
+        Lab.tell("seed \(seed): equal after \(count) statements in \(histories.count) schemas")
+    }
+
+    /// - Returns: How many statements succeeded.
+    private func apply(_ part: KeyPath<SchemaHistory, [String]>, at node: GaleraNode) throws -> Int {
+        var count: Int = 0
+        for history in histories {
+            let session: SQLSession = try node.administrator(readTimeout: .seconds(300))
+            defer { session.close() }
+            try session.query("USE `\(history.schema)`")
+            for statement in history[keyPath: part] {
+                do {
+                    try session.query(statement)
+                    count += 1
+                } catch {
+                    guard error.kind != .server || history.schema == SchemaHistory.knownHazards.schema else { continue }
+                    throw LabError("\(history.schema): \(statement): \(error)")
+                }
+            }
+        }
+        return count
+    }
+
+    /// A restore of some tables leaves the others out, so it takes another way through the log.
+    private func restoreSingleTables(_ lab: BridgeLab, through gtid: String) throws {
+        let session: SQLSession = try lab.a.nodes[0].administrator()
+        let candidates: [[String?]] = try session.query(
+            """
+            SELECT MIN(TABLE_SCHEMA), TABLE_NAME FROM information_schema.TABLES WHERE TABLE_TYPE = 'BASE TABLE' \
+            AND TABLE_SCHEMA IN ('\(histories.map(\.schema).joined(separator: "', '"))') \
+            GROUP BY TABLE_NAME ORDER BY TABLE_NAME <> 'lines_', CRC32(CONCAT(TABLE_NAME, \(seed))) LIMIT 4
+            """
+        ).rows
+        let tables: [TableName] = candidates.map { TableName(schema: $0[0] ?? "", name: $0[1] ?? "") }
+        let target: [String] = ["--to-gtid", gtid, "--as", "restored", "--config", lab.agentA.configuration]
+        try Lab.run(
+            Lab.agent, ["restore"] + tables.flatMap { ["--table", $0.quoted.text] } + target, within: .seconds(600))
+        for table in tables {
+            let rows: [[[String?]]] = try [table, TableName(schema: "restored", name: table.name)].map {
+                try session.query("SELECT * FROM \($0.quoted.text) USE INDEX ()").rows
+            }
+            guard rows[0] == rows[1] else { throw LabError("the restored \(table) has \(rows[1].count) other rows") }
+        }
+    }
+
+    private func requireEqual(_ expected: String, _ server: SQLConfiguration, as name: String) throws {
+        let found: String = try dump(server, to: expected + ".other")
+        let result: (status: Int32, output: String) = try Lab.run(
+            "sh",
+            [
+                "-c",
+                #"cmp -s "$0" "$1" || { diff -a -F '^USE\|^CREATE TABLE' -U1 "$0" "$1" | cut -c1-400 | head -60; exit 1; }"#,
+                expected, found,
+            ],
+            expecting: nil)
+        guard result.status == 0 else { throw LabError("\(name) differs from the source:\n\(result.output)") }
+    }
+
+    /// Leaves out what rightly differs: counters, which depend on the cluster's size, and the state of events.
+    private func dump(_ server: SQLConfiguration, to path: String) throws -> String {
+        let address: [String] =
+            switch server.address {
+            case .unix(let socket): ["--socket=\(socket)"]
+            case .tcp(let host, let port): ["--host=\(host)", "--port=\(port)"]
+            }
+        let options: [String] = [
+            "--no-defaults", "--skip-ssl", "--user=\(server.user)", "--password=\(server.password ?? "")",
+            "--result-file=\(path)",
+            "--skip-comments", "--skip-extended-insert", "--skip-lock-tables", "--hex-blob", "--routines", "--events",
+            // An invalid view is an error, and is left out.
+            "--force", "--databases",
+        ]
+        try Lab.run("mariadb-dump", options + address + histories.map(\.schema), expecting: nil)
+        let script: String =
+            "s/ AUTO_INCREMENT=[0-9]+//; s/ PRESERVE (ENABLE|DISABLE ON SLAVE|DISABLE)/ PRESERVE/; /^-- failed on view/d"
+        try Lab.run("sed", ["-i", "-E", script, path], environment: ["LC_ALL": "C"])
+        try Lab.run("grep", ["-aq", "^INSERT INTO", path])
+        return path
+    }
+}
