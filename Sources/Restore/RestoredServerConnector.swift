@@ -86,10 +86,12 @@ extension ScratchRestoreServer {
             guard ContinuousClock.now < deadline else {
                 throw CLIError("the restored server has not applied the log within \(Self.applyTimeout)")
             }
-            if ChildProcess.wait(for: agent, within: .zero) != nil {
-                let log = FileManager.default.contents(atPath: folder + "/agent.log") ?? Data()
-                throw CLIError(
-                    "the restored server did not start: \(String(decoding: log.suffix(2_000), as: UTF8.self))")
+            let hasExited: Bool = ChildProcess.wait(for: agent, within: .zero) != nil
+            let log: Data = FileManager.default.contents(atPath: folder + "/agent.log") ?? Data()
+            let end: String = String(decoding: log.suffix(2_000), as: UTF8.self)
+            if hasExited { throw CLIError("the restored server did not start: \(end)") }
+            if let reason = end.firstMatch(of: /critical the database has diverged: (.*)/)?.1 {
+                throw CLIError("the restored server cannot apply the log, because \(reason). Restore an earlier moment")
             }
         } _: {
             progress("applying the log: at \($0)\(end)")

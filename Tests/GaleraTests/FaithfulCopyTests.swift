@@ -14,10 +14,11 @@ import Testing
         "CREATE TABLE parents (id INT PRIMARY KEY, code CHAR(128), other INT, UNIQUE (code), KEY (other))",
         "INSERT INTO parents SELECT seq, SHA2(seq, 512), seq FROM seq_1_to_9000",
         """
-        CREATE TABLE children (id INT PRIMARY KEY, a INT, b INT, code CHAR(128), FOREIGN KEY (a) REFERENCES parents (id), \
-        KEY (b), CONSTRAINT named FOREIGN KEY (code) REFERENCES parents (code), FOREIGN KEY (b) REFERENCES parents (id), FULLTEXT (code))
+        CREATE TABLE children (id INT PRIMARY KEY, a INT, b INT, code CHAR(128), note TEXT, FOREIGN KEY (a) REFERENCES parents (id), \
+        KEY (b), CONSTRAINT named FOREIGN KEY (code) REFERENCES parents (code), FOREIGN KEY (b) REFERENCES parents (id), FULLTEXT (note))
         """,
-        "INSERT INTO children SELECT id, id, id, code FROM parents",
+        "INSERT INTO children SELECT id, id, id, code, code FROM parents",
+        "CREATE TABLE versioned (a INT, KEY (a), KEY twin (a), KEY down (a DESC)) WITH SYSTEM VERSIONING",
         "CREATE SEQUENCE spent MAXVALUE 2 NOCACHE", "DO NEXTVAL(spent), NEXTVAL(spent)",
     ]
     /// Each replaces an implicit index, or stands beside an explicit one.
@@ -46,6 +47,7 @@ import Testing
                 let script =
                     (history.after + [
                         Self.laterIndexes, "SELECT next_not_cached_value FROM spent", "SELECT * FROM sales",
+                        "SHOW CREATE TABLE versioned",
                     ]
                     + tables.map { "SHOW CREATE TABLE \($0); CHECKSUM TABLE \($0)" }).joined(separator: ";")
                 #expect(try await target.sql(script, database: "shop") == source.sql(script, database: "shop"))
@@ -70,6 +72,15 @@ import Testing
         #expect(try deferred(["`b` int NOT NULL AUTO_INCREMENT", key, unique, plain]) == [])
         #expect(try deferred(["`a` int GENERATED ALWAYS AS (1) VIRTUAL", key, "KEY `v` (`a`)", plain]) == ["k,("])
         #expect(try deferred([key, "KEY `own` (`a`)", plain], referenced: [["a"]], implicit: ["own"]) == [])
+    }
+
+    @Test func twoRestoresOfOneBackupShareNoGTID() {
+        let first = GaleraRestoreTarget.firstSequence(after: 42, at: Date(timeIntervalSince1970: 1_800_000_000))
+        for last in [42, first + 5] {
+            let second = GaleraRestoreTarget.firstSequence(after: last, at: Date(timeIntervalSince1970: 1_800_000_060))
+            #expect(second >= first + 60 * 1_000_000)
+        }
+        #expect(GaleraRestoreTarget.firstSequence(after: first, at: Date(timeIntervalSince1970: 0)) > first)
     }
 
     @Test func aMeasuredTimeZoneBecomesAFileWithTheSameRules() throws {

@@ -23,8 +23,15 @@ package struct ImplicitIndexProbe {
 
     /// The names of the table's implicit indexes. Throws if it has a foreign key, and the server cannot tell.
     package func indexes(of table: CreateTableStatement) throws(SQLError) -> [String] {
-        let candidates: [CreateTableStatement.Clause] = table.clauses.filter { $0.kind == .key }
+        let candidates: [CreateTableStatement.Clause] = table.clauses.filter { $0.kind == .key && $0.words == ["KEY"] }
         guard table.isInnoDB, !candidates.isEmpty else { return [] }
+        // The temporary copy of a table with system versioning has no indexes at all.
+        guard !table.options.contains("SYSTEM VERSIONING") else {
+            guard candidates.contains(where: { table.foreignKeys.map(\.columns).contains($0.columns) }) else {
+                return []
+            }
+            throw SQLError(kind: .server, message: "the server cannot tell that for a table with system versioning")
+        }
         var failure: SQLError?
         for engine in Self.engines {
             do throws(SQLError) { return try probe(candidates, of: table.table, engine: engine) } catch {
@@ -41,9 +48,14 @@ package struct ImplicitIndexProbe {
     {
         try session.query("SET SESSION enforce_storage_engine = \(engine)")
         try session.query("CREATE OR REPLACE TEMPORARY TABLE \(Self.copy) LIKE \(table.quoted)")
+        let before: Set<ExactText?> = try indexNames()
         let twins: [SQL] = candidates.enumerated().map { "ADD KEY wolfscale_probe_\($0) (\($1.columnList))" }
         try session.query("ALTER TABLE \(Self.copy) \(twins.joined(separator: ", "))")
-        let left: Set<ExactText?> = Set(try session.query("SHOW INDEX FROM \(Self.copy)").rows.map { $0[2]?.exact })
-        return candidates.map(\.name).filter { !left.contains($0.exact) }
+        let dropped: Set<ExactText?> = try before.subtracting(indexNames())
+        return candidates.map(\.name).filter { dropped.contains($0.exact) }
+    }
+
+    private func indexNames() throws(SQLError) -> Set<ExactText?> {
+        Set(try session.query("SHOW INDEX FROM \(Self.copy)").rows.map { $0[2]?.exact })
     }
 }

@@ -113,6 +113,7 @@ struct SiteAdoptionPlan {
         throw AgentError(
             "this site is behind the point where the bridge began, and has no native channel any more. To catch up from "
                 + "the binlogs, run `wolfscale bridge adopt --from USER@HOST:PORT` here, with the server that it "
-                + "replicated from. If those binlogs are purged, \(reload)")
+                + "replicated from. If those binlogs are purged, or the other site was restored from a backup, \(reload)"
+        )
     }
 }

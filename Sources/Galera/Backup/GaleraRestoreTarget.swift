@@ -13,8 +13,12 @@ package struct GaleraRestoreTarget {
     private let nodes: [SQLConfiguration]
     private let serviceAccounts: [String]
 
-    /// How far the cluster's GTIDs jump. A site that still has the old history then never seems to have the new one.
-    private static let sequenceGap: UInt64 = 1_000_000_000
+    /// Where the GTIDs of a restored cluster continue: at the time in microseconds. No earlier history has come that far,
+    /// not even that of another restore, so a site that still has one never seems to have the new one.
+    static func firstSequence(after last: UInt64, at date: Date = Date()) -> UInt64 {
+        let now: UInt64 = UInt64(max(0, date.timeIntervalSince1970) * 1e6)
+        return now > last ? now : last + 1_000_000_000
+    }
 
     /// Throws unless all nodes are synced, and have no data except that of an interrupted restore.
     package init(_ configuration: Configuration) throws {
@@ -66,7 +70,7 @@ package struct GaleraRestoreTarget {
         try session.commit(.createReloadTable)
         let seen = try GaleraProbe.observeInSync(session, channel: ChannelSource.bridgeChannel)
         let last = (reader.position.gtids + seen.binlogPosition.gtids).map(\.sequence).max() ?? 0
-        try session.commit(.setReloadMarker, as: last + Self.sequenceGap)
+        try session.commit(.setReloadMarker, as: Self.firstSequence(after: last))
 
         let writer = try SiteCopyWriter(to: nodes[0], of: nodes, serviceAccounts: serviceAccounts)
         defer { writer.close() }
@@ -122,7 +126,7 @@ package struct GaleraRestoreTarget {
         }
         let seen: GaleraObservation = try GaleraProbe.observeInSync(session, channel: ChannelSource.bridgeChannel)
         let last: UInt64 = (seed.position.gtids + seen.binlogPosition.gtids).map(\.sequence).max() ?? 0
-        try session.commit(.setReloadMarker, as: last + sequenceGap)
+        try session.commit(.setReloadMarker, as: firstSequence(after: last))
         return try finish(session, disabledEvents: seed.disabledEvents)
     }
 

@@ -64,7 +64,8 @@ package struct PhysicalCopyReceiver: Sendable {
         }
         if let tables = end.tables.flatMap({ ServerVersion($0) }) { try UpgradeInfoFile.write(tables, in: directory) }
         let logged = end.binlogPosition.flatMap { GTIDPosition($0) } ?? GTIDPosition()
-        try Self.mark(directory, as: end.wasPrimary ? .position(try recordedPosition()) : .inTable(atLeast: logged))
+        let recorded: GTIDPosition = end.wasPrimary ? try recordedPosition() : GTIDPosition()
+        try Self.mark(directory, as: recorded.gtids.isEmpty ? .inTable(atLeast: logged) : .position(recorded))
     }
 
     /// Makes the unpacked files consistent, and independent of any others on this host.
@@ -170,9 +171,12 @@ package struct PhysicalCopyReceiver: Sendable {
         /// The copy's `gtid_slave_pos`, or this position where it is later.
         case inTable(atLeast: GTIDPosition)
 
+        /// An empty file stands for ``inTable(atLeast:)``.
+        fileprivate static let emptyText: String = "empty"
+
         fileprivate var text: String {
             switch self {
-            case .position(let position): position.description
+            case .position(let position): position.gtids.isEmpty ? Self.emptyText : position.description
             case .inTable(let least): ">=\(least)"
             }
         }
@@ -181,6 +185,7 @@ package struct PhysicalCopyReceiver: Sendable {
     /// Reads the position marker; nil unless the directory holds a complete, unused copy.
     package static func mark(in directory: String) -> PositionMarker? {
         guard let text = FileManager.default.text(atPath: "\(directory)/\(markName)") else { return nil }
+        if text == PositionMarker.emptyText { return .position(GTIDPosition()) }
         guard text.isEmpty || text.hasPrefix(">=") else { return GTIDPosition(text).map { .position($0) } }
         return .inTable(atLeast: GTIDPosition(String(text.dropFirst(2))) ?? GTIDPosition())
     }

@@ -74,7 +74,8 @@ import Testing
             let load = try Self.startLoad(at: source, withDDL: false)
             defer { load.end() }
             let own = lab.folder + "/own"
-            try source.runClient("mariadb-backup", ["--backup", "--target-dir=\(own)"])
+            try source.runClient(
+                "mariadb-backup", ["--backup", "--socket=\(source.folder)/s.sock", "--target-dir=\(own)"])
             // A node that does not pause reports a position beyond its rows.
             let copied = try String(contentsOfFile: Self.binlogInfo(in: own), encoding: .utf8).split(
                 whereSeparator: \.isWhitespace)
@@ -123,6 +124,25 @@ import Testing
             try LabTests.requireRefusal(
                 lab.agentB, ["bridge", "seed", lab.joinAddress, "--datadir", data, "--backup-dir", copy],
                 saying: [message])
+        }
+    }
+
+    /// The copy's `gtid_slave_pos` has a position that the bridge's empty log knows nothing of.
+    @Test(.needs(.program("garbd")))
+    func theFirstBackupOfAFormerReplicaRestores() throws {
+        let store = try Lab.makeFolder("backups")
+        defer { try? FileManager.default.removeItem(atPath: store) }
+        let backup = ["destination = \"\(store)\"", "method = \"physical\""]
+        let lab = try BridgeLab(
+            name: "former-replica", nodes: 1, settings: ["backup": backup], timeouts: GaleraCluster.patient)
+        try BridgeTests.run(lab) {
+            try lab.a.start()
+            try lab.a.nodes[0].execute(
+                "CREATE TABLE shop.kept (id INT PRIMARY KEY)", "SET GLOBAL gtid_slave_pos = '77-7-7'")
+            try lab.agentA.start(.bootstrap)
+            try Lab.eventually("the first backup is complete") { try lab.agentA.status().backup?.lastCopy != nil }
+            let tables = try lab.agentA.inspectBackup([]) { try $0.query("SHOW TABLES FROM shop LIKE 'kept'").rows }
+            #expect(tables.value == [["kept"]])
         }
     }
 

@@ -143,7 +143,7 @@ extension BridgeTests {
             #expect(try target.execute(identity).scalar == finished)
             let sums = "CHECKSUM TABLE shop.first, shop.big, shop.visits, shop.later"
             #expect(try target.execute(sums).rows == source.execute(sums).rows)
-            #expect(!FileManager.default.fileExists(atPath: lab.agentB.dataDirectory + "/orphans"))
+            #expect(FileManager.default.subpaths(atPath: lab.agentB.dataDirectory + "/orphans") ?? [] == [])
 
             // An earlier release may have copied these rows in another order.
             try target.execute(

@@ -96,6 +96,8 @@ public struct SchemaHistoryGenerator {
     public mutating func history(of schema: String) -> SchemaHistory {
         var statements: [String] = ["CREATE SEQUENCE numbers CACHE 5 MAXVALUE 1000000"]
         for table in Self.tables { statements += [creation(of: table), insertion(into: table)] }
+        // A copy cannot find the implicit indexes of such a table, so it gets no foreign key.
+        statements += [creation(of: "versioned", isVersioned: true), insertion(into: "versioned")]
         for _ in 0..<60 { statements.append(chance(3) ? change() : migration()) }
         return SchemaHistory(schema: schema, statements, using: &random)
     }
@@ -105,7 +107,7 @@ public struct SchemaHistoryGenerator {
     }
     private mutating func chance(_ oneIn: Int) -> Bool { Int.random(in: 0..<oneIn, using: &random) == 0 }
 
-    private mutating func creation(of table: String) -> String {
+    private mutating func creation(of table: String, isVersioned: Bool = false) -> String {
         var clauses: [String] = [
             pick([
                 "id INT PRIMARY KEY", "id INT PRIMARY KEY", "id INT", "id INT NOT NULL UNIQUE",
@@ -123,11 +125,12 @@ public struct SchemaHistoryGenerator {
             clauses.append(
                 pick(["g DATE AS (DATE(ts)) STORED", "g INT AS (a + 1) VIRTUAL", "g INT AS (HOUR(ts)) STORED"]))
         }
-        while !chance(3) { clauses.append(chance(3) ? foreignKey() : index()) }
+        while !chance(3) { clauses.append(!isVersioned && chance(3) ? foreignKey() : index()) }
         let options: String = pick([
-            "", "", "", "ROW_FORMAT=COMPACT", "PARTITION BY HASH (id) PARTITIONS 3", "WITH SYSTEM VERSIONING",
+            "", "", "", "ROW_FORMAT=COMPACT", "PARTITION BY HASH (id) PARTITIONS 3",
         ])
-        return "CREATE TABLE \(table) (\(clauses.joined(separator: ", "))) \(options)"
+        return
+            "CREATE TABLE \(table) (\(clauses.joined(separator: ", "))) \(isVersioned ? "WITH SYSTEM VERSIONING" : options)"
     }
 
     private mutating func index() -> String {
@@ -156,7 +159,7 @@ public struct SchemaHistoryGenerator {
     }
 
     private mutating func change() -> String {
-        let table: String = pick(Self.tables)
+        let table: String = pick(Self.tables + ["versioned"])
         let rest: Int = Int.random(in: 0..<20, using: &random)
         return chance(2)
             ? insertion(into: table)
