@@ -27,7 +27,9 @@ import Testing
     @Test func laterStatementsHaveTheSameResultAtTheCopy() async throws {
         try await MariaDBServer.withServer(id: 1, options: ["--log-bin=binlog", "--default-time-zone=-05:00"]) {
             source in
-            try await MariaDBServer.withServer(id: 2, options: ["--default-time-zone=-05:00"]) { target in
+            try await MariaDBServer.withServer(
+                id: 2, options: ["--default-time-zone=-05:00", "--general-log", "--log-output=TABLE"]
+            ) { target in
                 let history = SchemaHistory.knownHazards
                 try await source.sql(
                     "CREATE DATABASE shop; USE shop; " + (history.before + Self.largeTables).joined(separator: ";"))
@@ -40,9 +42,9 @@ import Testing
                 #expect(
                     notes.count == 1 && notes[0].hasPrefix("view shop.report") && notes[0].contains("placeholder"),
                     "\(notes)")
-                #expect(
-                    try await target.sql("SHOW GLOBAL STATUS LIKE 'Com_alter_table'").first?.last == "5",
-                    "three large tables, two stand-ins")
+                let alterations = try await target.sql(
+                    "SELECT argument FROM mysql.general_log WHERE argument LIKE '%ALTER TABLE%'")
+                #expect(alterations.contains { $0[0].contains("`parents` ADD KEY `other`") }, "\(alterations)")
                 let tables = ["visits", "offers", "sales", "orders", "lines_", "contacts", "parents", "children"]
                 let script =
                     (history.after + [

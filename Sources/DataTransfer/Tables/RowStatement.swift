@@ -65,6 +65,8 @@ package struct RowEventStatementBuilder: RowStatementBuilder {
         }
         let events: Data = Data(Array(buffer: RowChange.formatDescription) + Array(buffer: changes))
         let name: String = Data(encoder.table.quoted.text.utf8).base64EncodedString()
-        return Array("/* \(name) */ BINLOG '\(events.base64EncodedString())'".utf8)
+        // From 11.2 on, every node computes the values again. The others do so in the server's time zone.
+        let zone: String = "SET STATEMENT time_zone = @@global.time_zone FOR"
+        return Array("/* \(name) */ \(zone) BINLOG '\(events.base64EncodedString())'".utf8)
     }
 }

@@ -30,6 +30,10 @@ enum SiteCopyLimits {
             || ["WITH SYSTEM VERSIONING", ") USING HASH"].contains(where: definition.contains)
         {
             limits.append("the time zone of the stored generated columns of \(table); they are computed again, in UTC")
+        } else if try session.query("SELECT 0 /*M!110200 + 1 */").scalar == "1" {
+            limits.append(
+                "the stored generated values of \(table) that were written in another time zone than the server's; "
+                    + "MariaDB 11.2 and later compute them again")
         }
         return limits
     }

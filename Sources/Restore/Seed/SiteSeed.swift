@@ -169,16 +169,25 @@ package struct SiteSeed {
         command += [
             "--datadir=" + directory.draft, "--socket=\(sockets)/socket", "--pid-file=\(sockets)/pid",
             "--skip-grant-tables",
-            "--skip-slave-start", "--tc-heuristic-recover=ROLLBACK", "--innodb-undo-directory=.",
+            "--skip-slave-start", "--innodb-undo-directory=.",
             "--innodb-log-file-size=32M",
             "--innodb-buffer-pool-load-at-startup=0", "--innodb-buffer-pool-dump-at-shutdown=0",
         ]
         if geteuid() == 0 { command.append("--user=root") }
         let login: SQLConfiguration = SQLConfiguration(address: .unix(sockets + "/socket"), user: "root")
-        return try TemporaryServer.run(command, login: login, log: directory.work + "/server.log") {
-            let session: SQLSession = try SQLSession(login)
-            defer { session.close() }
-            return try body(session)
+        let log: String = directory.work + "/server.log"
+        func run(_ command: [String]) throws -> Value {
+            try DurableFile.remove(log)
+            return try TemporaryServer.run(command, login: login, log: log) {
+                let session: SQLSession = try SQLSession(login)
+                defer { session.close() }
+                return try body(session)
+            }
+        }
+        do { return try run(command + ["--tc-heuristic-recover=ROLLBACK"]) } catch {
+            // Some releases exit after they have rolled back the prepared transactions.
+            guard FileManager.default.text(atPath: log)?.contains("Please restart without") == true else { throw error }
+            return try run(command)
         }
     }
 }

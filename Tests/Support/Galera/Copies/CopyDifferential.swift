@@ -51,7 +51,8 @@ public struct CopyDifferential {
         ]
         let lab: BridgeLab = try BridgeLab(
             name: "copies", nodes: 2, settings: ["backup": backup, "log": ["level = \"info\""]],
-            timeouts: GaleraCluster.patient
+            // Parallel appliers may store the rows of a table without a key in another order than the source's node.
+            serverOptions: ["wsrep_slave_threads=1"], timeouts: GaleraCluster.patient
         ) { _ in GaleraNode.Place(prefix: ["env", "TZ=\(timeZone)"]) }
         defer { lab.remove() }
         do { try run(lab) } catch {

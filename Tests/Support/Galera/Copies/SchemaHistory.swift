@@ -16,7 +16,7 @@ public struct SchemaHistory: Sendable {
             "CREATE TABLE offers (id INT PRIMARY KEY, ends TIMESTAMP NOT NULL DEFAULT '2030-01-01 00:00:00')",
             "CREATE TABLE sales (id INT PRIMARY KEY, at TIMESTAMP NULL, day DATE AS (DATE(at)) STORED)",
             "INSERT INTO sales (id, at) SELECT seq, '2026-03-01' + INTERVAL seq HOUR FROM seq_1_to_24",
-            "SET STATEMENT time_zone = '+11:00' FOR INSERT INTO sales (id, at) VALUES (30, '2026-03-05 01:00')",
+            "SET STATEMENT time_zone = \(foreignZone) FOR INSERT INTO sales (id, at) VALUES (30, '2026-03-05 01:00')",
             "CREATE TABLE orders (id INT PRIMARY KEY, paid TIMESTAMP NULL)",
             "INSERT INTO orders VALUES (1, '2026-01-10 12:00'), (2, '2026-07-10 12:00'), (3, NULL)",
             "CREATE TABLE items (id INT PRIMARY KEY, order_id INT, place INT, FOREIGN KEY (order_id) REFERENCES orders (id) ON DELETE CASCADE)",
@@ -69,6 +69,9 @@ public struct SchemaHistory: Sendable {
         after.removeAll { $0.lowercased().hasPrefix("drop") }
     }
 
+    /// From 11.2 on, even the nodes of one cluster get different generated values from a session in another zone.
+    fileprivate static let foreignZone: String = "IF(0 /*M!110200 + 1 */, 'SYSTEM', '+11:00')"
+
     private static let statementsMax: Int = 60
     private static let verbs: [String] = [
         "create", "alter", "insert", "update", "delete", "replace", "rename", "truncate", "drop",
@@ -79,7 +82,7 @@ public struct SchemaHistory: Sendable {
         "directory",
         "merge", "mrg_", "csv", "blackhole", "archive", "federated", "rand(", "uuid", "sysdate", "sleep(", "soname",
         "event",
-        "seq_", "versioning",
+        "seq_", "versioning", "alter function", "alter procedure",
     ]
 }
 
@@ -94,11 +97,13 @@ public struct SchemaHistoryGenerator {
     public init(seed: UInt64) { random = SplitMix64(seed: seed) }
 
     public mutating func history(of schema: String) -> SchemaHistory {
-        var statements: [String] = ["CREATE SEQUENCE numbers CACHE 5 MAXVALUE 1000000"]
-        for table in Self.tables { statements += [creation(of: table), insertion(into: table)] }
+        var statements: [String] = ["CREATE SEQUENCE numbers NOCACHE MAXVALUE 1000000"]
+        for table in Self.tables { statements += attemptsToCreate(table) }
         // A copy cannot find the implicit indexes of such a table, so it gets no foreign key.
         statements += [creation(of: "versioned", isVersioned: true), insertion(into: "versioned")]
-        for _ in 0..<60 { statements.append(chance(3) ? change() : migration()) }
+        for _ in 0..<60 {
+            statements += chance(10) ? attemptsToCreate(pick(Self.tables)) : [chance(3) ? change() : migration()]
+        }
         return SchemaHistory(schema: schema, statements, using: &random)
     }
 
@@ -106,6 +111,11 @@ public struct SchemaHistoryGenerator {
         options[Int.random(in: options.indices, using: &random)]
     }
     private mutating func chance(_ oneIn: Int) -> Bool { Int.random(in: 0..<oneIn, using: &random) == 0 }
+
+    /// About half of the definitions are invalid.
+    private mutating func attemptsToCreate(_ table: String) -> [String] {
+        (0..<3).map { _ in creation(of: table) } + [insertion(into: table)]
+    }
 
     private mutating func creation(of table: String, isVersioned: Bool = false) -> String {
         var clauses: [String] = [
@@ -154,7 +164,7 @@ public struct SchemaHistoryGenerator {
         defer { rows += count }
         let range: String = chance(2) ? "1_to_\(count)" : "\(rows + count)_to_\(rows + 1)"
         return
-            "SET STATEMENT time_zone = \(pick(["SYSTEM", "SYSTEM", "'+05:45'"])) FOR INSERT IGNORE INTO \(table) (id, a, s, ts) "
+            "SET STATEMENT time_zone = \(pick(["SYSTEM", "SYSTEM", SchemaHistory.foreignZone])) FOR INSERT IGNORE INTO \(table) (id, a, s, ts) "
             + "SELECT seq, IF(seq % 4, NULL, seq % 20 + 1), SHA2(seq, 512), '2026-10-24' + INTERVAL seq * 37 MINUTE FROM seq_\(range)"
     }
 
@@ -189,7 +199,7 @@ public struct SchemaHistoryGenerator {
             "CREATE OR REPLACE VIEW v_\(column) AS SELECT \(column) FROM \(table)", "DROP VIEW v_\(column)",
             "CREATE TRIGGER on_\(column) BEFORE UPDATE ON \(table) FOR EACH ROW SET NEW.b = OLD.id",
             "DROP TRIGGER on_\(column)",
-            "CREATE FUNCTION f_\(column)() RETURNS INT RETURN 1", "ALTER FUNCTION f_\(column) COMMENT 'changed'",
+            "CREATE FUNCTION f_\(column)() RETURNS INT RETURN 1", "DROP FUNCTION f_\(column)",
             "CREATE EVENT e_\(column) ON SCHEDULE EVERY 1 DAY STARTS '2037-01-01' DO DO 1", "DROP EVENT e_\(column)",
             "CREATE USER u_\(column)", "GRANT SELECT ON \(table) TO u_\(column)",
             "REVOKE SELECT ON \(table) FROM u_\(column)",
