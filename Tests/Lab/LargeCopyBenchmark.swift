@@ -15,7 +15,7 @@ struct LargeCopyBenchmark: ParsableCommand {
     enum Part: String, CaseIterable, ExpressibleByArgument { case sql, physical, restore }
 
     @Option(parsing: .upToNextOption) var parts: [Part] = Part.allCases
-    @Option(help: "The rows of the smaller copy by SQL.") var rows: Int = 200_000
+    @Option(help: "The rows of the smaller copy by SQL.") var rows: Int = 220_000
     @Option(help: "The size of the larger physical copy, and of the backup, in GB.") var gigabytes: Double = 4
     @Option(help: "When mariadb-dump and mydumper are stopped.") var peerSeconds: Int = 60
     @Flag(help: "One JSON object a line.") var json: Bool = false
@@ -85,18 +85,25 @@ struct LargeCopyBenchmark: ParsableCommand {
         try lab.waitUntil(lab.agentB, is: "replica")
         try fill(lab, rows: 1...rows)
         let small: Double = try seconds { try lab.agentB.run("bridge", "reload", "--yes") }
+        progress("the copy took \(Int(small)) s")
         lab.agentB.endAgent()
         let (from, to): (String, String) = (Self.login(lab.a.nodes[0]), Self.login(lab.b.nodes[0]))
+        let target: SQLSession = try lab.b.nodes[0].administrator(readTimeout: nil)
+        defer { target.close() }
         let peers: [Double] = try [
             "mariadb-dump --no-defaults \(from) --single-transaction --databases shop | mariadb --no-defaults \(to)",
             "mydumper \(from) -B shop --rows 50000 --trx-consistency-only -o \(folder)/dump && "
                 + "myloader \(to) --enable-binlog --overwrite-tables --queries-per-transaction 10 -d \(folder)/dump",
         ].map { command in
-            try lab.b.nodes[0].execute("DROP DATABASE shop")
-            return try seconds {
+            try target.query("DROP DATABASE shop")
+            let time: Double = try seconds {
                 let result = try Lab.run("timeout", ["\(peerSeconds)", "sh", "-c", command], expecting: nil)
                 guard [0, 124].contains(result.status) else { throw LabError("\(command): \(result.output)") }
             }
+            progress("\(command.prefix { $0 != " " }) took \(Int(time)) s")
+            // This waits for the last statements of a tool that was stopped.
+            try target.query("TRUNCATE shop.t")
+            return time
         }
         try lab.agentB.start(.again)
         try fill(lab, rows: rows + 1...rows * 10)
