@@ -16,7 +16,7 @@ package struct GaleraRestore {
     }
 
     private func target() throws -> GaleraRestoreTarget {
-        let target = try GaleraRestoreTarget(configuration)
+        let target = try GaleraRestoreTarget(configuration, clock: SystemClock())
         guard !configuration.hasLog else {
             throw CLIError(
                 "\(configuration.node.dataDirectory) has the log of an agent, and a restored cluster needs a new one. Stop the "

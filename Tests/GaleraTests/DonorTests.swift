@@ -5,6 +5,7 @@ import Foundation
 import LabSupport
 import MariaDBWire
 import NIOCore
+import Platform
 import Testing
 
 @testable import Galera
@@ -15,10 +16,13 @@ import Testing
         for sender in ["127.0.0.2", "127.0.0.3"] {
             try Lab.run("socat", ["-u", "STDIN", "TCP:127.0.0.1:\(listener.port),bind=\(sender)"], input: sender)
         }
-        let connection = try #require(try listener.accept(from: "127.0.0.3", until: .now + .seconds(60)))
+        let connection = try #require(
+            try listener.accept(from: "127.0.0.3", until: SystemClock().now + .seconds(60), on: SystemClock()))
         #expect(try connection.reader.read(exactly: 100) == Array("127.0.0.3".utf8))
         listener.interrupt()
-        #expect(throws: CancellationError.self) { try listener.accept(until: .now + .seconds(60)) }
+        #expect(throws: CancellationError.self) {
+            try listener.accept(until: SystemClock().now + .seconds(60), on: SystemClock())
+        }
     }
 
     @Test func anOwnBackupEndsAtItsRowsAndAtTheStatementsThatItsBinlogHas() throws {

@@ -137,7 +137,9 @@ struct RaftLogInitializer: Sendable {
         if hasDatabase { throw Self.databaseWithoutLog(directory) }
         // The summary is refused for a Galera cluster that is not prepared.
         if try await configuration.summarizeGaleraCluster() != nil {
-            for failure in try GaleraRestoreTarget.prepareForBootstrap(configuration) { logger.warning("\(failure)") }
+            for failure in try GaleraRestoreTarget.prepareForBootstrap(configuration, clock: clock) {
+                logger.warning("\(failure)")
+            }
         }
         let held = try await attached?.heldTransactions()
         if let held {

@@ -12,16 +12,18 @@ import WANLink
 package struct GaleraRestoreTarget {
     private let nodes: [SQLConfiguration]
     private let serviceAccounts: [String]
+    private let clock: any NodeClock
 
     /// Where the GTIDs of a restored cluster continue: at the time in microseconds. No earlier history has come that far,
     /// not even that of another restore, so a site that still has one never seems to have the new one.
-    static func firstSequence(after last: UInt64, at date: Date = Date()) -> UInt64 {
+    static func firstSequence(after last: UInt64, at date: Date) -> UInt64 {
         let now: UInt64 = UInt64(max(0, date.timeIntervalSince1970) * 1e6)
         return now > last ? now : last + 1_000_000_000
     }
 
     /// Throws unless all nodes are synced, and have no data except that of an interrupted restore.
-    package init(_ configuration: Configuration) throws {
+    package init(_ configuration: Configuration, clock: any NodeClock) throws {
+        self.clock = clock
         let cluster = try GaleraNodeSessions(configuration)
         defer { cluster.close() }
         let failures = cluster.failures.map { "\($0.address): \($0.error)" } + cluster.unreachableMembers
@@ -70,7 +72,7 @@ package struct GaleraRestoreTarget {
         try session.commit(.createReloadTable)
         let seen = try GaleraProbe.observeInSync(session, channel: ChannelSource.bridgeChannel)
         let last = (reader.position.gtids + seen.binlogPosition.gtids).map(\.sequence).max() ?? 0
-        try session.commit(.setReloadMarker, as: Self.firstSequence(after: last))
+        try session.commit(.setReloadMarker, as: Self.firstSequence(after: last, at: clock.date))
 
         let writer = try SiteCopyWriter(to: nodes[0], of: nodes, serviceAccounts: serviceAccounts)
         defer { writer.close() }
@@ -109,7 +111,7 @@ package struct GaleraRestoreTarget {
     /// ``load(from:disabledEvents:progress:)``.
     ///
     /// - Returns: Messages about events that could not be enabled.
-    package static func prepareForBootstrap(_ configuration: Configuration) throws -> [String] {
+    package static func prepareForBootstrap(_ configuration: Configuration, clock: any NodeClock) throws -> [String] {
         guard let login = try configuration.syncedGaleraNode() else { return [] }
         let session = try SQLSession(login)
         defer { session.close() }
@@ -126,7 +128,7 @@ package struct GaleraRestoreTarget {
         }
         let seen: GaleraObservation = try GaleraProbe.observeInSync(session, channel: ChannelSource.bridgeChannel)
         let last: UInt64 = (seed.position.gtids + seen.binlogPosition.gtids).map(\.sequence).max() ?? 0
-        try session.commit(.setReloadMarker, as: firstSequence(after: last))
+        try session.commit(.setReloadMarker, as: firstSequence(after: last, at: clock.date))
         return try finish(session, disabledEvents: seed.disabledEvents)
     }
 

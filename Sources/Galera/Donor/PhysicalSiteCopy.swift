@@ -20,6 +20,7 @@ final class PhysicalSiteCopy: Sendable {
     private let listener: StateTransferListener
     /// The address from which the secret came. The copy is accepted only from there.
     private let donorHost: String
+    private let clock: any NodeClock
     private let pause: GlobalVariableOverride?
     private let result: Mutex<GTIDPosition> = Mutex(GTIDPosition())
 
@@ -35,11 +36,11 @@ final class PhysicalSiteCopy: Sendable {
     /// - Parameter ownHost: The address at which the nodes reach the agent.
     fileprivate init(
         of login: SQLConfiguration, at host: String, ownHost: String, header: PhysicalCopyHeader, requiresMethod: Bool,
-        _ configuration: Configuration
+        _ configuration: Configuration, _ clock: any NodeClock
     ) throws {
         let session: SQLSession = try SQLSession(login)
         defer { session.close() }
-        (self.header, donor) = (header, try DonorProfile(session))
+        (self.header, self.clock, donor) = (header, clock, try DonorProfile(session))
         if let obstacle = donor.obstacle(configuration.galera, requiresMethod: requiresMethod) {
             throw DataTransferError(obstacle)
         }
@@ -49,7 +50,7 @@ final class PhysicalSiteCopy: Sendable {
             donor: donor, donorHost: host, listener: PeerAddress(host: ownHost, port: listener.port),
             listenerName: listener.name, secret: (0..<16).map { _ in UInt8.random(in: 0 ... .max) }.hex)
         try request.send(configuration)
-        donorHost = try Self.awaitSecret(of: request, at: listener)
+        donorHost = try Self.awaitSecret(of: request, at: listener, clock)
         pause =
             donor.method.hasPrefix(DonorProfile.mariabackup)
             ? try GlobalVariableOverride(
@@ -98,14 +99,16 @@ final class PhysicalSiteCopy: Sendable {
         try send(PhysicalCopyCodec.encode(.end(trailer)))
     }
 
-    private static func awaitSecret(of request: StateTransferRequest, at listener: StateTransferListener) throws
+    private static func awaitSecret(
+        of request: StateTransferRequest, at listener: StateTransferListener, _ clock: any NodeClock
+    ) throws
         -> String
     {
-        let deadline: ContinuousClock.Instant = .now + secretTimeout
+        let deadline: ClusterCore.Instant = clock.now + secretTimeout
         var reason: String =
             "It must reach \(request.listener), and have mariadb-backup and socat. If it verifies certificates in state "
             + "transfers, set galera.tls_certificate"
-        while let connection = try listener.accept(until: deadline) {
+        while let connection = try listener.accept(until: deadline, on: clock) {
             do {
                 let stream: DonorStreamReader = try DonorStreamReader(connection.reader)
                 let text: String = String(decoding: try stream.read() + stream.read(), as: UTF8.self)
@@ -116,8 +119,8 @@ final class PhysicalSiteCopy: Sendable {
     }
 
     private func awaitCopy() throws -> DonorStreamReader {
-        let deadline: ContinuousClock.Instant = .now + Self.copyTimeout
-        guard let connection = try listener.accept(from: donorHost, until: deadline) else {
+        let deadline: ClusterCore.Instant = clock.now + Self.copyTimeout
+        guard let connection = try listener.accept(from: donorHost, until: deadline, on: clock) else {
             throw failure("has sent no data")
         }
         return try DonorStreamReader(connection.reader)
@@ -147,9 +150,11 @@ extension UsesBridgeActionExecutor {
         let header: PhysicalCopyHeader = PhysicalCopyHeader(
             dataBytes: survey.dataBytes, version: survey.settings.values["version"] ?? "")
         let ownHost: String = try BridgeReplicaChannel.relayAddress(configuration, port: 0).host
-        return try await BlockingThread.run("donor") { [login = node.login, host = node.address.host, configuration] in
+        return try await BlockingThread.run("donor") {
+            [login = node.login, host = node.address.host, configuration, clock] in
             try PhysicalSiteCopy(
-                of: login, at: host, ownHost: ownHost, header: header, requiresMethod: requiresMethod, configuration)
+                of: login, at: host, ownHost: ownHost, header: header, requiresMethod: requiresMethod, configuration,
+                clock)
         }
     }
 }

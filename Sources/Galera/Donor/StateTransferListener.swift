@@ -1,3 +1,4 @@
+import ClusterCore
 import Config
 import Cryptography
 import DataTransfer
@@ -62,8 +63,10 @@ final class StateTransferListener: Sendable {
     /// Closes the previous connection, and waits for the next one; nil at the deadline.
     ///
     /// - Parameter donor: The only host whose connection is accepted; nil for any.
-    func accept(from donor: String? = nil, until deadline: ContinuousClock.Instant) throws -> Connection? {
-        while try replaceConnection(with: nil), .now < deadline {
+    func accept(from donor: String? = nil, until deadline: ClusterCore.Instant, on clock: any NodeClock) throws
+        -> Connection?
+    {
+        while try replaceConnection(with: nil), clock.now < deadline {
             guard socket.isReadable(within: .milliseconds(200)) else { continue }
             var number: CInt = -1
             let peer: SocketAddress? = Self.address {

@@ -70,3 +70,22 @@ extension PeerNetworkError {
             remedy: "stop what uses that port, or set node.bind_address to an address and a free port of this machine")
     }
 }
+
+extension PeerNetwork.Configuration {
+    /// Opens a ``PeerConnectionPurpose/seed`` tunnel. The caller needs no listener and no membership.
+    ///
+    /// - Parameter id: The name in the caller's certificate.
+    public func openSeedTunnel(
+        to address: PeerAddress, as id: String, handler: any ChannelHandler & Sendable, on eventLoop: any EventLoop
+    ) -> EventLoopFuture<any Channel> {
+        let hello: PeerHello = PeerHello(purpose: .seed, clusterID: "", number: nil, id: id, to: nil)
+        let route: TunnelDialParameters = TunnelDialParameters(
+            address: address, hello: hello, limits: limits, security: security)
+        return eventLoop.flatSubmit {
+            let promise: EventLoopPromise<any Channel> = eventLoop.makePromise()
+            OutboundPeerTunnel(route, promise: promise) { _, _ in }
+                .start(on: eventLoop) { $0.pipeline.addHandler(handler) }
+            return promise.futureResult
+        }
+    }
+}
