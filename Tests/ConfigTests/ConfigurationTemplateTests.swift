@@ -36,7 +36,8 @@ import Testing
         return lines.filter { line in
             if line.hasPrefix("[") { isGalera = line == "[galera]" }
             return !isGalera || line.hasPrefix("[")
-                || ["probe_interval_ms", "batch_apply", "service_accounts"].contains(where: line.hasPrefix)
+                || ["probe_interval_ms", "batch_apply", "service_accounts", "transfer_port"].contains(
+                    where: line.hasPrefix)
         }
     }
 

@@ -12,7 +12,7 @@ import Testing
         let script = """
             mkdir shop; head -c 30000 /dev/urandom > shop/t.ibd; echo decoy > shop/xtrabackup_info
             printf 'binlog.000003\\t379\\t1-101-7,\\n2-201-9\\n' > xtrabackup_binlog_info; echo 'abc:42 1' > mariadb_backup_galera_info
-            echo 'backup_type = full-backuped' > xtrabackup_checkpoints; echo 'server_version = 10.11.9-MariaDB' > xtrabackup_info
+            echo 'backup_type = full-backuped' > xtrabackup_checkpoints; printf 'server_version = 10.11.9-MariaDB\\npartial = N\\n' > xtrabackup_info
             mbstream -c shop/* *_binlog_info *_galera_info *_checkpoints xtrabackup_info > stream
             """
         try Lab.run("sh", ["-ec", "cd \(folder)\n" + script])

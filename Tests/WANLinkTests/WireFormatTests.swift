@@ -97,7 +97,7 @@ import Testing
             "hello=1 welcome=2 refusal=3 ping=4 pong=5 control=6 bulk=7 request=8 response=9 credit=10 opened=11 data=12"
         )
         // Only members whose reports have `apiByLink` are asked for the last one.
-        try Recorded.check(cases: PeerConnectionPurpose.self, "control=1 bulk=2 request=3 tunnel=4 copy=5 api=6")
+        try Recorded.check(cases: PeerConnectionPurpose.self, "control=1 bulk=2 request=3 tunnel=4 copy=5 api=6 seed=7")
     }
 
     @Test func bulk() throws {

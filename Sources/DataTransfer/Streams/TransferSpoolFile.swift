@@ -42,7 +42,11 @@ package final class TransferSpoolFile: @unchecked Sendable {
     package func append(_ bytes: [UInt8], stallLimit: Duration? = nil) throws {
         try condition.withLock {
             while writtenBytes - sentBytes > unsentBytesMax, !isClosed {
-                if condition.wait(until: stallLimit.map { Date() + $0 / .seconds(1) } ?? .distantFuture) { continue }
+                guard let stallLimit else {
+                    condition.wait()
+                    continue
+                }
+                if condition.wait(until: Date() + stallLimit / .seconds(1)) { continue }
                 throw DataTransferError(
                     "the receiver is stalled, and the copy has filled half of the free space in node.data_dir")
             }
