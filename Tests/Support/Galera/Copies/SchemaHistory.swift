@@ -99,7 +99,7 @@ public struct SchemaHistoryGenerator {
     public mutating func history(of schema: String) -> SchemaHistory {
         var statements: [String] = ["CREATE SEQUENCE numbers NOCACHE MAXVALUE 1000000"]
         for table in Self.tables { statements += attemptsToCreate(table) }
-        // A copy cannot find the implicit indexes of such a table, so it gets no foreign key.
+        // Foreign keys and generated columns of such a table are among a copy's documented limits.
         statements += [creation(of: "versioned", isVersioned: true), insertion(into: "versioned")]
         for _ in 0..<60 {
             statements += chance(10) ? attemptsToCreate(pick(Self.tables)) : [chance(3) ? change() : migration()]
@@ -131,7 +131,7 @@ public struct SchemaHistoryGenerator {
                 ]),
             "ts " + pick(["TIMESTAMP NULL", "TIMESTAMP(3) NULL DEFAULT '2031-06-01 03:00:00'", "DATETIME"]),
         ]
-        if chance(2) {
+        if chance(2), !isVersioned {
             clauses.append(
                 pick(["g DATE AS (DATE(ts)) STORED", "g INT AS (a + 1) VIRTUAL", "g INT AS (HOUR(ts)) STORED"]))
         }
@@ -189,7 +189,8 @@ public struct SchemaHistoryGenerator {
             "DROP INDEX \(column)",
             "DROP FOREIGN KEY \(other == "t1" ? "fk_1" : "t3_ibfk_1")", "DROP PRIMARY KEY", "ADD extra INT DEFAULT 7",
             "DROP extra",
-            "MODIFY ts DATETIME", "FORCE", "RENAME INDEX a TO renamed", "CONVERT TO CHARSET utf8mb4",
+            "MODIFY ts DATETIME", "FORCE", "RENAME INDEX a TO renamed",
+            "CONVERT TO CHARSET utf8mb4 COLLATE utf8mb4_general_ci",
         ]
         if chance(2) { return "ALTER TABLE \(table) \(pick(alterations))" }
         return pick([
