@@ -105,7 +105,7 @@ extension Configuration {
         [
             "node.id": .text("restored"), "node.bind_address": .text("127.0.0.1:0"), "node.data_dir": .text(directory),
             "database.host": .text("127.0.0.1"), "database.port": .integer(try FreePortProbe.freePort()),
-            "database.server_options": .list(ScratchServerOptions.make(from: options)),
+            "database.server_options": .list(ScratchServerOptions.make(from: ScratchServerOptions.confine(options))),
             "api.enabled": .boolean(false), "proxy.enabled": .boolean(false), "log.level": .text("warning"),
         ]
     }
@@ -122,11 +122,10 @@ extension Configuration {
     }
 }
 
-/// Derives a scratch server's options from the live server's: it keeps what the data needs, but uses less memory,
-/// and writes nothing outside its own folder.
+/// Derives a scratch server's options from the live server's: it keeps what the data needs, but uses less memory.
 package enum ScratchServerOptions {
-    private static let leftOut = [
-        "innodb_buffer_pool", "large_pages", "memlock", "event_scheduler",
+    private static let leftOut = ["innodb_buffer_pool", "large_pages", "memlock", "event_scheduler"]
+    private static let namingFiles: [String] = [
         "innodb_data_home_dir", "innodb_log_group_home_dir", "innodb_undo_directory", "innodb_temp_data_file_path",
         "innodb_tmpdir", "aria_log_dir_path", "slave_load_tmpdir", "general_log", "slow_query_log", "log_slow_query",
         "log_bin_index", "relay_log_index", "relay_log_info_file", "master_info_file", "server_audit_file_path",
@@ -136,8 +135,16 @@ package enum ScratchServerOptions {
     package static func make(from options: [String], availableBytes: UInt64 = availableMemory) -> [String] {
         let kept = options.filter { !leftOut.contains(where: OptionFileLine(argument: $0).name.hasPrefix) }
         let pool = min(max(availableBytes / 4, poolBytes.lowerBound), poolBytes.upperBound)
-        // Scheduled events must not modify the restored data. Without symbolic links, DATA DIRECTORY is ignored.
-        return kept + ["innodb_buffer_pool_size=\(pool >> 20)M", "event_scheduler=OFF", "symbolic_links=0"]
+        // Scheduled events must not modify the restored data.
+        return kept + ["innodb_buffer_pool_size=\(pool >> 20)M", "event_scheduler=OFF"]
+    }
+
+    /// The options with which a server writes nothing outside its own folder.
+    package static func confine(_ options: [String]) -> [String] {
+        // Without symbolic links, DATA DIRECTORY is ignored.
+        options.filter { !namingFiles.contains(where: OptionFileLine(argument: $0).name.hasPrefix) } + [
+            "symbolic_links=0"
+        ]
     }
 
     private static var availableMemory: UInt64 {

@@ -152,12 +152,11 @@ import Testing
         let options = ScratchServerOptions.make(
             from: [
                 "innodb_page_size=8K", "innodb-buffer-pool-size=100G", "loose_innodb_buffer_pool_chunk_size=1G",
-                "large-pages", "innodb_undo_directory=/undo",
+                "large-pages",
             ],
             availableBytes: 2 << 30)
-        #expect(
-            options == [
-                "innodb_page_size=8K", "innodb_buffer_pool_size=512M", "event_scheduler=OFF", "symbolic_links=0",
-            ])
+        #expect(options == ["innodb_page_size=8K", "innodb_buffer_pool_size=512M", "event_scheduler=OFF"])
+        let confined = ScratchServerOptions.confine(["innodb_page_size=8K", "innodb_undo_directory=/undo"])
+        #expect(confined == ["innodb_page_size=8K", "symbolic_links=0"])
     }
 }

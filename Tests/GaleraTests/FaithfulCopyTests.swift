@@ -88,9 +88,9 @@ import Testing
     @Test func aMeasuredTimeZoneBecomesAFileWithTheSameRules() throws {
         let folder = try Lab.makeFolder("zone")
         defer { try? FileManager.default.removeItem(atPath: folder) }
-        let zone = try #require(SystemTimeZone("0:-18000,1772953200:-14400"))
+        let zone = try #require(SystemTimeZone("0:-18000,2215062000:-14400"))
         try Data(zone.zoneFile).write(to: URL(fileURLWithPath: folder + "/zone"))
-        let times = try [1_772_953_199, 1_772_953_200].map {
+        let times = try [2_215_061_999, 2_215_062_000].map {
             try Lab.run("date", ["-d", "@\($0)", "+%T"], environment: ["TZ": ":\(folder)/zone"]).output
         }
         #expect(times == ["01:59:59\n", "03:00:00\n"])

@@ -84,9 +84,11 @@ struct AccountPrivileges: Sendable {
     func allows(_ feature: BridgeFeature) -> Bool { missing(for: [feature]).isEmpty }
 
     /// What must be granted for these features, with one element for each scope.
-    func missing(for features: [BridgeFeature]) -> [PrivilegeGrant] {
+    func missing(for features: [BridgeFeature], withOptional: Bool = false) -> [PrivilegeGrant] {
         // ALL PRIVILEGES covers the other features, and cannot be listed together with other privileges.
-        let wanted: [PrivilegeGrant] = (features.contains(.receive) ? [.receive] : features).flatMap(\.grants)
+        let wanted: [PrivilegeGrant] = (features.contains(.receive) ? [.receive] : features).flatMap {
+            $0.grants + (withOptional ? $0.optionalGrants : [])
+        }
         var missing: [PrivilegeGrant] = []
         for grant in wanted {
             for privilege in grant.privileges where lacks(privilege, on: grant.scope) {

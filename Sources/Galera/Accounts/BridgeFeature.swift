@@ -55,6 +55,11 @@ package enum BridgeFeature: String, CaseIterable, Sendable {
             ]
         }
     }
+
+    /// What `bridge prepare` also grants. The feature works without it, and says what it leaves out.
+    var optionalGrants: [PrivilegeGrant] {
+        self == .send ? [PrivilegeGrant(["CREATE TEMPORARY TABLES"], on: "mysql.*")] : []
+    }
 }
 
 /// Privileges on one scope, spelled as `SHOW GRANTS` prints them.

@@ -4,7 +4,7 @@ import MariaDBClient
 package struct SystemTimeZone: Equatable, Sendable, CustomStringConvertible {
     /// From `time` on, in seconds since 1970, the zone is `offset` seconds ahead of UTC.
     private struct Transition: Equatable {
-        var time: Int32
+        var time: Int
         var offset: Int32
     }
 
@@ -21,7 +21,10 @@ package struct SystemTimeZone: Equatable, Sendable, CustomStringConvertible {
             if values.count == times.count + 1 { return Array(values.dropFirst()) }
             throw SQLError(kind: .client, message: "the server does not report the offsets of its time zone")
         }
-        let times: [Int] = Array(stride(from: 86_400, to: Int(Int32.max), by: Self.sampleSeconds))
+        // From MariaDB 11.5 on, a TIMESTAMP reaches the year 2106.
+        let hasLateTimes: Bool = try session.query("SELECT FROM_UNIXTIME(\(Int(UInt32.max)))").scalar != nil
+        let end: Int = hasLateTimes ? Int(UInt32.max) : Int(Int32.max)
+        let times: [Int] = Array(stride(from: 86_400, to: end, by: Self.sampleSeconds))
         let sampled: [Int32] = try offsets(at: times)
         // Each change lies after `low`, and not after `high`. All are narrowed down together.
         var changes: [(low: Int, high: Int, offset: Int32)] = times.indices.dropFirst()
@@ -38,33 +41,35 @@ package struct SystemTimeZone: Equatable, Sendable, CustomStringConvertible {
         }
         transitions =
             [Transition(time: 0, offset: sampled[0])]
-            + changes.map { Transition(time: Int32($0.high), offset: $0.offset) }
+            + changes.map { Transition(time: $0.high, offset: $0.offset) }
     }
 
     /// Reads a ``description``.
     init?(_ text: String) {
-        let pairs: [[Int32]] = text.split(separator: ",").map { $0.split(separator: ":").compactMap { Int32($0) } }
+        let pairs: [[Int]] = text.split(separator: ",").map { $0.split(separator: ":").compactMap { Int($0) } }
         guard !pairs.isEmpty, pairs.allSatisfy({ $0.count == 2 }), Set(pairs.map { $0[1] }).count <= UInt8.max else {
             return nil
         }
-        transitions = pairs.map { Transition(time: $0[0], offset: $0[1]) }
+        transitions = pairs.map { Transition(time: $0[0], offset: Int32(clamping: $0[1])) }
     }
 
     package var description: String { transitions.map { "\($0.time):\($0.offset)" }.joined(separator: ",") }
 
-    /// The zone as a file of version 1 of RFC 8536, which the variable `TZ` can name.
+    /// The zone as a file of version 2 of RFC 8536, which the variable `TZ` can name.
     package var zoneFile: [UInt8] {
-        func bytes(_ number: some BinaryInteger) -> [UInt8] {
-            withUnsafeBytes(of: Int32(number).bigEndian) { Array($0) }
-        }
+        func bytes(_ number: some FixedWidthInteger) -> [UInt8] { withUnsafeBytes(of: number.bigEndian) { Array($0) } }
         var offsets: [Int32] = []
         for transition in transitions where !offsets.contains(transition.offset) { offsets.append(transition.offset) }
         let abbreviation: [UInt8] = Array("SRC\0".utf8)
-        var file: [UInt8] = Array("TZif".utf8) + [UInt8](repeating: 0, count: 16)
-        file += [0, 0, 0, transitions.count, offsets.count, abbreviation.count].flatMap(bytes)
-        file += transitions.flatMap { bytes($0.time) }
-        file += transitions.map { UInt8(offsets.firstIndex(of: $0.offset) ?? 0) }
-        file += offsets.flatMap { bytes($0) + [0, 0] }
-        return file + abbreviation
+        func block(_ transitions: [Transition]) -> [UInt8] {
+            var block: [UInt8] = Array("TZif2".utf8) + [UInt8](repeating: 0, count: 15)
+            block += [0, 0, 0, transitions.count, offsets.count, abbreviation.count].flatMap { bytes(Int32($0)) }
+            block += transitions.flatMap { bytes(Int64($0.time)) }
+            block += transitions.map { UInt8(offsets.firstIndex(of: $0.offset) ?? 0) }
+            block += offsets.flatMap { bytes($0) + [0, 0] }
+            return block + abbreviation
+        }
+        // Readers skip the first block, whose times have 32 bits. The footer has no rule for later years.
+        return block([]) + block(transitions) + Array("\n\n".utf8)
     }
 }

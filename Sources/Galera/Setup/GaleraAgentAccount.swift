@@ -62,11 +62,11 @@ struct GaleraAgentAccount {
         for account in wantedAccounts(current: current) {
             let privileges: AccountPrivileges = try AccountPrivileges(of: account, node.session)
             guard existing.contains(account) else {
-                changes.append(creation(of: account, with: privileges.missing(for: initial)))
+                changes.append(creation(of: account, with: privileges.missing(for: initial, withOptional: true)))
                 continue
             }
             if current == nil { changes.append(try passwordChange(of: account, node.session)) }
-            changes += try privileges.missing(for: required).map {
+            changes += try privileges.missing(for: required, withOptional: true).map {
                 try Self.addition(of: $0, to: account, node.session)
             }
         }
