@@ -167,6 +167,8 @@ public struct CopyDifferential {
         try Lab.run("mariadb-dump", options + address + histories.map(\.schema), expecting: nil)
         let script: String =
             "s/ AUTO_INCREMENT=[0-9]+//; s/ PRESERVE (ENABLE|DISABLE ON SLAVE|DISABLE)/ PRESERVE/; /^-- failed on view/d"
+            // The source's node also draws numbers for rows that it then ignores.
+            + "; /^DO SETVAL\\(`numbers`/d"
         try Lab.run("sed", ["-i", "-E", script, path], environment: ["LC_ALL": "C"])
         try Lab.run("grep", ["-aq", "^INSERT INTO", path])
         return path
