@@ -42,12 +42,13 @@ package struct BackupRestorePlan {
         let candidates: [BaseBackupMetadata] = chain.copies.filter { $0.end <= newest.copy.end }
         guard let copy = candidates.last(where: { !skipped.contains(where: $0.endState.position.covers) }) else {
             throw CLIError(
-                "--skip-gtid needs a copy from before that transaction, and the log since then. The backups have none")
+                "every usable backup already contains a transaction of --skip-gtid. Leave it out, or restore an earlier moment"
+            )
         }
         for gtid in skipped {
             let found: LSN? = try firstTransaction(after: copy, chain, catalog) { $0 == gtid }?.lsn
             guard let found, found <= newest.end else {
-                throw CLIError("--skip-gtid: the log up to the restored moment has no transaction \(gtid)")
+                throw CLIError("cannot skip \(gtid), which this restore would not replay. Check --skip-gtid")
             }
         }
         return BackupRestorePlan(copy, chain, end: newest.end, time: newest.time, gtid: newest.gtid)

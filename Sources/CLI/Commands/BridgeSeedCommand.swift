@@ -40,7 +40,7 @@ struct BridgeSeedCommand: AsyncParsableCommand {
 
     func validate() throws {
         guard fromBackup == (agent == nil), !fromBackup || backupDir == nil else {
-            throw ValidationError("give either the primary site's agent, as bridge-a:7654, or --from-backup")
+            throw ValidationError("give one source: the primary site's agent, such as bridge-a:7654, or --from-backup")
         }
         guard fromBackup || to == nil && toGtid == nil else {
             throw ValidationError("--to and --to-gtid need --from-backup")
