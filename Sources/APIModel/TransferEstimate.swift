@@ -1,8 +1,11 @@
 /// Estimates how long a transfer will still take, from its average rate so far.
 public enum TransferEstimate {
-    /// Nil before the first byte, and once the estimated total is reached.
+    /// Below this, the time is mostly that of setting the transfer up.
+    private static let sampleBytesMin: UInt64 = 1 << 20
+
+    /// Nil until the rate can be judged, and once the estimated total is reached.
     public static func secondsLeft(doneBytes: UInt64, totalBytes: UInt64, elapsed: Duration) -> Int? {
-        guard doneBytes > 0, doneBytes < totalBytes else { return nil }
+        guard doneBytes >= sampleBytesMin, doneBytes < totalBytes else { return nil }
         let seconds: Double = elapsed / .seconds(1) * Double(totalBytes - doneBytes) / Double(doneBytes)
         return Int(min(seconds, Double(Int32.max)).rounded(.up))
     }

@@ -63,6 +63,8 @@ package enum RestoredServerConnector {
 extension ScratchRestoreServer {
     /// How long the scratch server may take to apply the log before the restore fails.
     private static let applyTimeout = Duration.seconds(24 * 3_600)
+    /// The scratch agent would start its server again for ever. A restore gives up after this many failures.
+    private static let startFailuresMax: Int = 5
 
     /// Restores a backup with the server options of the `live` node. Returns a session once the log is applied.
     package func restore(
@@ -86,15 +88,25 @@ extension ScratchRestoreServer {
             guard ContinuousClock.now < deadline else {
                 throw CLIError("the restored server has not applied the log within \(Self.applyTimeout)")
             }
-            let hasExited: Bool = ChildProcess.wait(for: agent, within: .zero) != nil
-            let log: Data = FileManager.default.contents(atPath: folder + "/agent.log") ?? Data()
-            let end: String = String(decoding: log.suffix(2_000), as: UTF8.self)
-            if hasExited { throw CLIError("the restored server did not start: \(end)") }
-            if let reason = end.firstMatch(of: /critical the database has diverged: (.*)/)?.1 {
-                throw CLIError("the restored server cannot apply the log, because \(reason). Restore an earlier moment")
-            }
+            try requireProgress(of: agent)
         } _: {
             progress("applying the log: at \($0)\(end)")
+        }
+    }
+
+    /// Throws if the scratch agent will never make its server writable.
+    private func requireProgress(of agent: pid_t) throws(CLIError) {
+        let hasExited: Bool = ChildProcess.wait(for: agent, within: .zero) != nil
+        let log: Data = FileManager.default.contents(atPath: folder + "/agent.log") ?? Data()
+        let end: String = String(decoding: log.suffix(16_000), as: UTF8.self)
+        if hasExited { throw CLIError("the restored server did not start: \(end.suffix(2_000))") }
+        if let reason = end.firstMatch(of: /critical the database has diverged: (.*)/)?.1 {
+            throw CLIError("the restored server cannot apply the log, because \(reason). Restore an earlier moment")
+        }
+        let failures: [Substring] = end.matches(of: /(?:it does not start|cannot make the database writable): (.*)/)
+            .map(\.1)
+        if failures.count >= Self.startFailuresMax, let reason = failures.last {
+            throw CLIError("the restored server does not start: \(reason)")
         }
     }
 }
@@ -102,7 +114,13 @@ extension ScratchRestoreServer {
 extension Configuration {
     /// The settings of a temporary node that listens on loopback only.
     fileprivate static func scratchValues(_ directory: String, _ options: [String]) throws -> [String: SettingValue] {
-        [
+        let socket: String = MariaDBPaths(dataDirectory: directory).socket
+        guard socket.utf8.count <= MariaDBPaths.socketBytesMax else {
+            throw CLIError(
+                "a temporary server cannot listen on \(socket), because a socket's path is limited to "
+                    + "\(MariaDBPaths.socketBytesMax) bytes. Name a shorter folder, or a symbolic link to this one")
+        }
+        return [
             "node.id": .text("restored"), "node.bind_address": .text("127.0.0.1:0"), "node.data_dir": .text(directory),
             "database.host": .text("127.0.0.1"), "database.port": .integer(try FreePortProbe.freePort()),
             "database.server_options": .list(ScratchServerOptions.make(from: ScratchServerOptions.confine(options))),

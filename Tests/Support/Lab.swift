@@ -35,7 +35,7 @@ public enum Lab {
     public static let pathWithTemplates =
         repository + "/Tests/Support/bin:" + (ProcessInfo.processInfo.environment["PATH"] ?? "/usr/sbin:/usr/bin")
 
-    /// Creates a private folder. Its name is short, because the path of a socket is limited to 107 bytes.
+    /// Creates a private folder. Its name is short, because the path of a socket is limited to 103 bytes.
     public static func makeFolder(_ name: String) throws -> String {
         var path = Array("\(directory)/wolfscale-\(name)-XXXXXX".utf8CString)
         guard

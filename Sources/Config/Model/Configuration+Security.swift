@@ -87,7 +87,7 @@ extension Configuration {
     /// The Unix socket for commands and members. Nil if the API is disabled or the path is too long.
     package var apiSocket: String? {
         let path = node.dataDirectory + "/run/api.sock"
-        return api.enabled && path.utf8.count < 104 ? path : nil
+        return api.enabled && path.utf8.count <= MariaDBPaths.socketBytesMax ? path : nil
     }
 
     /// The address of a standalone proxy's status API; nil unless `api.bind_address` is set explicitly.

@@ -6,6 +6,9 @@ import Platform
 
 /// The paths of a managed server's files, all under `node.data_dir`.
 package struct MariaDBPaths: Sendable {
+    /// The longest path of a Unix socket that SwiftNIO accepts. Linux itself allows four bytes more.
+    package static let socketBytesMax: Int = 103
+
     package let dataDirectory: String
 
     package init(dataDirectory: String) { self.dataDirectory = dataDirectory }

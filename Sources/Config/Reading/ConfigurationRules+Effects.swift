@@ -5,9 +5,6 @@ import WANLink
 
 /// Finds settings that are well-formed, but would not have the effect that their author expects.
 extension ConfigurationRules {
-    /// The size of `sockaddr_un.sun_path`, without its terminator.
-    private static let socketPathBytesMax = 107
-
     /// Finds settings that cannot work as intended. See ``Configuration/mistakes``.
     static func mistakes(_ configuration: Configuration) -> [String] {
         guard configuration.node.role.hasDatabase else { return [] }
@@ -21,9 +18,9 @@ extension ConfigurationRules {
                 "[[galera.endpoint]] is for a Galera bridge: add mode = \"async\" under [replication], or remove the endpoints"
             )
         }
-        if let socket = configuration.socketPath, socket.utf8.count > socketPathBytesMax {
+        if let socket = configuration.socketPath, socket.utf8.count > MariaDBPaths.socketBytesMax {
             mistakes.append(
-                "\(socket) is too long for a socket, which allows \(socketPathBytesMax) bytes: shorten "
+                "\(socket) is too long for a socket, which allows \(MariaDBPaths.socketBytesMax) bytes: shorten "
                     + (database.managed ? "node.data_dir" : "database.socket"))
         }
         return mistakes.compactMap(\.self)

@@ -20,12 +20,12 @@ import Replication
 @NodeLoop
 final class SiteDataReload: UsesBridgeActionExecutor {
     let bridge: BridgeActionExecutor
-    private let timeouts = Timeouts()
+    let timeouts = Timeouts()
     let job: Job
     /// Checks whether a reload may start automatically.
     let startCheck: Job
     let copies: any SiteCopyReceiver
-    private var exportDirectory: String?
+    var exportDirectory: String?
     var journal: SiteResyncJournal
     private var isResync: Bool = false
 
@@ -230,8 +230,17 @@ final class SiteDataReload: UsesBridgeActionExecutor {
         logger.notice("\(result)", metadata: ["position": "\(position)"])
         history.record(eventKind, "finished, at \(position)" + (seeded == nil ? "" : ", with the data of a seed"))
         job.step = "this site follows the other one"
-        // Nothing has fenced a seeded cluster between its bootstrap and this agent's start.
-        if seeded != nil { _ = try? await site.askPrimary(.verify) }
+        if seeded != nil { await requestVerification() }
+    }
+
+    /// Nothing has fenced a seeded cluster between its bootstrap and this agent's start, so it may have been written to.
+    private func requestVerification() async {
+        do { try await site.askPrimary(.verify) } catch {
+            let text: String =
+                "the seeded site was not compared with the primary site (\(error)). Run `wolfscale verify`"
+            logger.warning("\(text)")
+            history.record(eventKind, text)
+        }
     }
 
     /// Only messages depend on this answer, which is given before all nodes are ready.
@@ -270,72 +279,6 @@ final class SiteDataReload: UsesBridgeActionExecutor {
         }
         known.advance(to: try await site.position(through: cluster.last))
         try await target.begin(above: known[target.domain]?.sequence ?? 0)
-    }
-
-    /// Waits for the automatic export of a diverged site's orphans; nil if the site has not diverged.
-    func awaitExport() async throws -> OrphanExport? {
-        try await clock.wait(upTo: timeouts.export, pollingEvery: timeouts.poll) {
-            // A cluster that was recreated has no node from which that export could be read.
-            guard case .diverged = site.state, bridge.exporter.latest == nil, !site.isMismatched else { return true }
-            job.step = "exporting the writes that only this site has"
-            return false
-        }
-        guard case .diverged = site.state else { return nil }
-        // An administrator may have written more since the first export.
-        if site.chosen != nil { _ = try await bridge.exporter.currentExport() }
-        return bridge.exporter.latest
-    }
-
-    private func exportOrphans(of target: SiteDataReloadTarget, unless exported: OrphanExport?) async throws
-        -> OrphanExport?
-    {
-        let endpoint = site.chosen ?? target.endpoint
-        guard try await !endpoint.connection.hasReloadMarker() else { return nil }
-        if target.isNew {
-            // A new cluster may have restarted its GTID sequence, so its GTIDs cannot be compared with the log.
-            return try await Self.isEmpty(endpoint)
-                ? nil : bridge.exporter.exportOrphans(from: endpoint, wasSetBack: true)
-        }
-        if let exported {
-            // All nodes answer by now, and one may have binlogs that the first export could not read. (I19)
-            return try await bridge.exporter.isIncomplete(exported)
-                ? bridge.exporter.exportOrphans(from: endpoint) : exported
-        }
-        if try await wasSetBack(endpoint) {
-            return try await bridge.exporter.exportOrphans(from: endpoint, wasSetBack: true)
-        }
-        return try await hasOrphans(endpoint) ? bridge.exporter.exportOrphans(from: endpoint) : nil
-    }
-
-    private func hasOrphans(_ endpoint: MonitoredGaleraNode) async throws -> Bool {
-        switch try await bridge.channel.comparator.compare(endpoint, through: .zero) {
-        case .orphans: return true
-        case .contained: return false
-        case .needsCopy:
-            // A site that lacks something may still hold writes that no other site has.
-            guard let domain = site.ownDomain, try await !Self.isEmpty(endpoint),
-                let own = try await site.observe(endpoint, inSync: true).binlogState.position[domain]
-            else { return false }
-            return try await !site.position(through: cluster.committed).covers(own)
-        }
-    }
-
-    /// Fences a cluster with a new UUID, and exports all that it wrote itself.
-    func exportOwnWrites(of target: SiteDataReloadTarget) async throws {
-        try await target.fence()
-        let export = try await bridge.exporter.exportOrphans(from: target.endpoint, wasSetBack: true)
-        history.record("bridge.retry", "the writes of the new cluster are exported to \(export.directory)")
-    }
-
-    /// Whether the cluster wrote under GTIDs that the log has already.
-    private func wasSetBack(_ endpoint: MonitoredGaleraNode) async throws -> Bool {
-        guard let domain = site.ownDomain else { return false }
-        let seen = try await site.observe(endpoint, inSync: true)
-        let logged = try await site.position(through: cluster.committed)
-        guard let own = seen.binlogState.position[domain], let last = logged[domain] else {
-            return false
-        }
-        return own.sequence < last.sequence && !seen.slavePosition.covers(last)
     }
 
     /// Waits until the log has every transaction of the copy. One that it lacks would look like an orphan of this site.
@@ -390,10 +333,6 @@ final class SiteDataReload: UsesBridgeActionExecutor {
             cluster.membership[identity.number]?.galera == galera
         }
         return hasArrived ? nil : "the new membership has not arrived"
-    }
-
-    private static func isEmpty(_ endpoint: MonitoredGaleraNode) async throws(SQLError) -> Bool {
-        try await endpoint.connection.contents(withSizes: false).isEmpty
     }
 }
 

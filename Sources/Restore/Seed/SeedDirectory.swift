@@ -20,7 +20,7 @@ package final class SeedDirectory: Sendable {
     package var isComplete: Bool { FileStatus(complete) != nil }
 
     package init(_ directory: String) throws(CLIError) {
-        path = URL(fileURLWithPath: directory).resolvingSymlinksInPath().path
+        path = URL(fileURLWithPath: directory).standardizedFileURL.path
         guard let names = try? FileManager.default.contentsOfDirectory(atPath: path) else {
             throw CLIError("cannot read \(path). To create it, run: sudo install -d -o mysql -g mysql \(path)")
         }

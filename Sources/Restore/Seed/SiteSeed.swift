@@ -99,7 +99,7 @@ package struct SiteSeed {
             throw CLIError("these are not the backups of a Galera cluster; use `wolfscale restore`")
         }
         let program: String = try TemporaryServer.program(for: point.copy.version, isPhysical: !point.copy.isLogical)
-        let scratch: ScratchRestoreServer = try ScratchRestoreServer(in: directory.work + "/scratch")
+        let scratch: ScratchRestoreServer = try ScratchRestoreServer(in: directory.work)
         defer { scratch.remove() }
         try await scratch.restore(point, from: catalog, of: configuration, progress).close()
         try scratch.stop()

@@ -143,7 +143,24 @@ import Testing
             try Lab.eventually("the first backup is complete") { try lab.agentA.status().backup?.lastCopy != nil }
             let tables = try lab.agentA.inspectBackup([]) { try $0.query("SHOW TABLES FROM shop LIKE 'kept'").rows }
             #expect(tables.value == [["kept"]])
+            try Self.failsIfTheTemporaryServerCannotRun(lab)
         }
+    }
+
+    private static func failsIfTheTemporaryServerCannotRun(_ lab: BridgeLab) throws {
+        let deep = lab.folder + "/" + String(repeating: "d", count: 60)
+        try FileManager.default.createDirectory(atPath: deep, withIntermediateDirectories: true)
+        let seed = ["bridge", "seed", "--from-backup", "--datadir"]
+        try LabTests.requireRefusal(lab.agentA, seed + [deep], saying: ["or a symbolic link to this one"])
+        try FileManager.default.createSymbolicLink(atPath: lab.folder + "/s", withDestinationPath: deep)
+        try Lab.run(Lab.agent, seed + [lab.folder + "/s", "--config", lab.agentA.configuration], within: .seconds(120))
+        #expect(FileManager.default.fileExists(atPath: deep + "/shop/kept.ibd"))
+
+        let check = try Lab.run(
+            Lab.agent, ["backup", "check", "--config", lab.agentA.configuration],
+            environment: ["WOLFSCALE_DATABASE_SERVER_OPTIONS": "default_storage_engine=none"], expecting: 1,
+            within: .seconds(120))
+        #expect(check.output.contains("the restored server does not start"), "\(check.output)")
     }
 
     /// Inserts rows as long as it runs, and replaces a table after every twenty.

@@ -124,6 +124,19 @@ public final class GaleraNode: Sendable {
         signal(SIGCONT)
         process.withLock { $0 }?.kill()
         _ = try? Lab.eventually("\(name) is gone") { !isRunning }
+        endStateTransfer()
+    }
+
+    /// The script of a state transfer outlives a server that aborts, and the next start fails while it runs. On a real
+    /// host, systemd ends it.
+    private func endStateTransfer() {
+        guard let text = try? String(contentsOfFile: data + "/wsrep_sst.pid", encoding: .utf8),
+            let script = pid_t(text.trimmingCharacters(in: .newlines)),
+            let command = FileHandle(forReadingAtPath: "/proc/\(script)/cmdline")?.availableData,
+            String(decoding: command, as: UTF8.self).contains(data),
+            case let group = getpgid(script), group > 1, group != getpgrp()
+        else { return }
+        Glibc.kill(-group, SIGKILL)
     }
 
     /// Shuts the server down, and waits until it has exited. If it hangs, the error shows where.
@@ -231,7 +244,12 @@ public final class GaleraNode: Sendable {
             if !isRunning { return true }
             return isSynced ? false : nil
         }
-        if hasEnded { throw LabError("\(name) has ended: \(tail())") }
+        if hasEnded { throw LabError("\(name) has ended: \(lastErrors())\n\(tail())") }
+    }
+
+    /// A server that aborts logs many lines after the cause.
+    private func lastErrors() -> String {
+        tail(lines: 200).split(separator: "\n").filter { $0.contains("[ERROR]") }.suffix(5).joined(separator: "\n")
     }
 
     public func tail(lines: Int = 12) -> String {
