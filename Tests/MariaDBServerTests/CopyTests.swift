@@ -78,6 +78,15 @@ import Testing
         #expect(data == Data(wanted.utf8))
     }
 
+    @Test func fasterCompressionIsLargerAndReadsTheSame() throws {
+        let text = Array((1...20_000).map { "\($0 &* 7_919)" }.joined().utf8)
+        let frames = try [false, true].map { try PhysicalCopyCodec.encode(.data(text), prefersSpeed: $0) }
+        #expect(frames[0].count < frames[1].count)
+        for frame in frames {
+            #expect(try PhysicalCopyCodec.decode(Array(frame[..<5]), Array(frame[5...])) == .data(text))
+        }
+    }
+
     /// Backups store these bytes.
     @Test func theBytesOfMessagesDoNotChange() throws {
         #expect(try PhysicalCopyCodec.encode(.data([1, 2])).hex == "030000000b28b52ffd20021100000102")

@@ -63,7 +63,8 @@ package final class BlockingChannelReader: ChannelInboundHandler, BlockingByteRe
             throw DataTransferError("the connection to the donor was lost: \(failure)")
         }
         let bytes = buffer.readBytes(length: min(count, buffer.readableBytes)) ?? []
-        buffer.discardReadBytes()
+        // Discarding moves all unread bytes, so it waits until more than those have been read.
+        if buffer.readerIndex >= buffer.readableBytes { buffer.discardReadBytes() }
         if buffer.readableBytes < Self.holdAboveBytes / 2 { resume() }
         return bytes
     }

@@ -71,13 +71,14 @@ package enum PhysicalCopyCodec {
         unreadable:
             "the other member sends a copy in a form that this release cannot read; run the same release on both")
 
-    package static func encode(_ message: PhysicalCopyMessage) throws -> [UInt8] {
+    /// - Parameter prefersSpeed: Whether data is compressed less, for a link that is faster than the compression.
+    package static func encode(_ message: PhysicalCopyMessage, prefersSpeed: Bool = false) throws -> [UInt8] {
         switch message {
         case .request(let request): return format.frame(.request, try JSONEncoder().encode(request))
         case .begin(let header): return format.frame(.begin, try JSONEncoder().encode(header))
         case .data(let bytes):
             precondition(bytes.count <= pieceBytesMax, "a piece of \(bytes.count) bytes")
-            return format.frame(.data, bytes, level: 1)
+            return format.frame(.data, bytes, level: prefersSpeed ? -3 : 1)
         case .end(let end): return format.frame(.end, try JSONEncoder().encode(end))
         case .failed(let reason): return format.frame(.failed, reason.utf8.prefix(8_192))
         }

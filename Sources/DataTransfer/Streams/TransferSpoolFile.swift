@@ -57,6 +57,8 @@ package final class TransferSpoolFile: @unchecked Sendable {
         update { writtenBytes += UInt64(bytes.count) }
     }
 
+    package var unsentBytes: UInt64 { condition.withLock { writtenBytes - sentBytes } }
+
     /// Whether a receiver can resume at `offset`.
     package func has(offset: UInt64) -> Bool { condition.withLock { (freedBytes...writtenBytes).contains(offset) } }
 

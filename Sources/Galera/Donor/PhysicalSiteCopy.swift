@@ -59,15 +59,18 @@ final class PhysicalSiteCopy: Sendable {
             : nil
     }
 
-    /// The GTID position of the donor's binlog in the copy, once ``run(atLeast:_:)`` has returned.
+    /// The GTID position of the donor's binlog in the copy, once ``run(atLeast:prefersSpeed:_:)`` has returned.
     var position: GTIDPosition { result.withLock { $0 } }
 
     func interrupt() { listener.interrupt() }
 
     /// Passes the copy to `send`, as encoded ``PhysicalCopyMessage``s.
     ///
-    /// - Parameter known: What the donor had before the copy began, although its binlog may not show it.
-    func run(atLeast known: GTIDPosition, _ send: ([UInt8]) throws -> Void) throws {
+    /// - Parameters:
+    ///   - known: What the donor had before the copy began, although its binlog may not show it.
+    ///   - prefersSpeed: Whether the next piece is compressed less, and faster.
+    func run(atLeast known: GTIDPosition, prefersSpeed: () -> Bool = { false }, _ send: ([UInt8]) throws -> Void) throws
+    {
         defer {
             interrupt()
             pause?.end()
@@ -81,7 +84,7 @@ final class PhysicalSiteCopy: Sendable {
             do { piece = try stream.read() } catch { lostBy = " (\(error))" }
             if piece.isEmpty { break }
             info.scan(piece)
-            try send(PhysicalCopyCodec.encode(.data(piece)))
+            try send(PhysicalCopyCodec.encode(.data(piece), prefersSpeed: prefersSpeed()))
         }
         guard info.isComplete else { throw failure("ended the copy early\(lostBy)") }
         let files: BackupInfoFiles = BackupInfoFiles(info.files)

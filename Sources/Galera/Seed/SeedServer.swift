@@ -32,6 +32,8 @@ final class SeedServer: UsesBridgeActionExecutor {
     private static let outageMax: Duration = .seconds(3_600)
     /// How long the donor is kept waiting while the spool is full. It may be holding up writes.
     private nonisolated static let stallMax: Duration = .seconds(300)
+    /// With less than this in the spool, the link is waiting for the compression.
+    private nonisolated static let backlogBytesMin: UInt64 = 16 << 20
     /// How long to wait for the donor of a discarded copy to be synced again, and for the log to reach a backup.
     private static let settleMax: Duration = .seconds(30)
 
@@ -125,7 +127,11 @@ final class SeedServer: UsesBridgeActionExecutor {
         history.record("site.seed", "\(node.name) sends its files to \(address)")
         OneShotThread("seed") { [logger, name = node.name] in
             defer { spool.complete() }
-            do { try source.run(atLeast: known) { try spool.append($0, stallLimit: Self.stallMax) } } catch {
+            do {
+                try source.run(atLeast: known, prefersSpeed: { spool.unsentBytes < Self.backlogBytesMin }) {
+                    try spool.append($0, stallLimit: Self.stallMax)
+                }
+            } catch {
                 logger.warning("cannot copy \(name) for a seed: \(error)")
                 try spool.append(PhysicalCopyCodec.encode(.failed(reason: "\(error)")))
             }

@@ -43,26 +43,24 @@ package struct BlockingFileDescriptor: Sendable {
     }
 
     /// Reads at most `count` bytes. Returns none at end of file.
-    package func read(upTo count: Int) throws(Failure) -> [UInt8] {
-        var failure: CInt = 0
-        let bytes = [UInt8](unsafeUninitializedCapacity: count) { space, filled in
-            var result: Int
-            repeat { result = Glibc.read(number, space.baseAddress, count) } while result < 0 && errno == EINTR
-            if result < 0 { failure = errno }
-            filled = max(0, result)
-        }
-        guard failure == 0 else { throw Failure(code: failure) }
-        return bytes
-    }
+    package func read(upTo count: Int) throws(Failure) -> [UInt8] { try read(upTo: count, atLeast: min(1, count)) }
 
     /// Reads exactly `count` bytes, or fewer at end of file.
-    package func read(exactly count: Int) throws(Failure) -> [UInt8] {
-        var bytes: [UInt8] = []
-        while bytes.count < count {
-            let more = try read(upTo: count - bytes.count)
-            if more.isEmpty { break }
-            bytes = bytes.isEmpty ? more : bytes + more
+    package func read(exactly count: Int) throws(Failure) -> [UInt8] { try read(upTo: count, atLeast: count) }
+
+    private func read(upTo count: Int, atLeast least: Int) throws(Failure) -> [UInt8] {
+        var failure: CInt = 0
+        let bytes: [UInt8] = [UInt8](unsafeUninitializedCapacity: count) { space, filled in
+            filled = 0
+            while filled < least, let start = space.baseAddress {
+                let result: Int = Glibc.read(number, start + filled, count - filled)
+                if result < 0, errno == EINTR { continue }
+                if result < 0 { failure = errno }
+                guard result > 0 else { return }
+                filled += result
+            }
         }
+        guard failure == 0 else { throw Failure(code: failure) }
         return bytes
     }
 

@@ -31,8 +31,8 @@ package struct SiteSeed {
     /// Receives a state transfer from a node of the primary site. Blocks.
     package func copyPrimarySite(over link: SeedLink) throws -> GTIDPosition {
         var receiver: PhysicalCopyReceiver = try makeReceiver()
-        // No replicated log shares this disk.
-        receiver.unsyncedBytesMax = 256 << 20
+        // No replicated log shares this disk, so one sync at the end is enough.
+        receiver.unsyncedBytesMax = .max
         progress("asking \(link.address) for a copy")
         let download: SeedDownload = try SeedDownload(over: link, report: progress)
         defer { download.close() }
