@@ -25,7 +25,9 @@ import Testing
 
     /// Site B follows without a copy. Before each step, both agents have only the feature `bridge`.
     @Test func eachFeatureWorksWithItsOwnPrivilegesAndRefusesWithoutThem() throws {
-        let settings = ["database": ["user = \"narrow\""], "proxy": ["enabled = true"]]
+        // With a witness, an election on a busy machine would move the primary site.
+        let settings = LabCluster.patientElections.merging(
+            ["database": ["user = \"narrow\""], "proxy": ["enabled = true"]], uniquingKeysWith: +)
         let lab = try BridgeLab(
             name: "bridge-narrow", nodes: 1, witness: true, settings: settings, timeouts: GaleraCluster.patient)
         try BridgeTests.run(lab) {
