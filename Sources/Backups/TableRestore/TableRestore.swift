@@ -192,7 +192,7 @@ package final class TableRestore: Sendable {
             let new = request.newName(of: item.tableName)
             let unfinished = TableRestoreRequest.unfinishedName(of: new)
             let definition: String = try backup.definition(of: item, as: unfinished)
-            try create(.table(unfinished), by: DataCopySessionSettings.portable(definition).text, session)
+            try create(.table(unfinished), by: PortableDDL.make(definition, for: session).text, session)
             let inOrder: Bool = !definition.contains("\n  PRIMARY KEY (") || item.engine != "InnoDB"
             let count: UInt64 = try TableRowDumper.read(item, reader, into: unfinished) { statement in
                 try writers.write(statement, to: unfinished, inOrder: inOrder)

@@ -18,11 +18,6 @@ package enum DataCopySessionSettings {
         foreign_key_checks = 0, innodb_strict_mode = 0, lock_wait_timeout = 60 \
         /*M!101000 , explicit_defaults_for_timestamp = 1 */
         """
-
-    /// Makes a table's DDL statement independent of the session. Galera's appliers would run it in their own time zone.
-    package static func portable(_ statement: String) -> SQL {
-        SQL(unchecked: "SET STATEMENT time_zone = '+00:00', innodb_strict_mode = 0 FOR " + statement)
-    }
 }
 
 extension SQLSession {

@@ -147,7 +147,7 @@ package final class TableLoader: @unchecked Sendable {
     private static func execute(_ statement: String, _ session: SQLSession) throws(SQLError) {
         for attempt in 1...attemptsMax {
             do throws(SQLError) {
-                try session.query(DataCopySessionSettings.portable(statement))
+                try session.query(PortableDDL.make(statement, for: session))
                 return
             } catch {
                 guard error.isTransactionConflict, attempt < attemptsMax else { throw error }

@@ -66,6 +66,7 @@ public struct CopyDifferential {
         let source: GaleraNode = lab.a.nodes[0]
         for history in histories { try source.execute("CREATE DATABASE `\(history.schema)`") }
         var count: Int = try apply(\.before, at: source)
+        let invalidViews: [String] = isPhysical ? [] : try Self.invalidViews(at: source)
         try lab.agentA.start(.bootstrap)
         try Lab.eventually("the first backup is complete", within: .seconds(600)) {
             let backup: LabStatus.Backup? = try lab.agentA.status().backup
@@ -83,6 +84,8 @@ public struct CopyDifferential {
         try lab.agentB.start(.join(lab.joinAddress))
         try lab.waitUntil(lab.agentB, is: "replica", within: .seconds(600))
         count += try apply(\.after, at: source)
+        // Their placeholders stay invalid, even if the source's views are valid again.
+        for view in invalidViews { try source.execute("DROP VIEW IF EXISTS \(view)") }
         let gtid: String = try lab.agentA.archiveLog(of: source)
         try lab.waitUntilEqualPositions(from: lab.a)
 
@@ -93,6 +96,16 @@ public struct CopyDifferential {
         }
         if !isPhysical { try restoreSingleTables(lab, through: gtid) }
         Lab.tell("seed \(seed): equal after \(count) statements in \(histories.count) schemas")
+    }
+
+    /// The known hazards are left out, because they redefine their view.
+    private static func invalidViews(at node: GaleraNode) throws -> [String] {
+        try node.execute(
+            """
+            SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES WHERE TABLE_TYPE = 'VIEW' \
+            AND TABLE_COMMENT <> 'VIEW' AND TABLE_SCHEMA NOT IN ('sys', '\(SchemaHistory.knownHazards.schema)')
+            """
+        ).rows.map { TableName(schema: $0[0] ?? "", name: $0[1] ?? "").quoted.text }
     }
 
     /// - Returns: How many statements succeeded.
@@ -167,7 +180,7 @@ public struct CopyDifferential {
         try Lab.run("mariadb-dump", options + address + histories.map(\.schema), expecting: nil)
         let script: String =
             "s/ AUTO_INCREMENT=[0-9]+//; s/ PRESERVE (ENABLE|DISABLE ON SLAVE|DISABLE)/ PRESERVE/; /^-- failed on view/d"
-            // The source's node also draws numbers for rows that it then ignores.
+            // A statement that fails draws numbers only on its own node.
             + "; /^DO SETVAL\\(`numbers`/d"
         try Lab.run("sed", ["-i", "-E", script, path], environment: ["LC_ALL": "C"])
         try Lab.run("grep", ["-aq", "^INSERT INTO", path])

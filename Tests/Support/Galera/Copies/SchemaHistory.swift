@@ -190,6 +190,7 @@ public struct SchemaHistoryGenerator {
             "DROP FOREIGN KEY \(other == "t1" ? "fk_1" : "t3_ibfk_1")", "DROP PRIMARY KEY", "ADD extra INT DEFAULT 7",
             "DROP extra",
             "MODIFY ts DATETIME", "FORCE", "RENAME INDEX a TO renamed",
+            // Without COLLATE, the nodes of one 11.8 cluster get different collations.
             "CONVERT TO CHARSET utf8mb4 COLLATE utf8mb4_general_ci",
         ]
         if chance(2) { return "ALTER TABLE \(table) \(pick(alterations))" }
