@@ -33,6 +33,10 @@ import Testing
                 let history = SchemaHistory.knownHazards
                 try await source.sql(
                     "CREATE DATABASE shop; USE shop; " + (history.before + Self.largeTables).joined(separator: ";"))
+                let announced = try await BlockingThread.run("test") { [login = source.login()] in
+                    try SiteCopyLimits.ofViews(SQLSession(login))
+                }
+                #expect(announced == ["the invalid view shop.report; a placeholder keeps its name"])
                 let notes = try await BlockingThread.run("test") { [from = source.login(), to = target.login()] in
                     let writer = try SiteCopyWriter(to: to, of: [to], serviceAccounts: [])
                     defer { writer.close() }

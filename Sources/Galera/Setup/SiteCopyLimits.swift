@@ -5,6 +5,8 @@ import Probes
 
 /// Finds what a copy by SQL cannot reproduce. (I24) Each message starts with the name of that thing.
 enum SiteCopyLimits {
+    private static let invalidView: UInt32 = 1356
+
     static func ofTables(_ session: SQLSession) throws(SQLError) -> [String] {
         let generated: [[String?]] = try session.query(
             """
@@ -39,11 +41,22 @@ enum SiteCopyLimits {
     }
 
     static func ofViews(_ session: SQLSession) throws(SQLError) -> [String] {
-        try session.query(
+        let views: [TableName] = try session.query(
             """
             SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES WHERE TABLE_TYPE = 'VIEW' \
-            AND TABLE_COMMENT <> 'VIEW' AND TABLE_SCHEMA NOT IN \(SiteContents.systemSchemas) ORDER BY 1, 2
+            AND TABLE_SCHEMA NOT IN \(SiteContents.systemSchemas) ORDER BY 1, 2
             """
-        ).rows.map { "the invalid view \($0[0] ?? "").\($0[1] ?? ""); a placeholder keeps its name" }
+        ).rows.map { TableName(schema: $0[0] ?? "", name: $0[1] ?? "") }
+        var limits: [String] = []
+        for view in views {
+            // The server notices that a view is invalid only when it opens it.
+            do throws(SQLError) { try session.query("SHOW COLUMNS FROM \(view.quoted)") } catch {
+                guard error.kind == .server else { throw error }
+                if error.errno == invalidView {
+                    limits.append("the invalid view \(view); a placeholder keeps its name")
+                }
+            }
+        }
+        return limits
     }
 }
