@@ -51,6 +51,7 @@ if [ -z "$series" ]; then exec "$(lab_program)" "$what" "${arguments[@]}"; fi
 # shellcheck source=scripts/lib/tree.sh
 . "$root/scripts/lib/tree.sh"
 need_tree "$series"
+if [[ " ${arguments[*]} " == *" --mariadb-tests "* ]]; then cp -au --parents /usr/share/mysql/mysql-test/main "$tree"; fi
 if [ "${run[0]}" = --mariadb ]; then
     in_tree "$(lab_program)" "$what" "${arguments[@]}"
 else

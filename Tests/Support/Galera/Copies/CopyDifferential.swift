@@ -102,8 +102,9 @@ public struct CopyDifferential {
     private static func invalidViews(at node: GaleraNode) throws -> [String] {
         try node.execute(
             """
-            SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES WHERE TABLE_TYPE = 'VIEW' \
-            AND TABLE_COMMENT <> 'VIEW' AND TABLE_SCHEMA NOT IN ('sys', '\(SchemaHistory.knownHazards.schema)')
+            SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.VIEWS \
+            WHERE TABLE_SCHEMA NOT IN ('sys', '\(SchemaHistory.knownHazards.schema)') \
+            AND (TABLE_SCHEMA, TABLE_NAME) NOT IN (SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.COLUMNS)
             """
         ).rows.map { TableName(schema: $0[0] ?? "", name: $0[1] ?? "").quoted.text }
     }
@@ -131,6 +132,8 @@ public struct CopyDifferential {
     /// A restore of some tables leaves the others out, so it takes another way through the log.
     private func restoreSingleTables(_ lab: BridgeLab, through gtid: String) throws {
         let session: SQLSession = try lab.a.nodes[0].administrator()
+        // The restore may write through another node.
+        try session.query("SET SESSION wsrep_sync_wait = 1")
         let candidates: [[String?]] = try session.query(
             """
             SELECT MIN(TABLE_SCHEMA), TABLE_NAME FROM information_schema.TABLES WHERE TABLE_TYPE = 'BASE TABLE' \
@@ -182,6 +185,8 @@ public struct CopyDifferential {
             "s/ AUTO_INCREMENT=[0-9]+//; s/ PRESERVE (ENABLE|DISABLE ON SLAVE|DISABLE)/ PRESERVE/; /^-- failed on view/d"
             // A statement that fails draws numbers only on its own node.
             + "; /^DO SETVAL\\(`numbers`/d"
+            // A RENAME TABLE that fails is not logged, but leaves quotes in its table's triggers.
+            + "; s/( TRIGGER on_[a-z]+ BEFORE UPDATE ON )`([a-z0-9]+)`/\\1\\2/"
         try Lab.run("sed", ["-i", "-E", script, path], environment: ["LC_ALL": "C"])
         try Lab.run("grep", ["-aq", "^INSERT INTO", path])
         return path
