@@ -51,7 +51,10 @@ if [ -z "$series" ]; then exec "$(lab_program)" "$what" "${arguments[@]}"; fi
 # shellcheck source=scripts/lib/tree.sh
 . "$root/scripts/lib/tree.sh"
 need_tree "$series"
-if [[ " ${arguments[*]} " == *" --mariadb-tests "* ]]; then cp -au --parents /usr/share/mysql/mysql-test/main "$tree"; fi
+if [[ " ${arguments[*]} " == *" --mariadb-tests "* ]]; then
+    mkdir -p "$tree/usr/share/mysql/mysql-test"
+    cp -au /usr/share/mysql/mysql-test/main "$tree/usr/share/mysql/mysql-test/"
+fi
 if [ "${run[0]}" = --mariadb ]; then
     in_tree "$(lab_program)" "$what" "${arguments[@]}"
 else
