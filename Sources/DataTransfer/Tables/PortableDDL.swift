@@ -11,7 +11,9 @@ package enum PortableDDL {
     /// - Parameter statement: Its times are in UTC.
     package static func make(_ statement: String, for session: SQLSession) throws(SQLError) -> SQL {
         let isGalera: Bool = try session.query("SHOW GLOBAL VARIABLES LIKE 'wsrep_on'").rows.first?[1] == "ON"
-        let zone: SQL = isGalera ? "@@global.time_zone" : "'+00:00'"
+        // The zone is named, because a standby site that replays the statement may have another one.
+        let serverZone: String? = isGalera ? try session.query("SELECT @@global.time_zone").scalar : nil
+        let zone: SQL = "\(value: serverZone ?? "+00:00")"
         var bytes: [UInt8] = Array(statement.utf8)
         for range in isGalera ? timestampLiterals(in: bytes) : [] {
             let utc: String = String(decoding: bytes[range], as: UTF8.self)
