@@ -58,5 +58,7 @@ package final class SeedDirectory: Sendable {
             try DurableFile.move("\(complete)/\(name)", to: "\(path)/\(name)")
         }
         try DurableFile.remove(work)
+        // Otherwise a power cut would bring that folder back, with the command's private key.
+        try DurableFile.syncFileSystem(of: path)
     }
 }
