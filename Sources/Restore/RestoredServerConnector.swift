@@ -99,14 +99,18 @@ extension ScratchRestoreServer {
         let hasExited: Bool = ChildProcess.wait(for: agent, within: .zero) != nil
         let log: Data = FileManager.default.contents(atPath: folder + "/agent.log") ?? Data()
         let end: String = String(decoding: log.suffix(16_000), as: UTF8.self)
-        if hasExited { throw CLIError("the restored server did not start: \(end.suffix(2_000))") }
+        if hasExited {
+            throw CLIError("the restore's temporary agent has exited. Its log ends with:\n\(end.suffix(2_000))")
+        }
         if let reason = end.firstMatch(of: /critical the database has diverged: (.*)/)?.1 {
             throw CLIError("the restored server cannot apply the log, because \(reason). Restore an earlier moment")
         }
         let failures: [Substring] = end.matches(of: /(?:it does not start|cannot make the database writable): (.*)/)
             .map(\.1)
         if failures.count >= Self.startFailuresMax, let reason = failures.last {
-            throw CLIError("the restored server does not start: \(reason)")
+            throw CLIError(
+                "the restored server does not start: \(reason). Check database.server_options and this host's free memory "
+                    + "and disk space, and run the command again")
         }
     }
 }

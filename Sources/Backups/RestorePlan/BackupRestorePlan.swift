@@ -42,13 +42,16 @@ package struct BackupRestorePlan {
         let candidates: [BaseBackupMetadata] = chain.copies.filter { $0.end <= newest.copy.end }
         guard let copy = candidates.last(where: { !skipped.contains(where: $0.endState.position.covers) }) else {
             throw CLIError(
-                "every usable backup already contains a transaction of --skip-gtid. Leave it out, or restore an earlier moment"
+                "--skip-gtid needs a backup from before that transaction, and all usable backups are later. Restore "
+                    + "without --skip-gtid; `wolfscale backup list` shows the backups"
             )
         }
         for gtid in skipped {
             let found: LSN? = try firstTransaction(after: copy, chain, catalog) { $0 == gtid }?.lsn
             guard let found, found <= newest.end else {
-                throw CLIError("cannot skip \(gtid), which this restore would not replay. Check --skip-gtid")
+                throw CLIError(
+                    "cannot skip \(gtid): it is not in the log between the backup and the moment to restore. Correct "
+                        + "--skip-gtid, or leave it out")
             }
         }
         return BackupRestorePlan(copy, chain, end: newest.end, time: newest.time, gtid: newest.gtid)

@@ -40,7 +40,9 @@ struct BridgeSeedCommand: AsyncParsableCommand {
 
     func validate() throws {
         guard fromBackup == (agent == nil), !fromBackup || backupDir == nil else {
-            throw ValidationError("give one source: the primary site's agent, such as bridge-a:7654, or --from-backup")
+            throw ValidationError(
+                "give either the address of the primary site's agent, such as bridge-a:7654, or --from-backup. "
+                    + "--backup-dir needs the address")
         }
         guard fromBackup || to == nil && toGtid == nil else {
             throw ValidationError("--to and --to-gtid need --from-backup")
