@@ -6,9 +6,17 @@ public struct DataVerificationRequest: Sendable, Hashable, Codable {
     public var table: String?
     /// Whether members that differ are repaired: by a copy in a cluster, and table by table on a bridge.
     public var repair: Bool?
+    /// Whether a bridge compares the rows of every Galera node. A cluster always compares all members.
+    public var allNodes: Bool?
 
-    public init(table: String? = nil, repair: Bool? = nil) {
+    enum CodingKeys: String, CodingKey {
+        case table, repair
+        case allNodes = "all_nodes"
+    }
+
+    public init(table: String? = nil, repair: Bool? = nil, allNodes: Bool? = nil) {
         self.table = table
+        self.allNodes = allNodes
         self.repair = repair
     }
 }
@@ -18,11 +26,18 @@ public struct DataVerificationStatus: Sendable, Hashable, Codable {
     /// Rows of one table that differ between a member and the leader.
     public struct RowDifference: Sendable, Hashable, Codable {
         public var node: String
+        /// The Galera node that differs, if it is not the one that the member uses.
+        public var endpoint: String?
         public var table: String
-        /// The primary keys of a sample of the differing rows.
+        /// The primary keys of a sample of the differing rows. Empty for a table without one, and for callers who may
+        /// not read rows.
         public var keys: [String]
 
-        public init(node: String, table: String, keys: [String]) {
+        /// The member, or its Galera node, for messages.
+        public var place: String { endpoint.map { "the node \($0) of \(node)" } ?? node }
+
+        public init(node: String, endpoint: String? = nil, table: String, keys: [String]) {
+            self.endpoint = endpoint
             self.node = node
             self.table = table
             self.keys = keys
@@ -66,9 +81,12 @@ public struct DataVerificationStatus: Sendable, Hashable, Codable {
     @ExplicitJSONNull public var failure: String?
     /// The differences that a bridge has repaired, and removed from ``differences``.
     public var repaired: [RowDifference]?
+    /// The Galera nodes whose definitions were compared, but not their rows.
+    public var nodesLeft: [String]?
 
     enum CodingKeys: String, CodingKey {
         case table, tables, skipped, differences, definitions, failure, repaired
+        case nodesLeft = "nodes_left"
         case finishedAt = "finished_at"
         case completeAt = "complete_at"
         case differedAt = "differed_at"
@@ -91,6 +109,12 @@ public struct DataVerificationStatus: Sendable, Hashable, Codable {
     }
 
     public var differs: Bool { !differences.isEmpty || definitions?.isEmpty == false }
+
+    /// Removes the keys of the differing rows, which are row values.
+    public mutating func hideRowValues() {
+        for index in differences.indices { differences[index].keys = [] }
+        for index in (repaired ?? []).indices { repaired?[index].keys = [] }
+    }
 
     /// - Parameter isComplete: All tables were compared.
     public mutating func finish(at date: Date, isComplete: Bool) {

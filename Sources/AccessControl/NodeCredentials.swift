@@ -19,6 +19,9 @@ package final class NodeCredentials: NodeComponent {
     private let network: PeerNetwork
     private let removed: MemberCertificateRevoker
     private let reloader: CredentialFileReloader
+    private var weakKeys: [WeakSecret]
+    /// The weak tokens and cluster secrets. Unlike keys, they are read only at the start.
+    private let otherWeakSecrets: [WeakSecret]
     package nonisolated let apiTokens: APITokenSync
     /// Authenticates API requests that members forward to each other.
     package nonisolated let passes: ForwardedRequestAuth
@@ -31,6 +34,8 @@ package final class NodeCredentials: NodeComponent {
         self.removed = removed
         self.tls = tls
         self.environment = environment
+        let keys: [WeakSecret] = environment.configuration.weakKeys
+        (weakKeys, otherWeakSecrets) = (keys, environment.configuration.weakSecrets.filter { !keys.contains($0) })
         passes = ForwardedRequestAuth(own: environment.identity.number.rawValue)
         certificates = NodeCertificateManager(environment, network: network)
         reloader = CredentialFileReloader(clock: environment.clock, logger: environment.logger)
@@ -38,6 +43,7 @@ package final class NodeCredentials: NodeComponent {
     }
 
     package var warnings: [String] { reloader.warnings }
+    package var weakSecretAlarms: [String] { (weakKeys + otherWeakSecrets).map(\.alarm) }
 
     /// - Parameter keysReloaded: Called with the new encryption keys after a SIGHUP.
     package func start(keysReloaded: @escaping @NodeLoop (KeyRing) -> Void) {
@@ -60,6 +66,7 @@ package final class NodeCredentials: NodeComponent {
             return ring
         }
         cluster.log.cipher?.update(active: try ring.logKey(), others: ring.all)
+        weakKeys = try await BlockingThread.run("keys") { [configuration] in configuration.weakKeys }
         return ring
     }
 

@@ -36,7 +36,7 @@ package struct StderrLogHandler: LogHandler {
                 LogLineFormat.json(
                     time: time, level: event.level, label: label, message: event.message.description, metadata: all)
             }
-        try? BlockingFileDescriptor(STDERR_FILENO).write(Array((line + "\n").utf8))
+        try? BlockingFileDescriptor(STDERR_FILENO).write(Array((line.escapingControlCharacters() + "\n").utf8))
     }
 }
 

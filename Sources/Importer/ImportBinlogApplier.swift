@@ -163,7 +163,7 @@ struct ImportBinlogApplier {
             guard error.kind == .server, error.errno != 1290 else { throw importError(error) }
             // Report only the verb, because the statement may hold a password.
             let verb = String(decoding: text.prefix { $0 != UInt8(ascii: " ") }, as: UTF8.self).uppercased()
-            progress.note("not taken over: a change of an account (\(verb)): \(error.message)")
+            progress.note("not taken over: a change of an account (\(verb)): \(error.redactedMessage)")
         }
     }
 
@@ -184,7 +184,7 @@ struct ImportBinlogApplier {
         case 1290: DataTransferError("the leader takes no writes now")
         case 1062, 1032, 1146, 1054:
             DataTransferError(
-                "\(name) does not fit the data in the cluster: \(error.message). Has somebody written to the imported databases? "
+                "\(name) does not fit the data in the cluster: \(error.redactedMessage). Has somebody written to the imported databases? "
                     + "Undo that, or run `wolfscale import abort` and begin again. Clients of the source that use temporary tables need "
                     + "binlog_format = ROW")
         default: DataTransferError("\(name) failed: \(error)")

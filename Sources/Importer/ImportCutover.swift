@@ -175,7 +175,7 @@ struct ImportRowComparison: Sendable {
         sessions = [source, cluster]
         differences = OneShotThread("import-comparison") {
             defer { for session in [source, cluster] { session.close() } }
-            let tables = try TableChecksumQueries.find(needsKey: false, source).tables.filter {
+            let tables = try TableChecksumQueries.find(source).tables.filter {
                 scope.includes($0.schema)
             }
             return try tables.compactMap { table in

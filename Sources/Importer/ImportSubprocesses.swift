@@ -109,7 +109,12 @@ final class ImportSubprocesses: Sendable {
         }
     }
 
-    var lastError: String { ChildProcess.lastError(in: log) }
+    /// The programs' last error, without the row values that it may quote.
+    var lastError: String {
+        let text: String = ChildProcess.lastError(in: log)
+        let errno: UInt32? = text.firstMatch(of: /ERROR (\d+)/).flatMap { UInt32($0.1) }
+        return SQLErrorRedactor.withoutLiterals(text, errno: errno ?? 0)
+    }
 
     /// Checks that the client programs are installed. Releases before 10.11 lack options that an import needs.
     static func check() throws {

@@ -139,7 +139,8 @@ struct InitialImportCopy {
         progress.update { $0.step = "waiting for a lock at the source" }
         try session.query("SET SESSION lock_wait_timeout = \(Self.lockSeconds)")
         do throws(SQLError) { try session.query("FLUSH TABLES WITH READ LOCK") } catch {
-            throw DataTransferError("a long statement at the source keeps the copy from beginning: \(error.message)")
+            throw DataTransferError(
+                "a long statement at the source keeps the copy from beginning: \(error.redactedMessage)")
         }
         defer {
             // If UNLOCK fails, closing the session releases the lock.
@@ -242,7 +243,7 @@ struct SchemaObjectImporter {
     }
 
     private func note(_ name: String, _ error: SQLError) {
-        progress.note("not taken over: \(name): \(error.message)")
+        progress.note("not taken over: \(name): \(error.redactedMessage)")
     }
 
     private func existsDifferently(_ statement: String, _ name: SQL) throws(SQLError) -> Bool {

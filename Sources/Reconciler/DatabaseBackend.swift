@@ -140,7 +140,7 @@ extension DatabaseBackend {
         .init(mode: "none", state: state.rawValue, endpoint: nil, gtid: nil, writable: false)
     }
     package var health: NodeRoleHealth { .ok }
-    package var problem: Problem? { environment.logDisk.fault.map { Problem(stall: $0, leads: false) } }
+    package var problem: Problem? { environment.logProblem(leads: false) }
     package var warnings: [Problem] { [] }
     package var details: BackendSpecificStatus { BackendSpecificStatus() }
     package var verifyHours: Int { 0 }

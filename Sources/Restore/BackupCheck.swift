@@ -97,7 +97,7 @@ struct LiveTableChecksums {
         }
         guard let target else { return nil }
         return try await snapshot.read { session throws(SQLError) in
-            let tables = Array(try TableChecksumQueries.find(needsKey: false, session).tables.shuffled().prefix(count))
+            let tables = Array(try TableChecksumQueries.find(session).tables.shuffled().prefix(count))
             return LiveTableChecksums(target: target, tables: tables, sums: try Self.sums(of: tables, session))
         }
     }

@@ -55,7 +55,7 @@ package struct ClusterRestore {
             try DurableFile.remove(log)
             try DurableFile.makeDirectory(log)
             let filter: RestoreFilter = try RestoreFilter(scope, point, catalog)
-            for warning in filter.warnings { FileHandle.standardError.write(Data("warning: \(warning)\n".utf8)) }
+            for warning in filter.warnings { FileHandle.standardError.writeLine("warning: \(warning)") }
             try unpack(point.copy, filter, paths)
             try makeLog(point, filter, in: log)
             if runsEvents, let disabled = catalog.disabledEvents(at: point, logger) {

@@ -115,28 +115,39 @@ package final class DataVerificationRunner {
     ///
     /// - Parameter mayVanish: Whether the rows may have become equal since. If no key is found, nothing is recorded then.
     package func recordRows(
-        in ranges: [TableChecksumQueries.Range], of table: TableChecksumQueries, at id: String, mayVanish: Bool,
+        in ranges: [TableChecksumQueries.Range], of table: TableChecksumQueries, at id: String, endpoint: String? = nil,
+        mayVanish: Bool,
         using comparison: some RowRangeComparison
     ) async throws {
         var keys: [String] = []
         for range in ranges {
             keys += try await comparison.locateDifferences(in: range, limit: Self.keysMax - keys.count)
         }
-        if keys.isEmpty, mayVanish { return }
-        if let index = status.differences.firstIndex(where: {
-            $0.node == id && $0.table.exact == table.description.exact
-        }) {
-            keys = status.differences.remove(at: index).keys + keys
-        }
-        guard status.differences.count < Self.listedMax else { return skip("more tables differ than are listed") }
-        status.differences.append(.init(node: id, table: table.description, keys: Array(keys.prefix(Self.keysMax))))
+        if !keys.isEmpty || !mayVanish { recordDifference(in: table, at: id, endpoint: endpoint, keys: keys) }
     }
 
-    package func recordRepair(of table: String, at id: String) {
-        guard let index = status.differences.firstIndex(where: { $0.node == id && $0.table.exact == table.exact })
-        else { return }
-        let difference = status.differences.remove(at: index)
+    /// - Parameter endpoint: The member's Galera node that differs, if it is not the one in use.
+    package func recordDifference(
+        in table: TableChecksumQueries, at id: String, endpoint: String? = nil, keys: [String] = []
+    ) {
+        let keys: [String] = (takeDifference(in: table, at: id, endpoint: endpoint)?.keys ?? []) + keys
+        guard status.differences.count < Self.listedMax else { return skip("more tables differ than are listed") }
+        status.differences.append(
+            .init(node: id, endpoint: endpoint, table: table.description, keys: Array(keys.prefix(Self.keysMax))))
+    }
+
+    package func recordRepair(of table: TableChecksumQueries, at id: String, endpoint: String?) {
+        guard let difference = takeDifference(in: table, at: id, endpoint: endpoint) else { return }
         status.repaired = Array(((status.repaired ?? []) + [difference]).prefix(Self.listedMax))
+    }
+
+    private func takeDifference(in table: TableChecksumQueries, at id: String, endpoint: String?)
+        -> DataVerificationStatus.RowDifference?
+    {
+        status.differences.firstIndex {
+            $0.node == id && $0.endpoint == endpoint && $0.table.exact == table.description.exact
+        }
+        .map { status.differences.remove(at: $0) }
     }
 
     /// Returns the tables whose rows can be compared, and records the others as skipped.

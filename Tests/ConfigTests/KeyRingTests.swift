@@ -42,6 +42,45 @@ import Testing
         #expect(try KeyRing(configuration).logKey() != nil)
     }
 
+    private static let random = "3f9c1e7a5b2d8046c7e1a9f35d0b6284e8a2c4f6019b7d35a6c80e2f4b1d9357"
+
+    @Test(arguments: [
+        "-----BEGIN ENCRYPTED PRIVATE KEY-----", "; This file is managed by Ansible. Do not edit.",
+        "//managed-by-puppet-do-not-edit-this-file", "Key for the production cluster in Dublin", old,
+    ])
+    func aWeakKeyStillDecryptsButIsReportedUntilItIsRotated(line: String) throws {
+        configuration.node.encryptionKeyFile = try write("node", "\(line)\n\(Self.random)\n")
+        configuration.cluster.secretFile = try write("secret", "\(Self.random)\n\(line)\n")
+        #expect(configuration.weakSecrets.map(\.setting) == ["node.encryption_key_file", "cluster.secret_file"])
+        #expect(try KeyRing(configuration).logKey()?.id == id(line))
+        #expect(
+            configuration.weakSecrets.allSatisfy { $0.refusal.contains("openssl rand") && !$0.alarm.contains(line) })
+        _ = try write("node", "\(Self.random)\n\(line)\n")
+        #expect(configuration.weakKeys.isEmpty && has(line))
+    }
+
+    @Test(arguments: ["x", "aaaaaaaaaaaaaaaaaaaaaaaa", "\(random)\n\(random)", random])
+    func aWeakOrSharedTokenIsReported(token: String) throws {
+        configuration.api.tokenFile = try write("admin", Self.random + "\n")
+        #expect(configuration.weakSecrets.isEmpty)
+        configuration.api.monitorTokenFile = try write("monitor", token)
+        #expect(configuration.weakSecrets.map(\.setting) == ["api.monitor_token_file"])
+    }
+
+    @Test(arguments: ["", "\n"])
+    func aBinaryKeySurvivesARotation(appended: String) throws {
+        let (binary, path) = (Data([0x23, 0x0A, 0xFF] + (0..<29).map { $0 &* 37 }), folder + "/node")
+        try binary.write(to: URL(filePath: path))
+        configuration.node.encryptionKeyFile = path
+        #expect(
+            try KeyRing(configuration).logKey()?.id == id(binary.base64EncodedString())
+                && !configuration.weakKeys.isEmpty)
+        let rotated = Data("# new\n\(Self.random)\n".utf8) + binary + Data(appended.utf8)
+        try rotated.write(to: URL(filePath: path))
+        #expect(try KeyRing(configuration).logKey()?.id == id(Self.random) && configuration.weakKeys.isEmpty)
+        #expect(has(binary.base64EncodedString()) && has(rotated.base64EncodedString()))
+    }
+
     /// Earlier releases used all of a backup key file as one key.
     @Test(arguments: [
         old, "# backups\n" + old, old + "\r\n" + old, old + "\nshort==", "a pass phrase\nthat has several\nshort lines",

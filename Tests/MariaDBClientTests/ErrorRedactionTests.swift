@@ -27,4 +27,19 @@ import Testing
     func statementsAreCutAtTheirFirstLiteral(message: String, shown: String) {
         #expect(SQLErrorRedactor.withoutLiterals(message) == shown)
     }
+
+    @Test(
+        arguments: [
+            (1062, "Duplicate entry 'x' for key 4711' for key 'mail'"),
+            (1062, "Doppelter Eintrag '4711' für Schlüssel 'mail'"),
+            (1526, "Table has no partition for value 4711"),
+            (
+                1761,
+                "Foreign key constraint for table 't', record '4711' would lead to a duplicate entry in table 'c', key 'k'"
+            ),
+            (1146, "Error 'x' on query. Default database: 'a'. Query: 'INSERT INTO t VALUES (4711)'"),
+        ] as [(UInt32, String)])
+    func noDescriptionHasARowValue(errno: UInt32, message: String) {
+        #expect(!SQLError(kind: .server, errno: errno, message: message).description.contains("4711"))
+    }
 }

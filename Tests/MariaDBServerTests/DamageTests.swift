@@ -1,5 +1,8 @@
 import Foundation
 import LabSupport
+import Logging
+import NIOPosix
+import Platform
 import Testing
 
 @testable import MariaDBServer
@@ -8,27 +11,40 @@ import Testing
     private static let corrupt = "2026-12-28  7:42:43 5 [ERROR] InnoDB: File './shop/note#P#p1.ibd' is corrupted"
 
     private func object(_ message: String) -> String? {
-        guard case .damage(let damage)? = ErrorLogTailer.finding(in: "2026-12-28  7:42:43 5 " + message) else {
-            return nil
-        }
-        return damage.object
+        guard case .damage(let file)? = ErrorLogTailer.hint(in: "2026-12-28  7:42:43 5 " + message) else { return nil }
+        return file
     }
 
-    @Test func damageIsNamedByItsTable() {
+    @Test func aHintNamesItsFile() {
         #expect(
             object(
                 "[ERROR] InnoDB: Failed to read page 12 from file './test/n.ibd': Page read from tablespace is corrupted."
-            ) == "test.n")
+            ) == "./test/n.ibd")
         #expect(
             object("[ERROR] InnoDB: Could not find a valid tablespace file for test/gone. Please refer to it")
-                == "test.gone")
-        #expect(object("[ERROR] InnoDB: File './ibdata1' is corrupted") == "ibdata1")
+                == "test/gone.")
+    }
+
+    @Test func onlyABinlogThatWasClosedAfterAnErrorConfirmsTheHint() async throws {
+        try await MariaDBServer.withServer(id: 1) { server in
+            let (data, copy) = (try await server.sql("SELECT @@datadir")[0][0], try Lab.makeFolder("binlog-end"))
+            defer { try? FileManager.default.removeItem(atPath: copy) }
+            let binlog = BinlogDirectory(
+                directory: copy, threads: NIOThreadPool.singleton, logger: Logger(label: "test"))
+            try await server.sql("FLUSH BINARY LOGS")
+            let names = try await server.sql("SHOW BINARY LOGS").suffix(2).map { $0[0] }
+            // A server that cannot create its next file leaves the earlier one as the last.
+            try FileManager.default.copyItem(atPath: data + names[0], toPath: copy + "/binlog.000001")
+            #expect(await binlog.mayHaveClosedAfterError())
+            try FileManager.default.copyItem(atPath: data + names[1], toPath: copy + "/binlog.000002")
+            #expect(await !binlog.mayHaveClosedAfterError())
+        }
     }
 
     @Test func aDefinitionIsDamagedOnlyIfItsFileShowsIt() throws {
         let name = "\(UUID()).frm"
         let line = "5 [ERROR] mariadbd: Incorrect information in file: '\(name)'"
-        #expect(ErrorLogTailer.finding(in: line) == .unloadedDefinition(file: name))
+        #expect(ErrorLogTailer.hint(in: line) == .unloadedDefinition(file: name))
         let (files, path) = (UnsyncedSchemaFiles(in: NSTemporaryDirectory()), NSTemporaryDirectory() + "/" + name)
         defer { unlink(path) }
         try Data([0xFE, 0x01, 0x0A]).write(to: URL(fileURLWithPath: path))
@@ -76,13 +92,13 @@ import Testing
 
     @Test func whatAClientCanPutIntoTheLogIsNoFinding() {
         #expect(
-            ErrorLogTailer.finding(in: "2026-12-28  7:42:43 5 [Warning] Access denied for user '\(Self.corrupt)'")
+            ErrorLogTailer.hint(in: "2026-12-28  7:42:43 5 [Warning] Access denied for user '\(Self.corrupt)'")
                 == nil)
         #expect(object("[ERROR] Event Scheduler: [app@%][shop.e] InnoDB: File './shop/t.ibd' is corrupted") == nil)
         #expect(object("[ERROR] InnoDB: File './shop/#sql-alter-1.ibd' is corrupted") == nil)
     }
 
-    @Test func eachLineOfTheLastRunCountsOnceAndRecoveryDoesNot() throws {
+    @Test func eachLineOfTheLastRunCountsOnce() throws {
         let path = NSTemporaryDirectory() + "/\(UUID()).err"
         defer { unlink(path) }
         let (starting, ready) = ("0 [Note] Starting MariaDB 10.11.19", "0 [Note] mariadbd: ready for connections.")
@@ -95,22 +111,23 @@ import Testing
         }
         let log = ErrorLogTailer(path: path)
         try write()
-        #expect(log.readFindings() == [.binlogClosed])
-        lines += [starting, Self.corrupt, ready]
+        #expect(log.readHints() == [.binlogClosed])
+        // An application can write the line of a start, and must not hide what follows.
+        lines += [starting, Self.corrupt]
         try write()
-        #expect(log.readFindings().isEmpty)
+        #expect(log.readHints().count == 1)
         // The file is truncated.
         lines = [Self.corrupt]
         try write()
-        #expect(log.readFindings().count == 1 && log.readFindings().isEmpty)
+        #expect(log.readHints().count == 1 && log.readHints().isEmpty)
         // The server reports something just before the file is renamed, and again after.
         lines.append(Self.corrupt)
         try write()
         try FileManager.default.moveItem(atPath: path, toPath: path + ".1")
         defer { unlink(path + ".1") }
         try write()
-        #expect(log.readFindings().count == 3)
-        #expect(ErrorLogTailer(path: path).readFindings().count == 2)
+        #expect(log.readHints().count == 3)
+        #expect(ErrorLogTailer(path: path).readHints().count == 2)
     }
 }
 

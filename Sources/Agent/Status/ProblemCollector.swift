@@ -55,6 +55,7 @@ final class ProblemCollector: NodeComponent {
         }
         problems.add(.memberWithoutVote, members.warnings)
         problems.add(.credentialFile, credentials.warnings)
+        problems.add(.weakSecret, credentials.weakSecretAlarms)
         // A full disk gets a more detailed warning from flow control.
         if let problem = health.problem, problem.code != .diskFull { problems.append(problem) }
         if cluster.isPaused {
@@ -65,7 +66,7 @@ final class ProblemCollector: NodeComponent {
         problems.add(.settingsDiffer, settings.warnings)
         for one in comparison?.status.differences ?? [] {
             problems.add(
-                .rowsDiffer, "\(one.node) has other rows in \(one.table) than the leader; see `wolfscale verify`")
+                .rowsDiffer, "\(one.place) has other rows in \(one.table) than the leader; see `wolfscale verify`")
         }
         if let backup = backups.status {
             problems.add(.backupFailed, backup.failure.map { "the last backup failed: \($0)" })

@@ -2,6 +2,7 @@ import ClusterCore
 import DataTransfer
 import Foundation
 import MariaDBClient
+import Platform
 import Synchronization
 
 /// Copies tables from a restored server into the cluster, as a client of the leader. Never changes existing tables.
@@ -229,7 +230,7 @@ package final class TableRestore: Sendable {
             for what in created.reversed() { try Self.drop(what, session) }
         } catch {
             let names = created.map { "\($0)" }.joined(separator: ", ")
-            FileHandle.standardError.write(Data("remove what was restored so far by hand: \(names) (\(error))\n".utf8))
+            FileHandle.standardError.writeLine("remove what was restored so far by hand: \(names) (\(error))")
         }
     }
 

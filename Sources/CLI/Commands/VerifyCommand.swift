@@ -18,11 +18,12 @@ struct VerifyCommand: AsyncParsableCommand {
             On a Galera bridge, give the standby site the primary site's rows.
             """)
     var repair = false
+    @Flag(help: "On a Galera bridge, compare the rows of every node, not only of those in use.") var allNodes = false
     @Flag(help: "Print the API's JSON response.") var json = false
 
     func run() async throws {
         let api = try LocalAgentClient(options.load())
-        let request = DataVerificationRequest(table: table, repair: repair)
+        let request = DataVerificationRequest(table: table, repair: repair, allNodes: allNodes)
         let before: DataVerificationStatus = try await api.call(.post, "/cluster/verify", body: request)
         let interruptions = AsyncStream<Void>.makeStream()
         SignalTrap.install([SIGINT, SIGTERM, SIGHUP]) { interruptions.continuation.yield() }
@@ -66,14 +67,7 @@ struct VerifyCommand: AsyncParsableCommand {
             try status.printAsJSON()
             if status.failure != nil { throw ExitCode.failure }
         } else {
-            for text in status.skipped { print("not compared: \(text)") }
-            for one in status.definitions ?? [] { print(one.text) }
-            for one in status.repaired ?? [] {
-                print("repaired \(one.table) at \(one.node), at the keys: \(one.keys.joined(separator: " "))")
-            }
-            for one in status.differences {
-                print("\(one.node) differs in \(one.table), at the keys: \(one.keys.joined(separator: " "))")
-            }
+            for line in Self.findings(status) { print(line.escapingControlCharacters()) }
             if let failure = status.failure { throw CLIError(failure) }
             if !status.differs {
                 let isWhole = status.skipped.isEmpty
@@ -83,9 +77,26 @@ struct VerifyCommand: AsyncParsableCommand {
                         : "no differences in what was compared (\(status.tables) tables)")
             }
             print(Self.advice(isRepairing: repair, ofBridge: ofBridge))
+            if status.differences.contains(where: { $0.endpoint != nil }) { print(Self.nodeAdvice) }
         }
         if status.differs { throw ExitCode.failure }
     }
+
+    static func findings(_ status: DataVerificationStatus) -> [String] {
+        func keys(_ one: DataVerificationStatus.RowDifference) -> String {
+            one.keys.isEmpty ? "" : ", at the keys: " + one.keys.joined(separator: " ")
+        }
+        let left: String? = status.nodesLeft.map {
+            "compared the definitions of \($0.joined(separator: ", ")); --all-nodes compares their rows too"
+        }
+        var lines: [String] = status.skipped.map { "not compared: \($0)" } + [left].compactMap(\.self)
+        lines += (status.definitions ?? []).map(\.text)
+        lines += (status.repaired ?? []).map { "repaired \($0.table) at \($0.place)\(keys($0))" }
+        return lines + status.differences.map { "\($0.place) differs in \($0.table)\(keys($0))" }
+    }
+
+    private static let nodeAdvice: String =
+        "a node that differs from its own cluster needs an SST: stop it, remove its grastate.dat, and start it"
 
     static func advice(isRepairing: Bool, ofBridge: Bool) -> String {
         if ofBridge {

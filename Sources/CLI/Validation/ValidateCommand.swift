@@ -196,7 +196,9 @@ struct HostPrerequisiteChecks {
             let session = try SQLSession(
                 isManaged ? AgentAccount.load(paths).login(paths) : configuration.attachedAdministration())
             defer { session.close() }
-            return try MariaDBAdminSession.excessPrivileges(of: configuration.database.user, session).map {
+            return try MariaDBAdminSession.excessPrivileges(
+                of: configuration.database.user, on: configuration.database.database, session
+            ).map {
                 DiagnosticCheck("database.user", .warning, $0)
             }
         } catch { return [] }

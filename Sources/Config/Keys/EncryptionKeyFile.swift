@@ -14,6 +14,7 @@ struct EncryptionKeyFile {
     /// - Parameter serverOptions: mariadbd's options, which say how its key file is encrypted.
     func entries(_ serverOptions: [String]) throws(ConfigurationError) -> [KeyRing.Entry] {
         let content = try Self.read(path)
+        if source != .server, let rotated = rotatedBinaryEntries(content) { return rotated }
         let lines = try Self.requireLines(content, of: path)
         switch source {
         case .node: return try Self.requireLength(lines, of: path).map(entry)
@@ -25,6 +26,66 @@ struct EncryptionKeyFile {
     /// Reads a file whose every line is a secret of the minimum length.
     static func secrets(in path: String) throws(ConfigurationError) -> [String] {
         try requireLength(requireLines(read(path), of: path), of: path).map(\.text)
+    }
+
+    /// Why the key that encrypts is a bad one; nil if it is good, or the file is unusable.
+    func weaknessOfFirstKey() -> String? {
+        guard let content = try? Self.read(path) else { return nil }
+        if Self.isBinary(content) {
+            guard let line = Self.linesBeforeBinary(content).first?.line else { return Self.binaryFile(path) }
+            return Self.weakness(of: line, in: path)
+        }
+        guard let line = Self.lines(of: content).first else { return nil }
+        // A backup key file that does not begin with a key is one key as a whole.
+        return source == .backup && !Self.isBackupKey(line) ? nil : Self.weakness(of: line, in: path)
+    }
+
+    /// Why a line of a file of secrets is a bad one; nil if all are good, or the file is unusable.
+    static func weaknessOfAnySecret(in path: String) -> String? {
+        guard let content = try? read(path) else { return nil }
+        return isBinary(content)
+            ? binaryFile(path) : lines(of: content).lazy.compactMap { weakness(of: $0, in: path) }.first
+    }
+
+    private static func weakness(of line: Line, in path: String) -> String? {
+        SecretStrength.weakness(of: line.text, lengthMin: keyBytesMin).map { "line \(line.number) of \(path) \($0)" }
+    }
+
+    private static func binaryFile(_ path: String) -> String {
+        "\(path) is binary, so an editor may change it; `base64 -w0 \(path)` prints the same key as a line of text"
+    }
+
+    /// The keys of a binary file before which lines of keys were put, as a rotation does; nil for any other file.
+    private func rotatedBinaryEntries(_ content: Data) -> [KeyRing.Entry]? {
+        let added: [(line: Line, rest: Data)] = Self.isBinary(content) ? Self.linesBeforeBinary(content) : []
+        guard let (last, binary) = added.last else { return nil }
+        // Earlier releases used the whole file as one key, and an editor may have added a line break.
+        let earlier: [Data] = [content] + added.dropLast().map(\.rest) + [binary.dropLast()]
+        return added.map { entry($0.line) } + [entry((last.number + 1, binary.base64EncodedString()))]
+            + earlier.map {
+                KeyRing.Entry(
+                    key: MasterKey(secret: $0.base64EncodedString()), source: source, location: path, isLegacy: true)
+            }
+    }
+
+    /// The keys in the lines of ASCII text with which a binary file begins, each with the bytes that follow it.
+    private static func linesBeforeBinary(_ content: Data) -> [(line: Line, rest: Data)] {
+        var (rest, number): (Data, Int) = (content, 0)
+        var found: [(line: Line, rest: Data)] = []
+        while let end = rest.firstIndex(of: UInt8(ascii: "\n")), rest[..<end].allSatisfy({ $0 < 0x7F }) {
+            let text: String = String(decoding: rest[..<end], as: UTF8.self).trimmingCharacters(
+                in: .whitespacesAndNewlines)
+            (rest, number) = (rest[(end + 1)...], number + 1)
+            if text.utf8.count >= keyBytesMin, !text.hasPrefix("#") { found.append(((number, text), rest)) }
+        }
+        return found
+    }
+
+    private static func isBinary(_ content: Data) -> Bool { String(data: content, encoding: .utf8) == nil }
+
+    /// The first line of a PEM file is long enough for a key, but is not secret.
+    private static func isBackupKey(_ line: Line) -> Bool {
+        line.text.utf8.count >= keyBytesMin && !line.text.hasPrefix("-----")
     }
 
     private static func requireLines(_ content: Data, of path: String) throws(ConfigurationError) -> [Line] {
@@ -64,15 +125,13 @@ struct EncryptionKeyFile {
         }
         let filled = raw.indices.filter { !raw[$0].allSatisfy(\.isWhitespace) }
         let (first, last) = (filled.first ?? 0, filled.last ?? 0)
-        // The first line of a PEM file is long enough for a key, but is not secret.
-        let isKey = { (line: Line) in line.text.utf8.count >= Self.keyBytesMin && !line.text.hasPrefix("-----") }
-        var keys = lines.prefix(while: isKey).map(entry)
+        var keys = lines.prefix(while: Self.isBackupKey).map(entry)
         if keys.count < lines.count, var rest = joined(lines[keys.count].number - 1, last) {
             rest.isLegacy = false
             keys.append(rest)
         }
         guard !keys.isEmpty else { throw Self.tooShort(lines[0], of: path) }
-        let later = lines.drop(while: isKey).filter(isKey).map { line in
+        let later = lines.drop(while: Self.isBackupKey).filter(Self.isBackupKey).map { line in
             var key = entry(line)
             key.isLegacy = true
             return key

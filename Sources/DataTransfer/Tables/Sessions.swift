@@ -1,5 +1,6 @@
 import ClusterCore
 import MariaDBClient
+import Platform
 
 /// Session settings for copying and comparing, which must not depend on a server's global settings.
 package enum DataCopySessionSettings {
@@ -54,6 +55,7 @@ extension SQLSession {
 package final class ConsistentReadSession: Sendable {
     package let position: GTIDPosition
     private let runner: SQLRunner
+    private let login: SQLConfiguration
 
     package init(_ login: SQLConfiguration) async throws(SQLError) {
         var login = login
@@ -75,7 +77,7 @@ package final class ConsistentReadSession: Sendable {
             runner.close()
             throw error
         }
-        self.runner = runner
+        (self.runner, self.login) = (runner, login)
     }
 
     package func close() { runner.close() }
@@ -97,6 +99,13 @@ package final class ConsistentReadSession: Sendable {
     /// Runs a checksum query of ``TableChecksumQueries`` in the snapshot.
     package func checksums(_ query: SQL) async throws(SQLError) -> [ChecksumResult] {
         try await read { session throws(SQLError) in try session.query(query).rows.map(ChecksumResult.init) }
+    }
+
+    /// Computes the checksum of a whole table in the snapshot, as a ``YieldingScan``.
+    package func wholeChecksum(of table: TableChecksumQueries, clock: any NodeClock) async throws -> [ChecksumResult] {
+        let rows: [[String?]] = try await YieldingScan.run(table.wholeChecksum, on: runner, login: login, clock: clock)
+            .rows
+        return try await read { _ in rows.map { ChecksumResult([""] + $0) } }
     }
 
     /// The GTID position of a session's consistent snapshot.

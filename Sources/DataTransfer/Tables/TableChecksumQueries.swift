@@ -39,12 +39,14 @@ package struct TableChecksumQueries: Codable, Sendable, Equatable {
     @ExactText package var schema: String
     @ExactText package var name: String
     var columns: [String]
+    /// Empty if the table has no primary key by which its rows can be read in ranges.
     var key: [KeyColumn]
     /// The names of the FLOAT columns.
     var floats: Set<ExactText> = []
 
     package var description: String { "\(schema).\(name)" }
     package var tableName: TableName { TableName(schema: schema, name: name) }
+    package var hasKey: Bool { !key.isEmpty }
     private var quoted: SQL { tableName.quoted }
 
     // MARK: Statements
@@ -85,8 +87,9 @@ package struct TableChecksumQueries: Codable, Sendable, Equatable {
         "SELECT \(rowName), 1, \(rowChecksum) \(source(range)) \(keyOrder) LIMIT \(rowsMax)"
     }
 
-    /// A query for the row count and checksum of the whole table.
-    package var wholeChecksum: SQL { "SELECT \(countAndChecksum) FROM \(quoted)" }
+    /// A query for the row count and checksum of the whole table. Without a key, rows may be equal, and would cancel
+    /// out in an XOR.
+    package var wholeChecksum: SQL { "SELECT COUNT(*), COALESCE(SUM(\(rowHash("CRC32"))), 0) FROM \(quoted)" }
 
     private func source(_ range: Range) -> SQL { "FROM \(quoted) FORCE INDEX (PRIMARY) WHERE \(condition(range))" }
     private var keyOrder: SQL { "ORDER BY \(key.map(\.quoted).joined(separator: ", "))" }
@@ -95,9 +98,7 @@ package struct TableChecksumQueries: Codable, Sendable, Equatable {
     /// An SQL expression for a row's checksum. Hashing each column separately copes with NULL and with mixed character
     /// sets. CRC32 is linear: without the factor, the same change in two rows would cancel out in the XOR.
     private var rowChecksum: SQL {
-        // An import compares tables without a key, too.
-        let first: SQL = key.first?.quoted ?? columns.first.map { SQL(identifier: $0) } ?? "''"
-        return "\(rowHash("CRC32")) * (COALESCE(CRC32(\(first)), 2654435761) | 1)"
+        "\(rowHash("CRC32")) * (COALESCE(CRC32(\(key.first?.quoted ?? "''")), 2654435761) | 1)"
     }
 
     private func rowHash(_ function: SQL) -> SQL {
@@ -177,18 +178,17 @@ extension TableChecksumQueries {
     /// Lists the tables whose rows can be compared.
     ///
     /// - Parameter only: One table as `schema.table`; nil for all tables.
-    /// - Parameter needsKey: Whether to skip tables that cannot be read in primary key ranges.
     package static func find(
-        only: String? = nil, needsKey: Bool = true, _ session: SQLSession
+        only: String? = nil, _ session: SQLSession
     ) throws(SQLError) -> ComparableTables {
-        guard let only else { return try find(in: TableNameRange(), needsKey: needsKey, session) }
+        guard let only else { return try find(in: TableNameRange(), session) }
         guard let name = try TableNameRange.Name.resolve(only, session) else { return ComparableTables() }
-        return try find(in: TableNameRange(only: name), needsKey: needsKey, session)
+        return try find(in: TableNameRange(only: name), session)
     }
 
     /// Each statement reads one table of `information_schema`. With joins, the server would compare all of their rows with each other.
     package static func find(
-        in range: TableNameRange, needsKey: Bool = true, _ session: SQLSession
+        in range: TableNameRange, _ session: SQLSession
     ) throws(SQLError) -> ComparableTables {
         let columns = try Dictionary(
             grouping: session.query(
@@ -220,16 +220,13 @@ extension TableChecksumQueries {
             }
             // A table without columns was dropped between the queries.
             guard let columns = columns[name] else { continue }
-            let table = TableChecksumQueries(name, columns: columns, key: keys[name]?.compactMap { $0[2] } ?? [])
-            let types = Dictionary(columns.map { ($0[2]?.exact, $0[3] ?? "") }) { first, _ in first }
-            if row[2] != "InnoDB" {
-                found.skipped.append("\(name.description) is \(row[2] ?? "of an unknown engine"), not InnoDB")
-            } else if needsKey, table.key.isEmpty {
-                found.skipped.append("\(name.description) has no primary key")
-            } else if needsKey, table.key.contains(where: { ["enum", "set"].contains(types[$0.name.exact]) }) {
-                found.skipped.append("\(name.description) has an ENUM or SET in its primary key")
+            let key: [String] = keys[name]?.compactMap { $0[2] } ?? []
+            // An ENUM or SET sorts by its number but compares as text, so it cannot bound a range.
+            let isOrdered: Bool = !columns.contains { key.contains($0[2] ?? "") && ["enum", "set"].contains($0[3]) }
+            if row[2] == "InnoDB" {
+                found.tables.append(TableChecksumQueries(name, columns: columns, key: isOrdered ? key : []))
             } else {
-                found.tables.append(table)
+                found.skipped.append("\(name.description) is \(row[2] ?? "of an unknown engine"), not InnoDB")
             }
         }
         return found

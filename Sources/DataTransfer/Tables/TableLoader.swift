@@ -58,7 +58,7 @@ package final class TableLoader: @unchecked Sendable {
                 try execute(table?.creations ?? [[creation.statement]], for: table, session)
             } catch {
                 guard error.kind == .server else { throw error }
-                throw DataTransferError("this cluster does not accept \(creation.name): \(error.message)")
+                throw DataTransferError("this cluster does not accept \(creation.name): \(error.redactedMessage)")
             }
             guard let table else { continue }
             emptyTables[table.table] = table
@@ -134,7 +134,7 @@ package final class TableLoader: @unchecked Sendable {
             do throws(SQLError) { try Self.execute(statements[0], session) } catch {
                 guard error.kind == .server, number < alternatives.count - 1 else { throw error }
                 guard let table, !table.implicitIndexes.isEmpty else { continue }
-                let note: String = "which indexes of \(table.table) belong to foreign keys: \(error.message)"
+                let note: String = "which indexes of \(table.table) belong to foreign keys: \(error.redactedMessage)"
                 messages.withLock { $0.append(note) }
                 continue
             }

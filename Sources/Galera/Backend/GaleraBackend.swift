@@ -29,7 +29,7 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
     /// Sends this site's data to a site that reloads.
     private lazy var copies = SiteCopyServer(bridge) { [weak self] in try await self?.skipLostBinlogs() }
     private lazy var seeds: SeedServer = SeedServer(bridge) { [weak self] in try await self?.skipLostBinlogs() }
-    private lazy var apiAccount: GaleraAPIAccount = GaleraAPIAccount(environment)
+    private let apiAccount: GaleraAPIAccount
     private lazy var skipping: Job = jobs.makeJob("skipping lost binlogs", backoff: .fixed(.seconds(2)))
 
     var exporter: SiteOrphanExporter { bridge.exporter }
@@ -51,6 +51,7 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
         environment = leadership.environment
         bridge = try BridgeActionExecutor(leadership, connector: connector, relayServer: relayServer)
         verification = CrossSiteDataCheck(bridge)
+        apiAccount = GaleraAPIAccount(environment, drain: leadership.drain)
         reload = SiteDataReload(bridge, copies: copies)
         adoption = SiteAdoption(reload)
         rebuiltSite = RebuiltSiteLoader(reload)
@@ -67,6 +68,9 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
         resync.reconcile()
         rebuiltSite.reconcile()
         bridge.switchover.reconcileVotes()
+        if site.state.isRunning, let node = readableNode ?? site.chosen {
+            apiAccount.reconcile(at: node, isWritable: writableNode == node.address)
+        }
         // No other site needs the lost transactions, and the next base backup has them.
         if cluster.isOnlyDatabase, bridge.starter.isStuck || continuity.doubt != nil && site.state.isRunning {
             skipping.startIfDue { try await self.skipLostBinlogs() }
@@ -225,7 +229,8 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
 
     package func apiLogin(mayCreateAccount: Bool) async throws -> SQLConfiguration? {
         guard let node = readableNode ?? site.chosen else { throw AgentError("this site has no usable Galera node") }
-        return try await apiAccount.login(at: node, mayCreate: mayCreateAccount)
+        return try await apiAccount.login(
+            at: node, isWritable: writableNode == node.address, mayCreate: mayCreateAccount)
     }
 
     package var resultSettings: ResultAffectingVariables? { (readableNode ?? site.chosen)?.observation?.resultSettings }
@@ -266,6 +271,7 @@ extension GaleraBackend {
         warnings.add(.siteTopology, bridge.monitor.topologyWarnings)
         warnings.add(.scheduledEvents, bridge.events.warnings)
         warnings.add(.nodeSetting, site.settingFindings.map(\.message))
+        warnings.add(.apiPrivileges, apiAccount.warning)
         warnings.add(.siteReload, reload.warning)
         warnings.add(.siteReload, rebuiltSite.warning)
         warnings.add(.agentReplacement, bridge.replacement.warning)
@@ -273,7 +279,7 @@ extension GaleraBackend {
     }
 
     package var problem: Problem? {
-        if let fault = environment.logDisk.fault { return Problem(stall: fault, leads: false) }
+        if let problem = environment.logProblem(leads: false) { return problem }
         if let problem = resync.problem { return problem }
         guard let problem = bridge.monitor.problem else { return nil }
         if reload.status.state == .running {

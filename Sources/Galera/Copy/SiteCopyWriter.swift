@@ -217,7 +217,7 @@ final class SiteCopyWriter: Sendable {
             object.settings.insert(Self.objectSettings, at: 0)
             return object
         }
-        try administrator.create(prepared) { failures.append(Refusal(name: $0, reason: $1.message)) }
+        try administrator.create(prepared) { failures.append(Refusal(name: $0, reason: $1.redactedMessage)) }
         return failures
     }
 

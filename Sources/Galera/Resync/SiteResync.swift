@@ -167,7 +167,7 @@ final class SiteResync: @unchecked Sendable {
         } catch let error as SQLError
             where error.kind == .server && !error.isTransactionConflict && !Self.nodeFailures.contains(error.errno)
         {
-            reason = SQLErrorRedactor.withoutLiterals(error.message)
+            reason = error.redactedMessage
         }
         distrusted.insert(own.table.name)
         throw DataTransferError(

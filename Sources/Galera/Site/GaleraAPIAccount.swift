@@ -1,7 +1,9 @@
 import ClusterCore
 import Config
+import DataTransfer
 import Foundation
 import Jobs
+import Logging
 import MariaDBClient
 import Platform
 import Reconciler
@@ -11,7 +13,8 @@ import Replication
 /// `read_only`, and with it the fence. (Decision 48)
 ///
 /// The account and its grants are replicated, because it is the definer of what clients create. Its password is not: each
-/// agent sets a random one on the node that it uses.
+/// agent sets a random one on the node that it uses. The primary site's agent keeps the grants as `database.database`
+/// implies, and no agent runs a statement while they are not.
 @NodeLoop
 final class GaleraAPIAccount: NodeComponent {
     nonisolated static let user: String = "wolfscale_api"
@@ -19,31 +22,57 @@ final class GaleraAPIAccount: NodeComponent {
     /// A state transfer or a reload replaces a node's accounts, so the password is checked again after this time.
     private static let checkInterval: Duration = .seconds(5)
 
+    /// How often the account is checked without requests, because its triggers and events run all the same.
+    private static let idleCheckInterval: Duration = .seconds(15)
+
     let environment: NodeEnvironment
-    private let password: String = makePassword()
-    private var lastCheck: (node: SQLConfiguration.Address, at: ClusterCore.Instant, passwordHash: String)?
+    private let drain: ProxyDrain
+    private var credentials: Credentials?
+    private var lastCheck: (node: SQLConfiguration.Address, at: ClusterCore.Instant)?
+    /// The grants that a correction has left wrong. It is not repeated for them.
+    private var uncorrectable: APIAccountGrants?
     private var failure: SQLError?
+    /// Why the account is not used, if its privileges are the reason.
+    private(set) var warning: String?
     private lazy var checking: Job = jobs.makeJob("checking the API's account")
 
-    init(_ environment: NodeEnvironment) { self.environment = environment }
+    /// A password that the agent has set. Sessions keep some privileges from their login, so wrong grants are followed
+    /// by another password, and with it by new sessions.
+    private struct Credentials: Sendable {
+        let password: String
+        let hash: String?
+    }
+
+    init(_ environment: NodeEnvironment, drain: ProxyDrain) {
+        self.environment = environment
+        self.drain = drain
+    }
+
+    /// Checks the account in the background, if it exists. Called periodically.
+    func reconcile(at node: MonitoredGaleraNode, isWritable: Bool) {
+        guard configuration.api.enabled, node.connection.runner != nil, checking.isDue else { return }
+        startCheck(node, isWritable: isWritable, mayCreate: false)
+    }
 
     /// Returns a login that works at `node`.
     ///
+    /// - Parameter isWritable: Whether this is the primary site, where alone the grants may be corrected.
     /// - Parameter mayCreate: Creates a missing account. That is a write, so only the primary site may.
-    func login(at node: MonitoredGaleraNode, mayCreate: Bool) async throws -> SQLConfiguration {
+    func login(at node: MonitoredGaleraNode, isWritable: Bool, mayCreate: Bool) async throws -> SQLConfiguration {
+        // A check that is running may not be allowed to create the account.
+        if !isChecked(node) { await checking.waitUntilFinished() }
         if !isChecked(node) {
-            if !checking.isRunning { checking.start { [self] in await check(node, mayCreate: mayCreate) } }
+            if !checking.isRunning { startCheck(node, isWritable: isWritable, mayCreate: mayCreate) }
             await checking.waitUntilFinished()
         }
-        guard isChecked(node) else {
-            let detail =
-                failure.map {
-                    ": " + ($0.kind == .client ? $0.message : SQLErrorRedactor.withoutLiterals($0.description))
-                } ?? ""
+        guard isChecked(node), let credentials else {
+            let detail: String = (failure?.description ?? warning).map { ": " + $0 } ?? ""
             throw AgentError("the account \(Self.user) is not ready at \(node.name)\(detail)")
         }
         var login = node.login
-        (login.user, login.password, login.database) = (Self.user, password, configuration.database.database)
+        (login.user, login.password, login.database) = (
+            Self.user, credentials.password, configuration.database.database
+        )
         return login
     }
 
@@ -51,25 +80,79 @@ final class GaleraAPIAccount: NodeComponent {
         lastCheck.map { $0.node == node.login.address && clock.now - $0.at < Self.checkInterval } ?? false
     }
 
-    private func check(_ node: MonitoredGaleraNode, mayCreate: Bool) async {
-        // A session that has turned wsrep off must not be reused.
-        let runner = SQLRunner(node.login, deadline: MonitoredGaleraNode.controlDeadline, name: "api-account")
-        defer { runner.close() }
-        let (expected, database) = (lastCheck?.passwordHash, configuration.database.database)
-        do throws(SQLError) {
-            let hash: String? = try await runner.run { [password] session throws(SQLError) in
-                let found: String? = try Self.passwordHash(session)
-                guard found == nil ? mayCreate : found != expected else { return found }
-                if let obstacle = try AccountPrivileges(session).obstacle(to: .api) {
-                    throw SQLError(kind: .client, message: obstacle)
-                }
-                if found == nil { try session.runUnlessReadOnly(Self.creation(database: database)) }
-                try session.query("SET SESSION wsrep_on = OFF, sql_log_bin = 0")
-                try session.query("ALTER USER \(Self.name) IDENTIFIED BY \(literal: password) ACCOUNT UNLOCK")
-                return try Self.passwordHash(session)
-            }
-            (lastCheck, failure) = (hash.map { (node.login.address, clock.now, $0) }, nil)
-        } catch { failure = error }
+    private func startCheck(_ node: MonitoredGaleraNode, isWritable: Bool, mayCreate: Bool) {
+        checking.postpone(by: Self.idleCheckInterval)
+        checking.start { [self] in
+            var login: SQLConfiguration = node.login
+            login.initStatements.append(DataCopySessionSettings.statement)
+            // A session that has turned wsrep off must not be reused.
+            let runner = SQLRunner(login, deadline: MonitoredGaleraNode.controlDeadline, name: "api-account")
+            defer { runner.close() }
+            do throws(SQLError) {
+                let isReady: Bool = try await check(runner, isWritable: isWritable, mayCreate: mayCreate)
+                (lastCheck, failure) = (isReady ? (node.login.address, clock.now) : nil, nil)
+            } catch { failure = error }
+        }
+    }
+
+    private func check(_ runner: SQLRunner, isWritable: Bool, mayCreate: Bool) async throws(SQLError) -> Bool {
+        let database: String? = configuration.database.database
+        let hash: String? = try await runner.run(Self.passwordHash)
+        if hash == nil {
+            warning = nil
+            guard mayCreate else { return false }
+            try await Self.run(Self.creation(database: database), on: runner)
+        }
+        var grants: APIAccountGrants = try await readGrants(runner)
+        if isWritable, !grants.corrections.isEmpty, grants != uncorrectable, !cluster.isPaused, drain.beginAPIWrite() {
+            defer { drain.endAPIWrite() }
+            warning = "\(Self.user) \(grants.deviation)"
+            try await Self.run(grants.corrections, on: runner)
+            let text: String = "corrected the HTTP API's account: \(Self.user) \(grants.deviation)"
+            logger.warning("\(text)")
+            history.record("access", text)
+            (credentials, grants) = (nil, try await readGrants(runner))
+            uncorrectable = grants.corrections.isEmpty ? nil : grants
+        }
+        guard grants.isUsable else {
+            credentials = nil
+            warning =
+                "\(Self.user) \(grants.deviation), so the HTTP API runs no statements here. The primary site's agent "
+                + "corrects that unless it is paused. Give all sites the same database.database"
+            return false
+        }
+        warning = nil
+        if credentials == nil || credentials?.hash != hash { credentials = try await setPassword(runner) }
+        return true
+    }
+
+    private func readGrants(_ runner: SQLRunner) async throws(SQLError) -> APIAccountGrants {
+        try await runner.run { [database = configuration.database.database] session throws(SQLError) in
+            try APIAccountGrants(database: database, session)
+        }
+    }
+
+    private func setPassword(_ runner: SQLRunner) async throws(SQLError) -> Credentials {
+        let password: String = credentials?.password ?? Self.makePassword()
+        return try await runner.run { session throws(SQLError) in
+            try Self.requirePrivileges(session)
+            try session.query("SET SESSION wsrep_on = OFF, sql_log_bin = 0")
+            try session.query("ALTER USER \(Self.name) IDENTIFIED BY \(literal: password) ACCOUNT UNLOCK")
+            return Credentials(password: password, hash: try Self.passwordHash(session))
+        }
+    }
+
+    private static func run(_ statements: [SQL], on runner: SQLRunner) async throws(SQLError) {
+        try await runner.run { session throws(SQLError) in
+            try requirePrivileges(session)
+            try session.runUnlessReadOnly(statements)
+        }
+    }
+
+    private nonisolated static func requirePrivileges(_ session: SQLSession) throws(SQLError) {
+        if let obstacle = try AccountPrivileges(session).obstacle(to: .api) {
+            throw SQLError(kind: .client, message: obstacle)
+        }
     }
 
     /// Returns nil if the account does not exist.

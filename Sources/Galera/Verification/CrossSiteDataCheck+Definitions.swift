@@ -13,15 +13,29 @@ extension CrossSiteDataCheck {
     private static let passesMax = 3
     private nonisolated static let definitionsTimeout = Duration.seconds(75)
 
-    /// Compares the definitions and records the differences. Returns the tables whose rows cannot be compared.
-    func compareDefinitions(only: String?, with other: Member) async throws -> TablesWithSchemaDrift {
+    /// Compares the definitions, and records and returns the differences.
+    ///
+    /// - Parameter known: The differences between the nodes in use, which the standby site's other nodes probably share.
+    func compareDefinitions(only: String?, _ nodes: ComparedNodes, except known: [SchemaAndGrantDefinitions.Difference])
+        async throws -> [SchemaAndGrantDefinitions.Difference]
+    {
         verifier.status.table = "definitions"
+        let other: Member = nodes.standby
         let findings: CrossSiteSchemaComparison.Findings
-        do { findings = try await persistentFindings(only: only, with: other) } catch let refusal as RequestRefused {
+        do {
+            findings = try await persistentFindings(only: only, nodes, except: nodes.primaryNode == nil ? known : [])
+        } catch let refusal as ComparisonRefused {
             verifier.skip("accounts and definitions, because \(refusal)")
-            return TablesWithSchemaDrift()
+            return []
         }
-        verifier.record(findings.differences.map { $0.reported(at: other.id, reference: "the primary site") })
+        let reference: String = nodes.primaryNode == nil ? "the primary site" : "the node in use"
+        verifier.record(
+            findings.differences.map { difference in
+                var reported = difference.reported(at: nodes.place(primary: identity.nodeID), reference: reference)
+                reported.node = nodes.memberID(primary: identity.nodeID)
+                return reported
+            })
+        guard nodes.endpoint == nil else { return findings.differences }
         let owners = [
             (other.id, findings.kept.filter { $0.leader == nil }),
             (identity.nodeID, findings.kept.filter { $0.member == nil }),
@@ -33,7 +47,7 @@ extension CrossSiteDataCheck {
             verifier.skip(
                 "service accounts that differ at \(other.id): \(Self.list(findings.serviceAccounts.sorted()))")
         }
-        return TablesWithSchemaDrift(names: Set(findings.differences.map(\.object.exact)))
+        return findings.differences
     }
 
     private static func list(_ names: [String]) -> String {
@@ -44,14 +58,18 @@ extension CrossSiteDataCheck {
     /// Definitions are not part of a snapshot, and a DDL statement may be in flight. So the standby site catches up before each
     /// pass, and only differences that every pass finds count.
     private func persistentFindings(
-        only: String?, with other: Member
+        only: String?, _ nodes: ComparedNodes, except known: [SchemaAndGrantDefinitions.Difference]
     ) async throws -> CrossSiteSchemaComparison.Findings {
         var lasting = CrossSiteSchemaComparison.Findings()
         var (passes, failures) = (0, 0)
         while passes == 0 || passes < Self.passesMax && !lasting.differences.isEmpty {
-            await close(try await align(with: other), other)
+            // The first pass at another node follows that at the nodes in use, for which the standby has just caught up.
+            if nodes.endpoint == nil || passes + failures > 0 {
+                try await snapshots.withSnapshots(ComparedNodes(standby: nodes.standby)) { _ in }
+            }
             do {
-                var found = try await pass(only: only, with: other)
+                var found = try await pass(only: only, nodes)
+                found.differences.removeAll(where: Set(known).contains)
                 let before = Set(lasting.differences)
                 if passes > 0 { found.differences.removeAll { !before.contains($0) } }
                 lasting = found
@@ -59,20 +77,27 @@ extension CrossSiteDataCheck {
             } catch {
                 // A DDL statement can abort a query, or drop a sequence that it names.
                 failures += 1
-                if error is RequestRefused || Task.isCancelled || failures == Self.passesMax { throw error }
+                if error is ComparisonRefused || Task.isCancelled || failures == Self.passesMax { throw error }
             }
         }
         return lasting
     }
 
-    private func pass(only: String?, with other: Member) async throws -> CrossSiteSchemaComparison.Findings {
+    private func pass(only: String?, _ nodes: ComparedNodes) async throws -> CrossSiteSchemaComparison.Findings {
         guard case .sourcing(.running(let id), _) = site.state else {
             throw AgentError("this site does not send its transactions now (it is \(site.state.name))")
         }
         let primary = SiteSchemaReader(site[id].login, serviceAccounts: configuration.galera.serviceAccounts)
         defer { primary.close() }
+        if let node = nodes.primaryNode {
+            try await node.require(.verify)
+            for endpoint in [site[id], node] { _ = try await endpoint.observe(inSync: true) }
+            let reader = SiteSchemaReader(node.login, serviceAccounts: configuration.galera.serviceAccounts)
+            defer { reader.close() }
+            return try await CrossSiteSchemaComparison(primary: primary, askStandby: reader.answer).run(only: only)
+        }
         let comparison = CrossSiteSchemaComparison(primary: primary) { [self] request in
-            try await ask(request, other, within: Self.definitionsTimeout)
+            try await snapshots.ask(nodes.addressed(request), nodes.standby, within: Self.definitionsTimeout)
         }
         return try await comparison.run(only: only)
     }

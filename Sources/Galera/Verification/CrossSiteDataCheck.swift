@@ -8,6 +8,7 @@ import Logging
 import MariaDBClient
 import MariaDBWire
 import Platform
+import Reconciler
 import ReplicatedLog
 import Replication
 import Statements
@@ -15,16 +16,16 @@ import Verification
 
 /// Compares the rows and definitions of a bridge's primary site with those of each standby site while clients write.
 ///
-/// The standby pauses its applier, and the primary opens a snapshot. The standby applies the log exactly through that
-/// snapshot's transaction, opens a snapshot too, and resumes. Then both snapshots are compared. (docs/decisions/0028)
+/// It compares the nodes in use first, and then each other node in place of the one in use at its site.
 @NodeLoop
 final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecutor {
     let bridge: BridgeActionExecutor
     /// Answers the primary site's requests while this site is a standby.
     let standby: StandbyChecksumResponder
     let verifier: DataVerificationRunner
-    /// Whether this comparison has logged the DDL statement of ``MarkerTransactionTable``.
-    private var hasSentMarksTable = false
+    let snapshots: SiteSnapshotAligner
+    private lazy var rotation: NodeRotation =
+        loadState(Self.rotationKey, "cannot read which Galera node was compared last") ?? NodeRotation()
     /// Whether a verification is due regardless of the schedule.
     private var isRequested: Bool = false
     /// The tables that an ALTER TABLE may have filled differently at each site, and that are yet to be compared.
@@ -36,18 +37,16 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
     /// A scheduled verification uses its snapshots for this long, and then sleeps without any.
     private static let scheduledRound: Duration = .seconds(2)
     private static let statementTarget = Duration.milliseconds(200)
-    private static let attemptsMax = 5
     private static let failuresPerTableMax = 3
-    private static let retryDelay = Duration.seconds(1)
     private static let suspectRetryDelay: Duration = .seconds(30)
     /// How long a client has to read the result of its verification, before that of the suspects replaces it.
     private static let resultReadDelay: Duration = .seconds(5)
-    private static let captureMax = Duration.seconds(5)
-    private static let capturePoll = Duration.milliseconds(5)
+    private static let rotationKey: String = "verification_rotation"
 
     init(_ bridge: BridgeActionExecutor) {
         self.bridge = bridge
         standby = StandbyChecksumResponder(bridge)
+        snapshots = SiteSnapshotAligner(bridge)
         verifier = DataVerificationRunner(jobs: bridge.jobs, clock: bridge.clock)
         bridge.capture.intake.onDefinition = { [weak self] in self?.note($0) }
     }
@@ -79,7 +78,9 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
             hasSuspects || isRequested && !verifier.isRunning || verifier.isDue(everyHours: intervalHours),
             cluster.otherSites.allSatisfy({ cluster.recentReport(of: $0.number)?.database == .replica })
         else { return }
-        start(DataVerificationRequest(), isScheduled: !hasSuspects, suspects: hasSuspects ? suspects : [])
+        start(
+            DataVerificationRequest(allNodes: hasSuspects), isScheduled: !hasSuspects,
+            suspects: hasSuspects ? suspects : [])
     }
 
     /// Runs a scheduled verification as soon as possible.
@@ -114,17 +115,22 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
                 self.suspects.formUnion(unchecked)
                 suspectsDueAt = clock.now + (unchecked.isEmpty ? Self.resultReadDelay : Self.suspectRetryDelay)
             }
-            hasSentMarksTable = false
+            snapshots.hasSentMarksTable = false
+            var run: Run = Run(
+                repairs: request.repair == true, isScheduled: isScheduled, mayLackTable: !suspects.isEmpty)
+            let others: [ComparedNodes] = try await otherNodes()
+            let places: [String] = others.map { $0.place(primary: identity.nodeID) }
+            run.places = request.allNodes == true ? Set(places) : rotation.choose(from: places, advances: isScheduled)
+            defer { saveState(rotation, as: Self.rotationKey) }
             for other in cluster.otherSites {
                 verifier.status.tables = 0
                 for only in selection {
-                    let drifted = try await compareDefinitions(only: only, with: other)
-                    let differing = try await compareAll(
-                        only: only, mayBeMissing: !suspects.isEmpty, except: drifted, with: other,
-                        isScheduled: isScheduled)
-                    if request.repair == true { for table in differing { try await repair(table, at: other) } }
+                    try await compare(only: only, with: other, and: others.filter { $0.standby == other }, run)
                 }
             }
+            let left: [String] = others.filter { !run.places.contains($0.place(primary: identity.nodeID)) }.compactMap(
+                \.endpoint)
+            verifier.status.nodesLeft = left.isEmpty ? nil : left
             try Task.checkCancellation()
             unchecked = []
             verifier.status.finish(at: clock.date, isComplete: selection == [nil])
@@ -139,183 +145,171 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
         }
     }
 
-    /// A failure is recorded, and does not keep other tables from being repaired.
-    private func repair(_ table: TableChecksumQueries, at other: Member) async throws {
+    // MARK: Comparing
+
+    /// The options of one verification.
+    private struct Run {
+        let repairs: Bool
+        let isScheduled: Bool
+        /// Whether a table that was asked for may have been dropped meanwhile.
+        let mayLackTable: Bool
+        /// The nodes whose rows are compared besides those in use.
+        var places: Set<String> = []
+    }
+
+    /// The nodes of all sites that are not in use. Those that cannot be compared are recorded as skipped.
+    private func otherNodes() async throws -> [ComparedNodes] {
+        var found: [(nodes: ComparedNodes, obstacle: String)] = []
+        for node in site.managedNodes where node.id != bridge.inUse {
+            guard let standby = cluster.otherSites.first else { break }
+            found.append((ComparedNodes(standby: standby, replacement: .primary(node)), node.comparisonObstacle ?? ""))
+        }
+        for other in cluster.otherSites {
+            do {
+                found += try await snapshots.ask(.otherNodes, other).map {
+                    (ComparedNodes(standby: other, replacement: .standby($0.item)), $0.rows)
+                }
+            } catch {
+                try Task.checkCancellation()
+                verifier.skip("the nodes of \(other.id) that are not in use: \(error)")
+            }
+        }
+        for (nodes, obstacle) in found where !obstacle.isEmpty {
+            verifier.skip("\(nodes.place(primary: identity.nodeID)), because \(obstacle)")
+        }
+        return found.filter(\.obstacle.isEmpty).map(\.nodes)
+    }
+
+    private func compare(only: String?, with other: Member, and others: [ComparedNodes], _ run: Run) async throws {
+        let inUse: ComparedNodes = ComparedNodes(standby: other)
+        let known: [SchemaAndGrantDefinitions.Difference] = try await compareDefinitions(only: only, inUse, except: [])
+        let differing: [TableChecksumQueries] = try await compareRows(only: only, inUse, drift: known, run)
+        let tables: Int = status.tables
+        for nodes in others {
+            let place: String = nodes.place(primary: identity.nodeID)
+            do {
+                let drift: [SchemaAndGrantDefinitions.Difference] = try await compareDefinitions(
+                    only: only, nodes, except: known)
+                guard run.places.contains(place) else { continue }
+                // Where the nodes in use differ, a difference could not be attributed to this one.
+                let own: [TableChecksumQueries] = try await compareRows(
+                    only: only, nodes, drift: known + drift, except: differing, run)
+                if !own.isEmpty {
+                    rotation.differing.insert(place)
+                } else if only == nil {
+                    rotation.differing.remove(place)
+                }
+            } catch {
+                try Task.checkCancellation()
+                verifier.skip("\(place): \(error)")
+            }
+            verifier.status.tables = tables
+        }
+    }
+
+    /// - Returns: The tables whose rows differ, and were not repaired.
+    private func compareRows(
+        only: String?, _ nodes: ComparedNodes, drift: [SchemaAndGrantDefinitions.Difference],
+        except excluded: [TableChecksumQueries] = [], _ run: Run
+    ) async throws -> [TableChecksumQueries] {
+        let snapshot: ConsistentReadSession = try await snapshots.align(nodes)
+        let tables: [TableChecksumQueries]
+        do {
+            let drifted: TablesWithSchemaDrift = TablesWithSchemaDrift(names: Set(drift.map(\.object.exact)))
+            tables = try await find(
+                only, mayBeMissing: run.mayLackTable || nodes.endpoint != nil, except: drifted, snapshot)
+        } catch {
+            await snapshots.close(snapshot, nodes.standby)
+            throw error
+        }
+        let differing: [TableChecksumQueries] = try await compare(
+            tables.filter { !excluded.contains($0) }, nodes, startingWith: snapshot, isScheduled: run.isScheduled)
+        guard run.repairs, nodes.primaryNode == nil else { return differing }
+        var left: [TableChecksumQueries] = []
+        for table in differing where try await !repair(table, nodes) { left.append(table) }
+        return left
+    }
+
+    /// Returns whether the table was repaired. A failure is recorded, and does not keep other tables from being repaired.
+    private func repair(_ table: TableChecksumQueries, _ nodes: ComparedNodes) async throws -> Bool {
         verifier.status.table = table.description
-        do { try await CrossSiteTableRepair(table: table, standby: other, check: self).run() } catch {
+        let other: Member = nodes.standby
+        do { try await CrossSiteTableRepair(table: table, nodes: nodes, snapshots: snapshots).run() } catch {
             try Task.checkCancellation()
             let text =
-                "cannot repair \(table.description) at \(other.id): \((error as? SQLError)?.message ?? "\(error)")"
+                "cannot repair \(table.description) at \(other.id): \((error as? SQLError)?.redactedMessage ?? "\(error)")"
             logger.error("\(text)")
             verifier.status.failure =
                 status.failure ?? "\(text). Fix the cause and try again, or run `wolfscale bridge reload` at that site"
-            return
+            return false
         }
-        verifier.recordRepair(of: table.description, at: other.id)
+        verifier.recordRepair(of: table, at: other.id, endpoint: nodes.endpoint)
         let text = "repaired the rows of \(table.description) at \(other.id)"
         logger.notice("\(text)")
         history.record("verification", text)
+        return true
     }
 
-    // MARK: Aligning the snapshots
-
-    /// Calls `body` with this site's snapshot, while the other site has one of the same transaction.
-    ///
-    /// - Parameter table: If set, the other site stays at that transaction, and starts to repair this table.
-    func withSnapshots(
-        _ other: Member, repairing table: TableChecksumQueries? = nil,
-        _ body: @NodeLoop (ConsistentReadSession) async throws -> Void
-    ) async throws {
-        let snapshot = try await align(with: other, repairing: table)
-        do { try await body(snapshot) } catch {
-            await close(snapshot, other)
-            throw error
-        }
-        await close(snapshot, other)
-    }
-
-    /// Opens snapshots of the same transaction at both sites, with retries, and returns this site's.
-    func align(with other: Member, repairing table: TableChecksumQueries? = nil) async throws
-        -> ConsistentReadSession
-    {
-        var reason = ""
-        for attempt in 0..<Self.attemptsMax {
-            if attempt > 0 { try await clock.sleep(for: Self.retryDelay) }
-            do { return try await openSnapshots(other, repairing: table) } catch {
-                if error is MissingPrivilegesError || table != nil && error is RequestRefused { throw error }
-                try Task.checkCancellation()
-                reason = "\(error)"
-                logger.debug("the sites cannot be compared yet", metadata: ["reason": "\(reason)"])
-            }
-        }
-        throw AgentError("the two sites did not reach the same transaction in time: \(reason)")
-    }
-
-    private func openSnapshots(_ other: Member, repairing table: TableChecksumQueries?) async throws
-        -> ConsistentReadSession
-    {
-        guard case .sourcing(.running(let id), _) = site.state, let domain = site.ownDomain else {
-            throw AgentError("this site does not send its transactions now (it is \(site.state.name))")
-        }
-        let endpoint = site[id]
-        try await endpoint.require(.verify)
-        // A standby site that is only busy or behind asks to try later.
-        do { _ = try await ask(.hold, other) } catch let refusal as RequestRefused {
-            throw MissingPrivilegesError(description: refusal.description)
-        }
-        bridge.capture.separatesTransactions = true
-        defer { bridge.capture.separatesTransactions = false }
-        // The marker ensures that the log has a transaction after the point at which the standby has paused.
-        try await mark(endpoint)
-        let snapshot = try await ConsistentReadSession(endpoint.login)
-        do {
-            guard let last = snapshot.position[domain] else {
-                throw AgentError("\(endpoint.name) does not report its binlog position")
-            }
-            let lsn = try await entry(of: last)
-            let repair = table.map { SiteComparisonRequest.repair(.begin($0, through: lsn, gtid: "\(last)")) }
-            _ = try await ask(repair ?? .look(through: lsn, gtid: "\(last)"), other)
-            return snapshot
-        } catch {
-            await close(snapshot, other)
-            throw error
-        }
-    }
-
-    /// Waits until the log has the transaction.
-    private func entry(of gtid: GTID) async throws -> LSN {
-        var lsn: LSN? { bridge.capture.recent.lsn(of: gtid) }
-        try await clock.wait(upTo: Self.captureMax, pollingEvery: Self.capturePoll) { lsn != nil }
-        if let lsn { return lsn }
-        throw AgentError("transaction \(gtid) of this site did not arrive in the log within 5 seconds")
-    }
-
-    /// Writes a transaction that every site can apply. `bridge prepare` creates and fills the table at each site separately, so
-    /// another site may lack it or hold other rows.
-    private func mark(_ endpoint: MonitoredGaleraNode) async throws(SQLError) {
-        if !hasSentMarksTable { try await endpoint.connection.commit(.createMarkerTable) }
-        hasSentMarksTable = true
-        try await endpoint.connection.commit(.marker)
-    }
-
-    /// The other site will not answer this request, for example because it runs an earlier release.
-    struct RequestRefused: Error, CustomStringConvertible { var description: String }
-
-    func ask(_ request: SiteComparisonRequest, _ other: Member, within limit: Duration = .seconds(15))
-        async throws
-        -> [ChecksumResult]
-    {
-        let message = PeerRequest.site(id: identity.nodeID, request)
-        switch try await peers.client.ask(message, other.address, within: limit).get() {
-        case .checks(let checks): return checks
-        case .done: return []
-        case .tryLater(let reason): throw AgentError("\(other.id) answers: \(reason)")
-        case .refused(let reason): throw RequestRefused(description: "\(other.id) answers: \(reason)")
-        case .welcome, .askLeader, .certificate, .baseline, .accounts, .session, .recovery, .orphans, .formation,
-            .addresses, .summary:
-            throw AgentError(
-                "cannot read the answer of \(other.id). Install the same release of WolfScale on both sites")
-        }
-    }
-
-    // MARK: Comparing
-
-    /// - Returns: The tables whose rows differ.
-    private func compareAll(
-        only: String?, mayBeMissing: Bool, except drifted: TablesWithSchemaDrift, with other: Member, isScheduled: Bool
-    )
-        async throws -> [TableChecksumQueries]
-    {
+    /// Closes the snapshots, and returns the tables whose rows differ.
+    private func compare(
+        _ tables: [TableChecksumQueries], _ nodes: ComparedNodes, startingWith first: ConsistentReadSession,
+        isScheduled: Bool
+    ) async throws -> [TableChecksumQueries] {
         let round = isScheduled ? Self.scheduledRound : Self.roundMax
-        var differing: [TableChecksumQueries] = []
-        var snapshot = try await align(with: other)
-        let tables: [TableChecksumQueries]
-        do { tables = try await find(only, mayBeMissing: mayBeMissing, except: drifted, snapshot) } catch {
-            await close(snapshot, other)
-            throw error
-        }
+        var (snapshot, differing): (ConsistentReadSession, [TableChecksumQueries]) = (first, [])
         var walk = TableRangeIterator(tables, rows: 1_000, limits: 500...200_000, target: Self.statementTarget)
         var (failures, renewAt) = (0, clock.now + round)
         while let table = walk.table, !Task.isCancelled {
             if clock.now >= renewAt {
-                await close(snapshot, other)
+                await snapshots.close(snapshot, nodes.standby)
                 if isScheduled { try await clock.sleep(for: round / DataVerificationRunner.scheduledShare - round) }
-                snapshot = try await align(with: other)
+                snapshot = try await snapshots.align(nodes)
                 renewAt = clock.now + round
                 continue
             }
             verifier.status.table = table.description
-            let comparison = CrossSiteRowComparison(table: table, snapshot: snapshot) { try await self.ask($0, other) }
             do {
                 let begin = clock.now
-                let range = try await comparison.prefix(walk.rows, of: walk.remainder)
-                if try await comparison.differs(range) {
-                    if differing.last != table { differing.append(table) }
-                    try await verifier.recordRows(
-                        in: [range], of: table, at: other.id, mayVanish: false, using: comparison)
-                }
+                let (range, differs) = try await compareNext(of: table, walk, nodes, snapshot)
+                if differs, differing.last != table { differing.append(table) }
                 walk.advance(past: range, took: clock.now - begin)
                 if range.through == nil { verifier.status.tables += 1 }
                 failures = 0
             } catch {
                 // A DDL statement on the table ends both snapshots, so retry with new ones.
                 (failures, renewAt) = (failures + 1, .zero)
-                guard failures == Self.failuresPerTableMax, !Task.isCancelled else { continue }
+                guard failures == Self.failuresPerTableMax || error is ComparisonRefused, !Task.isCancelled else {
+                    continue
+                }
                 verifier.skip("\(table.description): \(error)")
                 walk.nextTable()
                 failures = 0
             }
         }
-        await close(snapshot, other)
+        await snapshots.close(snapshot, nodes.standby)
         try Task.checkCancellation()
         return differing
     }
 
-    func close(_ snapshot: ConsistentReadSession, _ other: Member) async {
-        snapshot.close()
-        do { _ = try await ask(.close, other) } catch {
-            logger.debug("the other site closes its snapshot later", metadata: ["reason": "\(error)"])
+    /// Compares the walk's next range, and records its differences.
+    private func compareNext(
+        of table: TableChecksumQueries, _ walk: TableRangeIterator, _ nodes: ComparedNodes,
+        _ snapshot: ConsistentReadSession
+    ) async throws -> (TableChecksumQueries.Range, differs: Bool) {
+        let comparison = CrossSiteRowComparison(table: table, snapshot: snapshot) {
+            try await self.snapshots.ask($0, nodes.standby)
         }
+        let id: String = nodes.memberID(primary: identity.nodeID)
+        guard table.hasKey else {
+            let differs: Bool = try await comparison.differsAsWhole(clock: clock)
+            if differs { verifier.recordDifference(in: table, at: id, endpoint: nodes.endpoint) }
+            return (TableChecksumQueries.Range(), differs)
+        }
+        let range: TableChecksumQueries.Range = try await comparison.prefix(walk.rows, of: walk.remainder)
+        guard try await comparison.differs(range) else { return (range, false) }
+        try await verifier.recordRows(
+            in: [range], of: table, at: id, endpoint: nodes.endpoint, mayVanish: false, using: comparison)
+        return (range, true)
     }
 
     private func find(
@@ -331,39 +325,5 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
             throw AgentError("\(table) cannot be read at this site: \(reason)")
         }
         return verifier.comparableTables(in: found, except: differing)
-    }
-}
-
-/// Compares ranges of a table between the aligned snapshots of the primary site and a standby site.
-@NodeLoop
-struct CrossSiteRowComparison: RowRangeComparison {
-    let table: TableChecksumQueries
-    let snapshot: ConsistentReadSession
-    let askStandby: @NodeLoop (SiteComparisonRequest) async throws -> [ChecksumResult]
-    /// A request to the standby site holds one range.
-    let partsPerRound = 1
-
-    func prefix(_ rows: Int, of range: TableChecksumQueries.Range) async throws -> TableChecksumQueries.Range {
-        try await snapshot.read { session throws(SQLError) in try table.prefix(rows, of: range, session) }
-    }
-
-    func differs(_ range: TableChecksumQueries.Range) async throws -> Bool {
-        async let theirs = askStandby(.sum(table, range))
-        let mine = try await snapshot.checksums(table.sum(of: range))
-        return try await theirs != mine
-    }
-
-    func firstPart(of range: TableChecksumQueries.Range) async throws -> TableChecksumQueries.Range {
-        try await prefix(StandbyChecksumResponder.partRows, of: range)
-    }
-
-    func differing(among parts: [TableChecksumQueries.Range]) async throws -> [TableChecksumQueries.Range]? {
-        try await differs(parts[0]) ? parts : []
-    }
-
-    func differingRows(in parts: [TableChecksumQueries.Range]) async throws -> [String]? {
-        let limit = StandbyChecksumResponder.rowsListedMax
-        let mine = try await snapshot.checksums(table.sums(of: parts[0], rowsMax: limit))
-        return ChecksumResult.differing(mine, try await askStandby(.rows(table, parts[0])), max: limit)
     }
 }

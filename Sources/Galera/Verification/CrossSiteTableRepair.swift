@@ -14,8 +14,9 @@ struct CrossSiteTableRepair {
     typealias KeyRange = TableChecksumQueries.Range
 
     let table: TableChecksumQueries
-    let standby: Member
-    let check: CrossSiteDataCheck
+    /// The nodes between which the differing ranges are located. All nodes of the standby site are repaired.
+    let nodes: ComparedNodes
+    let snapshots: SiteSnapshotAligner
 
     /// In base64, a row of this size fits into the default `max_allowed_packet`.
     nonisolated static let rowBytesMax: Int = 8 << 20
@@ -27,12 +28,13 @@ struct CrossSiteTableRepair {
     private static let requestTimeout: Duration = .seconds(120)
 
     func run() async throws {
+        guard table.hasKey else { throw AgentError("it has no primary key, or one with an ENUM or SET") }
         var remainder: KeyRange? = KeyRange()
         var differing: [KeyRange] = []
         while let start = remainder {
-            try await check.withSnapshots(standby) { remainder = try await locate(in: start, $0, into: &differing) }
+            try await snapshots.withSnapshots(nodes) { remainder = try await locate(in: start, $0, into: &differing) }
             guard differing.count == Self.rangesPerRound || remainder == nil && !differing.isEmpty else { continue }
-            try await check.withSnapshots(standby, repairing: table) { try await repair(differing, from: $0) }
+            try await snapshots.withSnapshots(nodes, repairing: table) { try await repair(differing, from: $0) }
             differing = []
         }
     }
@@ -43,15 +45,17 @@ struct CrossSiteTableRepair {
     private func locate(in keys: KeyRange, _ snapshot: ConsistentReadSession, into differing: inout [KeyRange])
         async throws -> KeyRange?
     {
-        let comparison = CrossSiteRowComparison(table: table, snapshot: snapshot) { try await check.ask($0, standby) }
-        let renewAt = check.clock.now + CrossSiteDataCheck.roundMax
+        let comparison = CrossSiteRowComparison(table: table, snapshot: snapshot) {
+            try await snapshots.ask($0, nodes.standby)
+        }
+        let renewAt = snapshots.clock.now + CrossSiteDataCheck.roundMax
         var (rest, rows) = (keys, Self.rangeRows.lowerBound)
-        while differing.count < Self.rangesPerRound, check.clock.now < renewAt {
+        while differing.count < Self.rangesPerRound, snapshots.clock.now < renewAt {
             try Task.checkCancellation()
-            let begun = check.clock.now
+            let begun = snapshots.clock.now
             let range = try await comparison.prefix(rows, of: rest)
             if try await !comparison.differs(range) {
-                if check.clock.now - begun < .seconds(1) { rows = min(rows * 2, Self.rangeRows.upperBound) }
+                if snapshots.clock.now - begun < .seconds(1) { rows = min(rows * 2, Self.rangeRows.upperBound) }
             } else if rows > Self.rangeRows.lowerBound {
                 rows = max(rows / 4, Self.rangeRows.lowerBound)
                 continue
@@ -126,6 +130,6 @@ struct CrossSiteTableRepair {
     @discardableResult
     private func ask(_ step: TableRepairStep) async throws -> [ChecksumResult] {
         try Task.checkCancellation()
-        return try await check.ask(.repair(step), standby, within: Self.requestTimeout)
+        return try await snapshots.ask(.repair(step), nodes.standby, within: Self.requestTimeout)
     }
 }

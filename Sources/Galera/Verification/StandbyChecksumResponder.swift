@@ -6,6 +6,7 @@ import MariaDBClient
 import Platform
 import Probes
 import Replication
+import Verification
 
 /// The standby site's side of a verification: answers with checksums of its snapshot and of its definitions, and
 /// keeps the applier paused during a repair.
@@ -16,6 +17,7 @@ final class StandbyChecksumResponder: UsesBridgeActionExecutor {
     private var release: ScheduledTimer?
     private var expiry: ScheduledTimer?
     private var repair: StandbyTableRepair?
+    private lazy var checksum: BackgroundChecksum = BackgroundChecksum(jobs: jobs, clock: clock)
     /// Counts the applier's pauses, so that a request that outlives its own pause leaves the next one alone.
     private var pauseCount: Int = 0
 
@@ -34,7 +36,8 @@ final class StandbyChecksumResponder: UsesBridgeActionExecutor {
 
     init(_ bridge: BridgeActionExecutor) { self.bridge = bridge }
 
-    func answer(_ request: SiteComparisonRequest) async -> PeerAnswer {
+    /// - Parameter node: The node to read in place of the one in use.
+    func answer(_ request: SiteComparisonRequest, at node: MonitoredGaleraNode? = nil) async -> PeerAnswer {
         do {
             switch request {
             case .hold:
@@ -44,13 +47,27 @@ final class StandbyChecksumResponder: UsesBridgeActionExecutor {
                 guard let gtid = GTID(text) else { return .refused(reason: "\(text) is no GTID") }
                 defer { resumeApplier() }
                 try await openSnapshot(through: lsn, gtid)
+                if let node { try await moveSnapshot(to: node) }
+            case .otherNodes:
+                let others: [MonitoredGaleraNode] = site.managedNodes.filter { $0.id != bridge.channel.holder }
+                return .checks(others.map { ChecksumResult([$0.name, $0.comparisonObstacle, nil]) })
+            case .atNode(let name, let request):
+                guard node == nil, let other = site.managedNodes.first(where: { $0.name == name }) else {
+                    throw AgentError("it has no node \(name)")
+                }
+                try await other.require(.verify)
+                return await answer(request, at: other)
+            case .wholeSum(let table):
+                guard let snapshot else { throw ServerControlError.wrongState("the site's snapshot is closed") }
+                postponeExpiry()
+                return .checks(try await checksum.poll(table, in: snapshot))
             case .repair(let step): return try await answer(step)
             case .sum(let table, let range): return .checks(try await read(table.sum(of: range)))
             case .rows(let table, let range):
                 return .checks(try await read(table.sums(of: range, rowsMax: Self.rowsListedMax)))
             case .close: close()
             case .definitionSums, .definitions, .agentUser, .keptAccounts:
-                return .checks(try await readDefinitions(request))
+                return .checks(try await readDefinitions(request, at: node))
             }
             return .done
         } catch let error as MissingPrivilegesError {
@@ -60,6 +77,7 @@ final class StandbyChecksumResponder: UsesBridgeActionExecutor {
 
     func close() {
         resumeApplier()
+        checksum.cancel()
         expiry?.cancel()
         snapshot.take()?.close()
     }
@@ -99,8 +117,7 @@ final class StandbyChecksumResponder: UsesBridgeActionExecutor {
                 let seen = opened.position[gtid.domain]
                 if seen == gtid {
                     snapshot = opened
-                    expiry = clock.schedule(at: clock.now + Self.openMax) { [weak self] in self?.close() }
-                    return
+                    return postponeExpiry()
                 }
                 opened.close()
                 // The last transaction is visible a moment after it is in the binary log.
@@ -115,11 +132,33 @@ final class StandbyChecksumResponder: UsesBridgeActionExecutor {
         )
     }
 
-    private func readDefinitions(_ request: SiteComparisonRequest) async throws -> [ChecksumResult] {
+    /// Replaces the snapshot by one of another node. While the applier is paused, all nodes reach the same transaction.
+    private func moveSnapshot(to node: MonitoredGaleraNode) async throws {
+        let pause: Int = pauseCount
+        snapshot.take()?.close()
+        _ = try await node.observe(inSync: true)
+        let opened: ConsistentReadSession = try await ConsistentReadSession(node.login)
+        guard pause == pauseCount, consensus.relay.limit != nil else {
+            opened.close()
+            throw ServerControlError.wrongState("\(node.name) is too far behind its cluster")
+        }
+        snapshot = opened
+    }
+
+    private func postponeExpiry() {
+        expiry?.cancel()
+        expiry = clock.schedule(at: clock.now + Self.openMax) { [weak self] in self?.close() }
+    }
+
+    private func readDefinitions(_ request: SiteComparisonRequest, at node: MonitoredGaleraNode?) async throws
+        -> [ChecksumResult]
+    {
         guard let holder = bridge.channel.holder else {
             throw ServerControlError.wrongState("the site is \(site.state.name)")
         }
-        let definitions = SiteSchemaReader(site[holder].login, serviceAccounts: configuration.galera.serviceAccounts)
+        _ = try await node?.observe(inSync: true)
+        let definitions = SiteSchemaReader(
+            (node ?? site[holder]).login, serviceAccounts: configuration.galera.serviceAccounts)
         defer { definitions.close() }
         return try await definitions.answer(request)
     }
@@ -185,7 +224,7 @@ extension StandbyChecksumResponder {
         for node in nodes { try await node.require(.repair) }
         let started: StandbyTableRepair
         do { started = try await StandbyTableRepair(table, on: nodes) } catch {
-            return .refused(reason: (error as? SQLError)?.message ?? "\(error)")
+            return .refused(reason: (error as? SQLError)?.redactedMessage ?? "\(error)")
         }
         guard pause == pauseCount, consensus.relay.limit != nil else {
             started.close()

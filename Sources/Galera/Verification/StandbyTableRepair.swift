@@ -94,7 +94,8 @@ final class StandbyTableRepair {
             do throws(SQLError) { try await session.run(body) } catch {
                 // The server's message would quote a row's values.
                 let isDuplicate = error.errno == Self.duplicateKey
-                throw AgentError("\(name): \(isDuplicate ? "another row has the same unique key" : error.message)")
+                throw AgentError(
+                    "\(name): \(isDuplicate ? "another row has the same unique key" : error.redactedMessage)")
             }
         }
     }

@@ -47,12 +47,18 @@ public struct SQLError: Error, Sendable, Hashable, CustomStringConvertible {
     /// The connection was refused: no server listens there.
     public var hasNoListener: Bool { errno == UInt32(CR_CONNECTION_ERROR) || errno == UInt32(CR_CONN_HOST_ERROR) }
 
+    /// The message without row values and literals, for logs, events and status.
+    public var redactedMessage: String {
+        kind == .server ? SQLErrorRedactor.withoutLiterals(message, errno: errno) : message
+    }
+
+    /// The description has no row values, because it reaches users who may not read rows.
     public var description: String {
         let number = errno == 0 ? "" : " (error \(errno), SQLSTATE \(sqlState))"
         return switch kind {
         case .connect: "cannot connect to MariaDB: \(message)\(number)"
         case .busy, .closed, .cancelled, .client: message + number
-        case .server: "MariaDB says: \(message)\(number)"
+        case .server: "MariaDB says: \(redactedMessage)\(number)"
         case .lost: "the connection to MariaDB broke: \(message)\(number)"
         case .timeout: "no answer from MariaDB in time: \(message)\(number)"
         }
@@ -75,14 +81,27 @@ extension SQLError {
 
 /// Redacts MariaDB error messages for logs and for users who may not see table data.
 public enum SQLErrorRedactor {
+    /// The errors whose messages quote a value from a row.
+    private static let valueErrors: Set<UInt32> = [
+        1062, 1292, 1300, 1366, 1367, 1411, 1525, 1586, 1690, 1761, 1762, 1918, 1977,
+    ]
+    private static let noPartitionForValue: UInt32 = 1526
+
     /// Removes row values, and truncates quoted statements at their first literal, which may be a password or customer
     /// data.
-    public static func withoutLiterals(_ text: String) -> String {
-        let value = /(Duplicate entry|value:) '.*?(' for (?:key|column|function)|$)/.dotMatchesNewlines()
+    ///
+    /// - Parameter errno: Identifies a message with a value in any language of `lc_messages`.
+    public static func withoutLiterals(_ text: String, errno: UInt32 = 0) -> String {
+        // The match is greedy, because a value may itself contain "' for key".
+        let value = /(Duplicate entry|value:) '(?:.*(' for (?:key|column|function))|.*$)/.dotMatchesNewlines()
             .matchingSemantics(.unicodeScalar)
-        let text = text.replacing(value) { "\($0.1) '…\($0.2)" }
-        let cuts = ["Query: '", " near '"].compactMap { firstLiteral(after: $0, in: text) }
-        return cuts.min().map { text[..<$0] + "…'" } ?? text
+        let shown: String = text.replacing(value) { "\($0.1) '…\($0.2 ?? "")" }
+        var cuts: [String.Index?] = ["Query: '", " near '"].map { firstLiteral(after: $0, in: shown) }
+        // A statement that changes rows may also have them as numbers.
+        cuts.append(shown.firstMatch(of: /(?i)Query: '\W*(?:insert|replace|update|delete)\b/)?.range.upperBound)
+        if errno == noPartitionForValue { cuts.append(shown.range(of: " value ")?.upperBound ?? shown.startIndex) }
+        if valueErrors.contains(errno), shown == text { cuts.append(shown.unicodeScalars.firstIndex(where: isQuote)) }
+        return cuts.compactMap(\.self).min().map { shown[..<$0] + "…'" } ?? shown
     }
 
     private static func firstLiteral(after marker: String, in text: String) -> String.Index? {

@@ -132,7 +132,7 @@ extension MariaDBBackend {
     }
 
     func checkLeadership() {
-        disk?.check(work: driver.monitor?.observation?.position)
+        disk?.check(work: driver.monitor?.observation?.position, isInUse: database.serverRole != nil)
         database.reconciler.reconcile()
         resignWhenDiskIsFull()
         handOverWhenPromotionIsSlow()

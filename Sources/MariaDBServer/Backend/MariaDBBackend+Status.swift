@@ -3,6 +3,7 @@ import ClusterCore
 import Config
 import Foundation
 import Orphans
+import Platform
 import Probes
 import Reconciler
 import ReplicatedLog
@@ -94,6 +95,10 @@ extension MariaDBBackend {
     }
 
     private var fault: Problem? {
+        if let problem = environment.logProblem(leads: cluster.isLeader) { return problem }
+        if let stall, disk?.isEmptied == true {
+            return Problem(.filesDeleted, reason: stall, advice: "run `wolfscale rebuild \(identity.nodeID)`")
+        }
         if let stall { return Problem(stall: stall, leads: cluster.isLeader) }
         if let requested = rebuild.requested, state != .rebuilding {
             return rebuildable(.needsCopy, requested.reason ?? "an administrator asked for a new copy of the database")

@@ -54,7 +54,8 @@ package final class MariaDBBackend: DatabaseBackend, UsesLocalDatabase {
         self.timeline = timeline
         disk = database.server.binlog.map { [environment] in
             DiskStallMonitor(
-                directory: $0.directory, limit: environment.configuration.stallLimit, logger: environment.logger)
+                directory: $0.directory, marker: "mysql", limit: environment.configuration.stallLimit,
+                logger: environment.logger)
         }
         housekeeping = ServerHousekeeping(database)
         earlyStart = PartialLogReplicaStarter(driver)
@@ -173,6 +174,7 @@ package final class MariaDBBackend: DatabaseBackend, UsesLocalDatabase {
 
     package func answer(_ request: PeerRequest) async -> PeerAnswer? {
         if case .checks(_, let run, let lsn) = request { return await verification.checks(run, through: lsn) }
+        if case .site(_, let step) = request { return await verification.snapshots.answer(step) }
         if case .accounts(_, let user) = request { return await .readAccounts(named: user, at: server.administration) }
         return nil
     }

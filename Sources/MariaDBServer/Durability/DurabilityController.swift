@@ -18,6 +18,8 @@ final class DurabilityController: UsesLocalDatabase, DurabilityBarrier {
     private lazy var job = jobs.makeJob("durability")
     /// What has kept the server from skipping syncs, and will until somebody acts.
     private var serverObstacle: String?
+    /// Whether a poll has seen `innodb_undo_log_truncate` on since the server started. Checkpoints look less often.
+    var truncatesUndo: Bool = false
     /// Whether the database is being copied. It skips no syncs meanwhile.
     var isDonor = false
 
@@ -35,7 +37,8 @@ final class DurabilityController: UsesLocalDatabase, DurabilityBarrier {
     /// Why the server keeps full durability although `log` is configured; nil if that is only temporary.
     var obstacle: String? {
         guard isWanted else { return nil }
-        return cluster.isOnlyDatabase ? "the cluster has no other database to recover from" : serverObstacle
+        if cluster.isOnlyDatabase { return "the cluster has no other database to recover from" }
+        return truncatesUndo ? DurabilityStatements.undoTruncation : serverObstacle
     }
 
     // MARK: The server's process
@@ -46,6 +49,7 @@ final class DurabilityController: UsesLocalDatabase, DurabilityBarrier {
         (machine, steps, serverObstacle) = (
             DurabilityMachine(hasCheckpoint: hasCheckpoint), DurabilitySteps(database), nil
         )
+        truncatesUndo = false
         database.relay.resume()
     }
 
@@ -67,7 +71,7 @@ final class DurabilityController: UsesLocalDatabase, DurabilityBarrier {
     func reconcile(role: DurabilityMachine.Role?, applied: LSN) {
         let voters = cluster.others.filter(\.role.votes)
         let conditions = DurabilityMachine.Conditions(
-            role: isWanted && !isDonor && !cluster.isOnlyDatabase ? role : nil, applied: applied,
+            role: isWanted && !isDonor && !truncatesUndo && !cluster.isOnlyDatabase ? role : nil, applied: applied,
             replicaCheckpoints: voters.compactMap { cluster.recentReport(of: $0.number)?.replicaCheckpoint })
         machine.update(conditions, now: clock.now)
         runSteps()

@@ -21,6 +21,23 @@ enum DurabilityStatements {
         if variables["innodb_flush_log_at_trx_commit"] == "2" { variables["innodb_flush_log_at_trx_commit"] = "1" }
     }
 
+    /// InnoDB stores a commit's binlog coordinates in a rollback segment, and recreates those of an undo tablespace that
+    /// it truncates. A truncation that has begun completes even if the setting is switched off.
+    static let undoTruncation: String = """
+        innodb_undo_log_truncate is on, or was changed since the server started, and a truncation erases the position \
+        that InnoDB records. Remove it from database.server_options, and restart this host's agent
+        """
+
+    /// Whether the server may truncate an undo tablespace, or has done so since it started.
+    static func mayTruncateUndo(_ session: SQLSession) throws(SQLError) -> Bool {
+        try session.query(
+            """
+            SELECT 1 FROM information_schema.SYSTEM_VARIABLES WHERE VARIABLE_NAME = 'INNODB_UNDO_LOG_TRUNCATE' \
+            AND (GLOBAL_VALUE = 'ON' OR GLOBAL_VALUE_ORIGIN = 'SQL')
+            """
+        ).scalar != nil
+    }
+
     /// Why InnoDB's redo log would not be enough to recover this server; nil if it is.
     static func obstacle(_ session: SQLSession) throws(SQLError) -> String? {
         let engine = try session.query(

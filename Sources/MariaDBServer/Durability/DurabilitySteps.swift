@@ -47,6 +47,9 @@ final class DurabilitySteps: UsesLocalDatabase {
 
     /// - Parameter isObsolete: Whether a barrier has become due. A statement that waits for it would never finish.
     func checkpoint(_ due: DurabilityMachine.Checkpoint, isObsolete: @NodeLoop () -> Bool) async throws {
+        if try await runner.run(DurabilityStatements.mayTruncateUndo) {
+            throw Obstacle(description: DurabilityStatements.undoTruncation)
+        }
         let fingerprint = try await checkedFingerprint(isObsolete: isObsolete)
         if stored?.checkpoint.lsn == due.lsn { return }
         let position = try await cluster.position(through: due.lsn)

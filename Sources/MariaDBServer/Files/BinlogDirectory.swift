@@ -103,6 +103,30 @@ package struct BinlogDirectory: Sendable {
         }
     }
 
+    /// Whether the last file ends as it does after the server has failed to create the next one. A running or crashed
+    /// server leaves that file in use, and a shutdown ends it with a STOP event.
+    func mayHaveClosedAfterError() async -> Bool {
+        await read {
+            guard let name = try files().last, let file = FileHandle(forReadingAtPath: path(name)) else { return nil }
+            defer { try? file.close() }
+            let size: UInt64 = try file.seekToEnd()
+            func header(at offset: UInt64) throws -> BinlogEventHeader? {
+                try file.seek(toOffset: offset)
+                return BinlogEventHeader(
+                    ByteBuffer(bytes: try file.read(upToCount: BinlogEventHeader.bytes) ?? Data()), at: 0)
+            }
+            // Only an event's length is readable in an encrypted file.
+            func endsWithEvent(bodyBytes: Int) throws -> Bool {
+                let length: UInt64 = UInt64(BinlogEventHeader.bytes + bodyBytes + BinlogEventHeader.checksumBytes)
+                return try size > length && header(at: size - length).map { UInt64($0.length) } == length
+            }
+            guard let first = try header(at: magicBytes) else { return nil }
+            let isInUse: Bool = first.flags & BinlogEventHeader.inUseFlag != 0
+            // A ROTATE event has an offset and the next file's name.
+            return try isInUse ? endsWithEvent(bodyBytes: 8 + name.utf8.count) : !endsWithEvent(bodyBytes: 0)
+        } ?? true
+    }
+
     /// Syncs the current file. The server syncs each earlier one as it closes it. Blocks.
     func sync() throws { if let file = try files().last { try DurableFile.sync(path(file)) } }
 

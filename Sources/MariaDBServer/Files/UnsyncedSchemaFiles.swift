@@ -72,7 +72,9 @@ package final class UnsyncedSchemaFiles: Sendable {
     /// Reports a `.frm` file that does not begin like a table or view definition. The daily verification finds damage
     /// further in. Blocks.
     func damage(ofDefinition file: String) -> CorruptTableOrFile? {
-        guard let bytes = FileManager.default.contents(atPath: "\(dataDirectory)/\(file)"),
+        // The name comes from the error log, so it may be anything.
+        guard !file.contains(".."), !file.contains("\0"),
+            let bytes = FileManager.default.contents(atPath: "\(dataDirectory)/\(file)"),
             !bytes.starts(with: [0xFE, 0x01]), !bytes.starts(with: "TYPE=".utf8)
         else { return nil }
         return CorruptTableOrFile(file: file, reason: "the file \(file) holds no table definition")

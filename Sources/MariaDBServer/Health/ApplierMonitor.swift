@@ -16,6 +16,8 @@ final class ApplierMonitor: UsesLocalDatabase {
     private var idleSince: ClusterCore.Instant?
     /// Since when a client's lock has kept a replica from applying the log.
     private var blockedSince: ClusterCore.Instant?
+    /// When the agent last searched for that client, and the sessions that it could not rule out.
+    private var lastSearch: (at: ClusterCore.Instant, possible: Set<UInt64>)?
     /// The GTIDs with this server's ID in its binlog state, as of the last poll.
     private var ownTransactions: [GTID] = []
     /// A transaction that was written directly to this replica, and is missing from the log.
@@ -51,52 +53,27 @@ final class ApplierMonitor: UsesLocalDatabase {
     ///
     /// - Parameter isStuck: Whether the replica is behind, and has applied nothing since the last poll.
     func checkLocks(isStuck: Bool, _ runner: SQLRunner) async throws {
-        guard isStuck, try await runner.run(DatabaseProbe.applierWaitsForLock) else { return blockedSince = nil }
-        let waited = clock.now - (blockedSince ?? clock.now)
-        blockedSince = blockedSince ?? clock.now
-        let limit = Duration.seconds(configuration.replication.maxApplyBlockSeconds)
-        guard limit > .zero, waited >= limit, !cluster.isPaused else { return }
-        let sessions = try await runner.run { session throws(SQLError) in
-            try Self.disconnectBlockers(waited: waited, limit: limit, session)
+        guard isStuck, try await runner.run(DatabaseProbe.applierWaitsForLock) else {
+            return (blockedSince, lastSearch) = (nil, nil)
         }
+        let since: ClusterCore.Instant = blockedSince ?? clock.now
+        blockedSince = since
+        let limit = Duration.seconds(configuration.replication.maxApplyBlockSeconds)
+        guard limit > .zero, clock.now - (lastSearch?.at ?? since) >= limit, !cluster.isPaused else { return }
+        let earlier: Set<UInt64> = lastSearch?.possible ?? []
+        lastSearch = (clock.now, [])
+        let blockers: ApplierBlockers
+        do throws(SQLError) { blockers = try await runner.run(ApplierBlockers.init) } catch {
+            guard error.kind == .server else { throw error }
+            return database.warnOnce("cannot find the client whose lock blocks the applier: \(error)")
+        }
+        lastSearch?.possible = blockers.possible
+        // A statement need not name all that it locks. Then only sessions that had a lock at two searches in a row are suspects.
+        let ids: Set<UInt64> = blockers.certain.isEmpty ? blockers.possible.intersection(earlier) : blockers.certain
+        let sessions = try await runner.run { session throws(SQLError) in try ApplierBlockers.disconnect(ids, session) }
         guard !sessions.isEmpty else { return }
         logger.warning(
             "disconnected clients whose locks kept this follower from applying the log (replication.max_apply_block_seconds)",
             metadata: ["sessions": "\(sessions.prefix(10).joined(separator: ", "))"])
-    }
-
-    /// MariaDB does not show who holds a metadata lock. The first suspects are transactions and statements that are
-    /// older than the wait. If it lasts twice the limit, as behind LOCK TABLES, all clients are disconnected. Blocks.
-    ///
-    /// - Returns: the disconnected sessions, as `12 (app@10.0.0.7:51234)`.
-    private nonisolated static func disconnectBlockers(waited: Duration, limit: Duration, _ session: SQLSession)
-        throws(SQLError)
-        -> [String]
-    {
-        let seconds = waited.components.seconds
-        let suspects: SQL =
-            waited >= limit * 2
-            ? "TRUE"
-            : """
-            COMMAND <> 'Sleep' AND TIME >= \(seconds) OR ID IN (SELECT trx_mysql_thread_id \
-            FROM information_schema.INNODB_TRX WHERE trx_started <= NOW() - INTERVAL \(seconds) SECOND)
-            """
-        // `trx_started` is in the host's time zone. The agent's own sessions are spared: they make copies, whose locks
-        // are temporary.
-        let rows = try session.query(
-            """
-            SET STATEMENT time_zone = 'SYSTEM' FOR SELECT ID, USER, HOST FROM information_schema.PROCESSLIST \
-            WHERE USER NOT IN ('system user', 'event_scheduler', SUBSTRING_INDEX(CURRENT_USER(), '@', 1)) \
-            AND COMMAND NOT IN ('Daemon', 'Binlog Dump') AND (\(suspects))
-            """
-        ).rows
-        var disconnected: [String] = []
-        for row in rows {
-            guard let id = row[0].flatMap({ UInt64($0) }),
-                try session.attempt("KILL SOFT CONNECTION \(id)", tolerating: MariaDBErrno.unknownThread)
-            else { continue }
-            disconnected.append("\(id) (\(row[1] ?? "")@\(row[2] ?? ""))")
-        }
-        return disconnected
     }
 }

@@ -28,6 +28,7 @@ final class DatabaseFaultTracker: UsesLocalDatabase {
     private var repairs = RepairBackoff()
     /// How the database currently deviates from the requirements of its role; nil if it meets them.
     private(set) var deviation: String?
+    private lazy var damageCheck: DamageCheck = DamageCheck(database) { [weak self] in self?.found($0) }
     private lazy var externalReplicaJob = jobs.makeJob("disconnecting foreign replicas")
 
     init(_ inspector: GTIDHistoryInspector) {
@@ -154,20 +155,22 @@ final class DatabaseFaultTracker: UsesLocalDatabase {
 
     // MARK: Damaged files
 
-    /// Records the damage and binlog failures that the server has written to its error log since the last call.
+    /// Checks the hints that the server has written to its error log since the last call.
     func readErrorLog() async throws {
         guard let log = server.errorLog else { return }
-        for finding in try await threads.runIfActive({ log.readFindings() }) {
-            switch finding {
-            case .damage(let damage): found(damage)
+        for hint in try await threads.runIfActive({ log.readHints() }) {
+            switch hint {
+            case .damage(let file): damageCheck.add(file)
             case .unloadedDefinition(let file):
                 let files = server.schemaFiles
                 if let damage = try await threads.runIfActive({ files?.damage(ofDefinition: file) }) { found(damage) }
             // The monitor checks a running server's binlog. One that has exited may have been the primary.
             case .binlogClosed:
-                if role.state == .starting { inspector.binlogFailure = inspector.binlogFailure ?? .onPrimary }
+                guard role.state == .starting, await server.binlog?.mayHaveClosedAfterError() == true else { continue }
+                inspector.binlogFailure = inspector.binlogFailure ?? .onPrimary
             }
         }
+        damageCheck.runIfDue()
     }
 
     /// Checks a freshly started server for schema files that a crash has left behind, or a power cut has emptied.
@@ -200,6 +203,7 @@ final class DatabaseFaultTracker: UsesLocalDatabase {
     /// Forgets the damage and binlog failures of a database that a copy has replaced.
     func forgetOldFiles() async throws {
         try await readErrorLog()
+        damageCheck.reset()
         damages.databaseReplaced(at: clock.date)
         records.replacedForDamage = damages.replacedFor
         (repairableDamage, inspector.binlogFailure) = (nil, nil)
@@ -229,7 +233,7 @@ struct ReplicaChannelFailures: Sendable, Equatable {
     /// Records a failure of the replica channel, after it had applied the log through `position`.
     mutating func stopped(at position: GTIDPosition, _ failure: ReplicaStatusRow.Failure) {
         // A full disk does not count: the applier continues once there is space, and a rebuild would need even more.
-        if Self.shortages.contains(where: failure.message.contains) { return }
+        if !Self.rowErrors.contains(failure.errno), Self.shortages.contains(where: failure.message.contains) { return }
         if position != self.position { failures = 0 }
         self.position = position
         last = failure

@@ -33,7 +33,7 @@ final class DatabaseMonitor: UsesLocalDatabase {
     /// A GTID position that the database reached so long ago that no crash can lose it.
     private(set) var crashSafePosition = GTIDPosition()
     private var crashSafeCandidate: (since: ClusterCore.Instant, position: GTIDPosition)?
-    private var names = ServerRoleRequirements.names
+    private var names: [String] = ServerRoleRequirements.names + ["innodb_undo_log_truncate"]
 
     private static let queryTimeout = Duration.seconds(2)
     private static let blockedPollsMax = 20
@@ -97,8 +97,8 @@ final class DatabaseMonitor: UsesLocalDatabase {
         guard let error = error as? SQLError else { return false }
         return switch error.kind {
         case .server, .client, .closed, .cancelled: false
-        // Errors 1040 and 1203, too many connections, come from a live server.
-        case .connect: error.errno != 1040 && error.errno != 1203
+        // Clients can cause these refusals of a live server: too many connections or threads, or too many failed logins.
+        case .connect: ![1040, 1129, 1135, 1203, 1226, 4150].contains(error.errno)
         case .busy, .lost, .timeout: true
         }
     }
@@ -138,6 +138,7 @@ final class DatabaseMonitor: UsesLocalDatabase {
             )
         }
         self.names = names
+        if values["innodb_undo_log_truncate"] == "1" { inspector.durability.truncatesUndo = true }
         if let outcome { upkeep.record(outcome, role) }
         if let before = observation, seen.sessionOpenedAt != before.sessionOpenedAt,
             seen.uptimeSeconds < before.uptimeSeconds

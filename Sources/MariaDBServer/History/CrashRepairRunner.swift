@@ -62,7 +62,7 @@ final class CrashRepairRunner: UsesLocalDatabase {
                 if isTrusted {
                     for error in try await threads.runIfActive({ try replay.runBestEffort(repairs) }) {
                         logger.critical(
-                            "a confirmed change may be missing, and cannot be repeated: \(SQLErrorRedactor.withoutLiterals(error.message))"
+                            "a confirmed change may be missing, and cannot be repeated: \(error.redactedMessage)"
                         )
                     }
                 } else {
@@ -73,7 +73,7 @@ final class CrashRepairRunner: UsesLocalDatabase {
                 try await dropHalfFilledTables()
                 return (
                     .missingWrites,
-                    "it was killed, and lacks changes that are in its binary log; repeating them failed: \(SQLErrorRedactor.withoutLiterals(error.message))"
+                    "it was killed, and lacks changes that are in its binary log; repeating them failed: \(error.redactedMessage)"
                 )
             }
             records.halfFilledTables = []

@@ -1,7 +1,10 @@
 import ClusterCore
 import Logging
+import MariaDBClient
 import MariaDBWire
+import NIOCore
 import NIOPosix
+import Orphans
 import Platform
 import Probes
 import Reconciler
@@ -31,6 +34,9 @@ final class PowerLossRecovery: UsesLocalDatabase {
         else { return (.unusable, "it lost power, and InnoDB does not show which transaction it committed last") }
 
         let control = try requireControl()
+        if checkpoint.binlog != nil, let doubt = try await doubt(about: position, control.runner) {
+            return (.unusable, "it lost power, and \(doubt)")
+        }
         try await binlog.keepingUniqueNames { try await control.setPosition(position) }
         if !isTrusted, try await DurabilitySteps.fingerprint(schemas, control.runner) != checkpoint.fingerprint {
             return (.unconfirmedWrites, "it lost power during a DDL statement or an account change that the log lacks")
@@ -46,6 +52,31 @@ final class PowerLossRecovery: UsesLocalDatabase {
             metadata: ["position": "\(position)"])
         history.record("database.powerLossRecovered", "at GTID position \(position)")
         return nil
+    }
+
+    /// Why a former primary may hold more than InnoDB has reported; nil if nothing suggests that.
+    private func doubt(about position: GTIDPosition, _ runner: SQLRunner) async throws -> String? {
+        // An earlier release skipped syncs under this setting.
+        if try await runner.run(DurabilityStatements.mayTruncateUndo) {
+            return "innodb_undo_log_truncate may have erased InnoDB's position"
+        }
+        let committed: LSN = cluster.committed
+        guard let next = try await readLog({ try $0.wholeTransaction(after: position, through: committed) }) else {
+            return nil
+        }
+        do throws(SQLError) {
+            let fits: Bool? = try await runner.run(deadline: .seconds(30)) { session throws(SQLError) in
+                let comparing: SQLSession = try SQLSession(session.configuration)
+                defer { comparing.close() }
+                return try CheckedRowChangeApplier.couldApply([next], inReverse: false, comparing)
+            }
+            return fits == false ? "its rows are not those of the position that InnoDB reports (\(position))" : nil
+        } catch {
+            // Finding rows in a large table without a key can take any time.
+            guard error.kind == .timeout || error.kind == .server else { throw error }
+            runner.abandon()
+            return nil
+        }
     }
 
     private func findPosition(after checkpoint: DurabilityCheckpoint) async throws -> GTIDPosition? {
@@ -74,5 +105,19 @@ final class PowerLossRecovery: UsesLocalDatabase {
             }
             return try resolver.position.map { try log.state(through: $0).position }
         }
+    }
+}
+
+extension Log {
+    /// The events of the first transaction after `position`; nil if there is none, or it is too large for one entry.
+    fileprivate func wholeTransaction(after position: GTIDPosition, through end: LSN) throws -> ByteBuffer? {
+        var next: LSN = try start(for: position)
+        while next <= end, let batch = try read(from: next, bytesMax: 1).first {
+            if let entry = try batch.entries().first(where: { $0.gtid.map(position.covers) == false }) {
+                return entry.part == nil ? entry.body : nil
+            }
+            next = batch.last.next
+        }
+        return nil
     }
 }

@@ -17,7 +17,9 @@ extension MariaDBAdminSession {
             }
             let known = try session.execute("SELECT Host FROM mysql.global_priv WHERE User = ?", [.string(user)])
             guard known.rows.isEmpty else {
-                for warning in try Self.excessPrivileges(of: user, session) { logger.warning("\(warning)") }
+                for warning in try Self.excessPrivileges(of: user, on: database, session) {
+                    logger.warning("\(warning)")
+                }
                 return
             }
             let name: SQL = "\(literal: user)@'%'"
@@ -27,12 +29,20 @@ extension MariaDBAdminSession {
     }
 
     /// A warning for each account named `user` that has more privileges than an application needs.
-    package static func excessPrivileges(of user: String, _ session: SQLSession) throws(SQLError) -> [String] {
+    package static func excessPrivileges(of user: String, on database: String?, _ session: SQLSession) throws(SQLError)
+        -> [String]
+    {
         var warnings: [String] = []
         let hosts = try session.execute("SELECT Host FROM mysql.global_priv WHERE User = ?", [.string(user)]).rows
         for host in hosts.compactMap({ $0[0] }) {
             let account: SQL = "\(literal: user)@\(literal: host)"
             let grants = try session.query("SHOW GRANTS FOR \(account)").rows.compactMap { $0.first ?? nil }
+            if let database, grants.contains(where: { $0.contains(" ON `%`.* TO ") }) {
+                warnings.append(
+                    "database.database names \(database), but the application's account \(account), and so each API token, "
+                        + "reaches all schemas. To narrow it, run: GRANT ALL ON \(SQL(schemaPattern: database)).* TO \(account); "
+                        + "REVOKE ALL ON `%`.* FROM \(account)")
+            }
             let excess = grants.flatMap(DatabaseProbe.excess)
             guard !excess.isEmpty else { continue }
             warnings.append(

@@ -205,7 +205,9 @@ package struct ManagedMariaDB: DatabaseServer {
         do {
             defer { file.closeFile() }
             try file.seek(toOffset: offset)
-            return String(decoding: try file.read(upToCount: 256 * 1024) ?? Data(), as: UTF8.self)
+            let text: String = String(decoding: try file.read(upToCount: 256 * 1024) ?? Data(), as: UTF8.self)
+            // What follows may be text from applications. (I25)
+            return text.cut(at: ErrorLogTailer.readyMessage)?.before ?? text
         } catch { return "" }
     }
 

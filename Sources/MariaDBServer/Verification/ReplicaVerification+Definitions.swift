@@ -70,12 +70,8 @@ extension ReplicaVerification {
     /// Whether a recent DDL statement may have named the object, such as `table shop.orders`.
     private func isChanging(_ object: String) -> Bool {
         let name = object.drop { $0 != " " }
-        let words = Self.words(String(name.contains(".") ? name.drop { $0 != "." } : name))
+        let words = String(name.contains(".") ? name.drop { $0 != "." } : name).sqlWords
         return !words.isEmpty && recentDDLWords.isSuperset(of: words)
-    }
-
-    nonisolated static func words(_ text: String) -> [String] {
-        text.lowercased().split { !$0.isLetter && !$0.isNumber && $0 != "_" && $0 != "$" }.map(String.init)
     }
 
     /// Logs the leader's version of each differing definition again. Returns the members that still need a rebuild.

@@ -27,11 +27,33 @@ extension ReplicaVerification {
             for (table, reason) in tables.unreadable {
                 driver.health.found(CorruptTableOrFile(object: table, reason: reason))
             }
-            try await compare(verifier.comparableTables(in: tables, except: differing), &batch, checks)
+            let comparable: [TableChecksumQueries] = verifier.comparableTables(in: tables, except: differing)
+            try await compare(comparable.filter(\.hasKey), &batch, checks)
+            for table in comparable where !table.hasKey { try await compare(keyless: table) }
         }
         try await collect(&batch, checks)
         if let damage = damageReport(only: only) { throw AgentError(damage) }
         if let only, !found { throw DataVerificationRunner.noTable(only, reason: status.skipped.first) }
+    }
+
+    private func compare(keyless table: TableChecksumQueries) async throws {
+        verifier.status.table = table.description
+        let begun: ClusterCore.Instant = clock.now
+        for (id, result) in try await KeylessTableComparison(driver: driver, table: table).run().sorted(by: {
+            $0.key < $1.key
+        }) {
+            switch result {
+            case .success(let isEqual): if !isEqual { verifier.recordDifference(in: table, at: id) }
+            case .failure(let error as SQLError) where error.isDamage:
+                driver.health.found(CorruptTableOrFile(object: table.description, reason: error.message))
+            case .failure(is ComparisonRefused):
+                verifier.skip("tables without a key at \(id), which runs an earlier release")
+            case .failure(let error): verifier.skip("\(table.description) at \(id): \(error)")
+            }
+        }
+        verifier.status.tables += 1
+        // A scan cannot be split, and the pause after a long one would delay the other tables by days.
+        try await throttle(after: min(clock.now - begun, .seconds(2)))
     }
 
     /// Describes the tables that members cannot read; nil if none. Followers find damage as they compute checksums.

@@ -20,6 +20,7 @@ final class ReplicaVerification: DataVerificationBackend, UsesMariaDBSupervisor 
     private let permits: RebuildPermits
     let verifier: DataVerificationRunner
     let accounts: UnloggedGrantMonitor
+    let snapshots: FollowerSnapshotResponder
     /// The fraction of time for which the current verification may work.
     private var share = 1.0
     /// Tables that a non-deterministic ALTER TABLE may have filled differently per member, and when to compare them.
@@ -41,6 +42,7 @@ final class ReplicaVerification: DataVerificationBackend, UsesMariaDBSupervisor 
         self.driver = driver
         verifier = DataVerificationRunner(jobs: driver.jobs, clock: driver.clock)
         accounts = UnloggedGrantMonitor(driver)
+        snapshots = FollowerSnapshotResponder(driver)
     }
 
     /// Starts a scheduled verification, or that of a suspect table, when it is due. Called periodically.
@@ -62,7 +64,7 @@ final class ReplicaVerification: DataVerificationBackend, UsesMariaDBSupervisor 
     /// Called for each DDL statement that this leader captures.
     func noteDDL(_ definition: BinlogDDLStatement) {
         if verifier.isRunning, recentDDLWords.count < Self.wordsMax {
-            recentDDLWords.formUnion(Self.words(definition.text))
+            recentDDLWords.formUnion(definition.text.sqlWords)
         }
         let dialect = SQLDialect(sqlMode: definition.sqlMode)
         guard let found = NondeterministicDDL(definition.text, dialect: dialect) else { return }
@@ -75,6 +77,7 @@ final class ReplicaVerification: DataVerificationBackend, UsesMariaDBSupervisor 
     func stop() {
         verifier.job.cancel()
         accounts.stop()
+        snapshots.close()
     }
 
     func begin(_ request: DataVerificationRequest) throws(AdministrationError) -> DataVerificationStatus {

@@ -11,13 +11,18 @@ package final class DiskProbe: Sendable {
         /// The I/O error of the last write.
         package var failure: String?
         package var device: BlockDevice?
+        /// For how many probes in a row the directory has lacked its marker, after it had one.
+        package var probesWithoutMarker: Int = 0
     }
 
     package let directory: String
+    private let markerPath: String
     private let state = Mutex((sample: Sample(), isStopped: false))
 
-    package init(directory: String) {
+    /// - Parameter marker: A file that the directory always has while it is in use.
+    package init(directory: String, marker: String) {
         self.directory = directory
+        markerPath = "\(directory)/\(marker)"
         let thread = Thread { self.run() }
         thread.name = "disk-probe"
         thread.start()
@@ -30,6 +35,7 @@ package final class DiskProbe: Sendable {
     private func run() {
         var file: CInt = -1
         var number: UInt64 = 0
+        var hadMarker: Bool = false
         while !state.withLock({ $0.isStopped }) {
             number += 1
             state.withLock { $0.sample.inFlight = number }
@@ -38,7 +44,12 @@ package final class DiskProbe: Sendable {
             let works = file >= 0 && pwrite(file, block, block.count, 0) == block.count && fdatasync(file) == 0
             // Only I/O errors count: a full disk has its own check, and a missing directory may appear soon.
             let failure = !works && [EIO, EROFS].contains(errno) ? String(cString: strerror(errno)) : nil
-            state.withLock { ($0.sample.inFlight, $0.sample.failure) = (nil, failure) }
+            let hasMarker: Bool = access(markerPath, F_OK) == 0 || errno != ENOENT
+            hadMarker = hadMarker || hasMarker
+            state.withLock { [hadMarker] in
+                ($0.sample.inFlight, $0.sample.failure) = (nil, failure)
+                $0.sample.probesWithoutMarker = hadMarker && !hasMarker ? $0.sample.probesWithoutMarker + 1 : 0
+            }
             sleep(1)
         }
         if file >= 0 { close(file) }

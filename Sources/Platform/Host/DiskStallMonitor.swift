@@ -1,7 +1,7 @@
 import ClusterCore
 import Logging
 
-/// Detects when the disk under a directory hangs or fails writes. (I18)
+/// Detects when the disk under a directory hangs or fails writes, or the directory has been emptied. (I18)
 @NodeLoop
 package final class DiskStallMonitor {
     private let probe: DiskProbe
@@ -12,12 +12,16 @@ package final class DiskStallMonitor {
     /// A description of the disk's failure; nil while the disk works.
     package private(set) var fault: String?
 
+    /// Whether the directory's files were deleted. Open files keep working, so nothing else shows that.
+    package private(set) var isEmptied: Bool = false
+
     /// The time between two calls of ``check(work:)``.
     package nonisolated static let interval = Duration.milliseconds(500)
 
     /// - Parameter limit: How long the disk may make no progress.
-    package init(directory: String, limit: Duration, logger: Logger) {
-        probe = DiskProbe(directory: directory)
+    /// - Parameter marker: A file that the directory always has while it is in use.
+    package init(directory: String, marker: String, limit: Duration, logger: Logger) {
+        probe = DiskProbe(directory: directory, marker: marker)
         checksMax = Int(limit / Self.interval)
         self.logger = logger
     }
@@ -29,8 +33,10 @@ package final class DiskStallMonitor {
 
     /// - Parameter work: A value that changes whenever the caller completes a write, so that a slow disk does not count
     ///   as hung.
-    package func check(work: some Hashable) {
+    /// - Parameter isInUse: False while the directory may be replaced.
+    package func check(work: some Hashable, isInUse: Bool = true) {
         let sample = probe.sample
+        isEmptied = isInUse && sample.probesWithoutMarker >= 2
         let progress = (work: work.hashValue, deviceBytes: sample.inFlight == nil ? nil : sample.device?.writtenBytes)
         detector.check(inFlight: sample.inFlight, hasProgressed: lastProgress.map { $0 != progress } ?? true)
         lastProgress = progress
@@ -38,6 +44,8 @@ package final class DiskStallMonitor {
         let found: String? =
             if let failure = sample.failure {
                 "the disk of \(directory) fails writes (\(failure))"
+            } else if isEmptied {
+                "the files in \(directory) have been deleted"
             } else if detector.idleChecks >= checksMax {
                 "the disk of \(directory) hangs: it has completed no write for \(checksMax / 2) s"
             } else {

@@ -106,7 +106,7 @@ public struct ReplicaStatusRow: Sendable, Hashable {
 
     private static func failure(_ errno: String?, _ message: String?) -> Failure? {
         guard let errno = errno.flatMap({ UInt32($0) }), errno != 0 else { return nil }
-        return Failure(errno: errno, message: SQLErrorRedactor.withoutLiterals(message ?? ""))
+        return Failure(errno: errno, message: SQLErrorRedactor.withoutLiterals(message ?? "", errno: errno))
     }
 }
 

@@ -49,16 +49,26 @@ public enum DatabaseProbe {
 
     private static let noBinaryLogging: UInt32 = 1381
 
+    /// Whether an applier waits for a metadata lock, or for a row lock that no other applier holds.
     public static func applierWaitsForLock(_ session: SQLSession) throws(SQLError) -> Bool {
         try session.query(
             """
             SELECT EXISTS (SELECT 1 FROM information_schema.PROCESSLIST \
             WHERE USER = 'system user' AND STATE LIKE 'Waiting for % lock') \
-            OR EXISTS (SELECT 1 FROM information_schema.INNODB_TRX JOIN information_schema.PROCESSLIST \
-            ON trx_mysql_thread_id = ID WHERE trx_state = 'LOCK WAIT' AND USER = 'system user')
+            OR EXISTS (\(rowLockBlockers))
             """
         ).scalar == "1"
     }
+
+    /// A query for the IDs of the client sessions whose InnoDB locks an applier waits for.
+    public static let rowLockBlockers: SQL = """
+        SELECT holder.trx_mysql_thread_id FROM information_schema.INNODB_LOCK_WAITS \
+        JOIN information_schema.INNODB_TRX waiter ON waiter.trx_id = requesting_trx_id \
+        JOIN information_schema.PROCESSLIST applier ON applier.ID = waiter.trx_mysql_thread_id \
+        JOIN information_schema.INNODB_TRX holder ON holder.trx_id = blocking_trx_id \
+        JOIN information_schema.PROCESSLIST client ON client.ID = holder.trx_mysql_thread_id \
+        WHERE applier.USER = 'system user' AND client.USER <> 'system user'
+        """
 
     /// The status of all replica channels. Blocks while a STOP SLAVE is in progress.
     public static func replicaChannels(_ session: SQLSession) throws(SQLError) -> [ReplicaStatusRow] {

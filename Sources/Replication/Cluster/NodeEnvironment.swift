@@ -1,3 +1,4 @@
+import APIModel
 import ClusterCore
 import Config
 import Jobs
@@ -39,7 +40,8 @@ package final class NodeEnvironment {
         peers = PeerMessenger(cluster, transport: transport, history: history, logger: logger)
         jobs = JobRunner(clock: clock, logger: logger)
         logDisk = DiskStallMonitor(
-            directory: configuration.node.dataDirectory + "/wal", limit: configuration.stallLimit, logger: logger)
+            directory: configuration.node.dataDirectory + "/wal", marker: "metadata", limit: configuration.stallLimit,
+            logger: logger)
     }
 }
 
@@ -59,4 +61,15 @@ extension NodeComponent {
     package var peers: PeerMessenger { environment.peers }
     package var history: NodeEventAndStateWriter { environment.history }
     package var jobs: JobRunner { environment.jobs }
+}
+
+extension NodeEnvironment {
+    /// The problem of a log whose disk hangs or fails, or whose files were deleted.
+    package func logProblem(leads: Bool) -> Problem? {
+        guard let fault = logDisk.fault else { return nil }
+        guard logDisk.isEmptied else { return Problem(stall: fault, leads: leads) }
+        return Problem(
+            .filesDeleted, reason: fault,
+            advice: "stop the agent, and run `wolfscale join HOST:PORT` with the address of another member")
+    }
 }

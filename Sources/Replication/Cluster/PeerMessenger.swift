@@ -1,5 +1,6 @@
 import APIModel
 import ClusterCore
+import DataTransfer
 import Foundation
 import Logging
 import NIOCore
@@ -221,5 +222,29 @@ package struct PeerRequestClient {
             let answer = try await network.call(address, with: payload, timeout: limit)
             return .success(try answer.decodeJSON(PeerAnswer.self))
         } catch { return .failure(error) }
+    }
+}
+
+/// A member will not answer a request, for example because it runs an earlier release.
+package struct ComparisonRefused: Error, CustomStringConvertible {
+    package let description: String
+}
+
+extension PeerMessenger {
+    /// Sends one step of a verification, and returns the checksums in the answer.
+    package func ask(
+        _ request: SiteComparisonRequest, of member: Member, from id: String, within limit: Duration = .seconds(15)
+    )
+        async throws -> [ChecksumResult]
+    {
+        switch try await client.ask(.site(id: id, request), member.address, within: limit).get() {
+        case .checks(let checks): return checks
+        case .done: return []
+        case .tryLater(let reason): throw AgentError("\(member.id) answers: \(reason)")
+        case .refused(let reason): throw ComparisonRefused(description: "\(member.id) answers: \(reason)")
+        case .welcome, .askLeader, .certificate, .baseline, .accounts, .session, .recovery, .orphans, .formation,
+            .addresses, .summary:
+            throw AgentError("cannot read the answer of \(member.id). Install the same release of WolfScale everywhere")
+        }
     }
 }

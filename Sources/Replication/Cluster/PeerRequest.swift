@@ -34,7 +34,7 @@ package enum PeerRequest: Codable, Sendable {
     case accounts(id: String, user: String)
     /// Locates the proxy session that a `KILL` refers to.
     case session(id: String, KillTargetLookup)
-    /// A step in the comparison of two Galera sites.
+    /// A step in the comparison of two snapshots: of Galera sites, or of a table without a key in a cluster.
     case site(id: String, SiteComparisonRequest)
     /// A step in the adoption or the reload of the sender's Galera site.
     case setup(id: String, SiteSetupRequest)
@@ -180,6 +180,12 @@ package enum SiteComparisonRequest: Codable, Sendable {
     case look(through: LSN, gtid: String)
     case sum(TableChecksumQueries, TableChecksumQueries.Range)
     case rows(TableChecksumQueries, TableChecksumQueries.Range)
+    /// Fetches the checksum of a table without a key. The answer is empty until the scan is complete.
+    case wholeSum(TableChecksumQueries)
+    /// Lists the site's Galera nodes except the one in use, each with the reason if it cannot be compared.
+    case otherNodes
+    /// Takes the snapshot, or reads the definitions, at one of ``otherNodes``.
+    indirect case atNode(String, SiteComparisonRequest)
     case close
     /// Fetches a checksum for each hash bucket of schema or account definitions.
     case definitionSums(SchemaChecksumScope)

@@ -44,6 +44,41 @@ extension LabTests {
             try cluster.requireEqual()
         }
 
+        @Test func aPositionThatInnoDBMayHaveLostIsNotTrusted() throws {
+            try withDisks("log-aged") { cluster in
+                let leader = try cluster.leader()
+                try leader.client().query("CREATE TABLE keyed (id INT PRIMARY KEY, n INT) SELECT 1 AS id, 0 AS n")
+                let unlogged = try leader.administrator(database: LabNode.schema)
+                // A session stores the coordinates of its last logged commit with each unlogged one, in every rollback
+                // segment in turn. That is as if the newest coordinates were lost.
+                try Lab.eventually("a power cut finds an aged position", within: .seconds(180)) {
+                    try cluster.switchOver(to: leader)
+                    try cluster.waitUntilSkippingSyncs()
+                    let session = try SQLSession(unlogged.configuration)
+                    try session.query("UPDATE keyed SET n = n + 1")
+                    try leader.client().query("UPDATE keyed SET n = n + 1")
+                    try session.query("SET sql_log_bin = 0")
+                    for _ in 0..<150 {
+                        for change in ["INSERT INTO t VALUES (0)", "DELETE FROM t"] { try session.query(change) }
+                    }
+                    for statement in ["SET GLOBAL innodb_flush_log_at_trx_commit = 1", "FLUSH LOCAL ENGINE LOGS"] {
+                        try session.query(statement)
+                    }
+                    try cutAndRestart([leader], of: cluster)
+                    return cluster.count(ofLogLines: "its rows are not those of the position") > 0
+                }
+                try expect(rows: 0, in: cluster)
+
+                let next = try cluster.waitUntilWritable()
+                try cluster.waitUntilSkippingSyncs()
+                try next.administrator().query("SET GLOBAL innodb_undo_log_truncate = ON")
+                try Lab.eventually("the leader syncs each commit, and says why") {
+                    try next.status().database.durability == "full"
+                        && next.warnings().contains("innodb_undo_log_truncate")
+                }
+            }
+        }
+
         /// Cuts the power of `hosts` after `write`. Repeats that until a cut has found them all skipping syncs, since the
         /// agent's own statements need barriers too. Every round must end with exactly the rows that were confirmed.
         private func cutWhileUnsynced(

@@ -1,0 +1,118 @@
+import ClusterCore
+import DataTransfer
+import Logging
+import MariaDBClient
+import Platform
+import ReplicatedLog
+import Replication
+
+/// Opens snapshots of the same transaction at the primary site and a standby site.
+///
+/// The standby pauses its applier, and the primary opens a snapshot. The standby applies the log exactly through that
+/// snapshot's transaction, opens a snapshot too, and resumes. (docs/decisions/0028)
+@NodeLoop
+final class SiteSnapshotAligner: UsesBridgeActionExecutor {
+    let bridge: BridgeActionExecutor
+    /// Whether this verification has logged the DDL statement of ``MarkerTransactionTable``.
+    var hasSentMarksTable: Bool = false
+
+    private static let attemptsMax: Int = 5
+    private static let retryDelay: Duration = .seconds(1)
+    private static let captureMax: Duration = .seconds(5)
+    private static let capturePoll: Duration = .milliseconds(5)
+
+    init(_ bridge: BridgeActionExecutor) { self.bridge = bridge }
+
+    /// Calls `body` with this site's snapshot, while the other site has one of the same transaction.
+    ///
+    /// - Parameter table: If set, the other site stays at that transaction, and starts to repair this table.
+    func withSnapshots(
+        _ nodes: ComparedNodes, repairing table: TableChecksumQueries? = nil,
+        _ body: @NodeLoop (ConsistentReadSession) async throws -> Void
+    ) async throws {
+        let snapshot = try await align(nodes, repairing: table)
+        do { try await body(snapshot) } catch {
+            await close(snapshot, nodes.standby)
+            throw error
+        }
+        await close(snapshot, nodes.standby)
+    }
+
+    /// Opens snapshots of the same transaction at both sites, with retries, and returns this site's.
+    func align(_ nodes: ComparedNodes, repairing table: TableChecksumQueries? = nil) async throws
+        -> ConsistentReadSession
+    {
+        var reason = ""
+        for attempt in 0..<Self.attemptsMax {
+            if attempt > 0 { try await clock.sleep(for: Self.retryDelay) }
+            do { return try await openSnapshots(nodes, repairing: table) } catch {
+                if error is MissingPrivilegesError || table != nil && error is ComparisonRefused { throw error }
+                try Task.checkCancellation()
+                reason = "\(error)"
+                logger.debug("the sites cannot be compared yet", metadata: ["reason": "\(reason)"])
+            }
+        }
+        throw AgentError("the two sites did not reach the same transaction in time: \(reason)")
+    }
+
+    func close(_ snapshot: ConsistentReadSession, _ other: Member) async {
+        snapshot.close()
+        do { _ = try await ask(.close, other) } catch {
+            logger.debug("the other site closes its snapshot later", metadata: ["reason": "\(error)"])
+        }
+    }
+
+    func ask(_ request: SiteComparisonRequest, _ other: Member, within limit: Duration = .seconds(15)) async throws
+        -> [ChecksumResult]
+    {
+        try await peers.ask(request, of: other, from: identity.nodeID, within: limit)
+    }
+
+    private func openSnapshots(_ nodes: ComparedNodes, repairing table: TableChecksumQueries?) async throws
+        -> ConsistentReadSession
+    {
+        guard case .sourcing(.running(let id), _) = site.state, let domain = site.ownDomain else {
+            throw AgentError("this site does not send its transactions now (it is \(site.state.name))")
+        }
+        let (endpoint, other): (MonitoredGaleraNode, Member) = (nodes.primaryNode ?? site[id], nodes.standby)
+        try await endpoint.require(.verify)
+        // A standby site that is only busy or behind asks to try later.
+        do { _ = try await ask(.hold, other) } catch let refusal as ComparisonRefused {
+            throw MissingPrivilegesError(description: refusal.description)
+        }
+        bridge.capture.separatesTransactions = true
+        defer { bridge.capture.separatesTransactions = false }
+        // The marker ensures that the log has a transaction after the point at which the standby has paused.
+        try await mark(site[id])
+        if endpoint.id != id { _ = try await endpoint.observe(inSync: true) }
+        let snapshot = try await ConsistentReadSession(endpoint.login)
+        do {
+            guard let last = snapshot.position[domain] else {
+                throw AgentError("\(endpoint.name) does not report its binlog position")
+            }
+            let lsn = try await entry(of: last)
+            let repair = table.map { SiteComparisonRequest.repair(.begin($0, through: lsn, gtid: "\(last)")) }
+            _ = try await ask(repair ?? nodes.addressed(.look(through: lsn, gtid: "\(last)")), other)
+            return snapshot
+        } catch {
+            await close(snapshot, other)
+            throw error
+        }
+    }
+
+    /// Waits until the log has the transaction.
+    private func entry(of gtid: GTID) async throws -> LSN {
+        var lsn: LSN? { bridge.capture.recent.lsn(of: gtid) }
+        try await clock.wait(upTo: Self.captureMax, pollingEvery: Self.capturePoll) { lsn != nil }
+        if let lsn { return lsn }
+        throw AgentError("transaction \(gtid) of this site did not arrive in the log within 5 seconds")
+    }
+
+    /// Writes a transaction that every site can apply. `bridge prepare` creates and fills the table at each site separately, so
+    /// another site may lack it or hold other rows.
+    private func mark(_ endpoint: MonitoredGaleraNode) async throws(SQLError) {
+        if !hasSentMarksTable { try await endpoint.connection.commit(.createMarkerTable) }
+        hasSentMarksTable = true
+        try await endpoint.connection.commit(.marker)
+    }
+}

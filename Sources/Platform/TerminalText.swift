@@ -1,0 +1,29 @@
+import Foundation
+
+extension String {
+    /// The text with `\u001b` and the like in place of characters that a terminal would obey. Names and values come from
+    /// applications, which could otherwise hide or forge output. JSON keeps its meaning. (I25)
+    ///
+    /// - Parameter keepsLayout: Whether line breaks and tabs stay.
+    package func escapingControlCharacters(keepsLayout: Bool = false) -> String {
+        func isControl(_ scalar: Unicode.Scalar) -> Bool {
+            switch scalar.value {
+            case 0x09, 0x0A: !keepsLayout
+            // The later ranges break lines, or change the direction of the text.
+            case 0..<0x20, 0x7F...0x9F, 0x2028...0x202E, 0x2066...0x2069: true
+            default: false
+            }
+        }
+        guard unicodeScalars.contains(where: isControl) else { return self }
+        return unicodeScalars.map { scalar in
+            isControl(scalar) ? "\\u" + String(scalar.value | 0x10000, radix: 16).dropFirst() : String(scalar)
+        }.joined()
+    }
+}
+
+extension FileHandle {
+    /// Writes a line that is safe to show in a terminal.
+    package func writeLine(_ line: String) {
+        write(Data((line.escapingControlCharacters(keepsLayout: true) + "\n").utf8))
+    }
+}
