@@ -78,6 +78,8 @@ void wolfscale_tune_allocator(int mapped_from, int kept, int arenas) {
     mallopt(M_ARENA_MAX, arenas);
 }
 
+void wolfscale_release_free_memory(void) { malloc_trim(0); }
+
 int wolfscale_pipe(int ends[2]) { return pipe2(ends, O_CLOEXEC); }
 
 int wolfscale_sync_filesystem(int descriptor) { return syncfs(descriptor); }

@@ -233,6 +233,35 @@ public struct SQLScanner {
         }
     }
 
+    /// The next token that a server of this version reads, such as 101119. It skips the comments for later versions.
+    public mutating func next(serverVersion: Int) -> SQLToken? {
+        while let token = next() {
+            guard token.kind == .executableComment else { return token }
+            let isMariaDB: Bool = bytes[token.range].contains(UInt8(ascii: "M"))
+            let digits: ArraySlice<UInt8> = bytes[token.range].dropFirst(isMariaDB ? 4 : 3).prefix(6)
+            guard digits.count >= 5, let version = Int(String(decoding: digits, as: UTF8.self)) else {
+                // Fewer digits are no version, but a part of the statement.
+                position -= digits.count
+                continue
+            }
+            // MariaDB also skips the comments for MySQL 5.7 and later.
+            if version > serverVersion || !isMariaDB && (50_700...99_999).contains(version) { skipRestOfComment() }
+        }
+        return nil
+    }
+
+    /// A comment that the server skips may contain one level of other comments.
+    private mutating func skipRestOfComment() {
+        var depth: Int = 1
+        while depth > 0, position < bytes.count {
+            let rest: ArraySlice<UInt8> = bytes[position...]
+            let change: Int = rest.starts(with: "*/".utf8) ? -1 : depth == 1 && rest.starts(with: "/*".utf8) ? 1 : 0
+            depth += change
+            position += change == 0 ? 1 : 2
+        }
+        executableDepth -= 1
+    }
+
     /// The token's text without quotes, and without the `@` of a variable or host. Backslash escapes are kept.
     public func text(of token: SQLToken) -> String {
         let whole = bytes[token.range].dropFirst(token.kind == .userVariable ? 1 : 0)

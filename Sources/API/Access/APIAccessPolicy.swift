@@ -81,6 +81,11 @@ struct APIAccessPolicy: Sendable {
             .unauthorized("Send the header `Authorization: Bearer …` with a token of `wolfscale token create`."))
     }
 
+    func mayReadRows(_ principal: APIPrincipal, headers: HTTPFields) -> Bool {
+        guard principal == .loopback else { return principal.role >= Permission.query.role }
+        return loopbackRole ?? .monitor >= Permission.query.role && isFromUser(.query, headers)
+    }
+
     /// The reason to deny a request; nil if it is allowed.
     func refusal(_ permission: Permission, peer: APIRequestOrigin, authority: String? = nil, headers: HTTPFields)
         -> HTTPProblem?

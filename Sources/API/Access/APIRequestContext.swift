@@ -14,6 +14,8 @@ struct APIRequestContext: RequestContext {
     let address: String?
     /// The authenticated caller; nil until the access check has passed.
     var principal: APIPrincipal?
+    /// Whether the caller may see values from rows.
+    var mayReadRows: Bool = false
     /// The Unix user of a caller on this host.
     private(set) var localUser: SocketPeerUser?
     let channel: any Channel

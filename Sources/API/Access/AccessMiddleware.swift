@@ -30,6 +30,10 @@ struct AccessMiddleware: RouterMiddleware {
         case .success(let principal):
             try limit(principal, context)
             context.principal = principal
+            context.mayReadRows = policy.mayReadRows(principal, headers: request.headers)
+            guard APIConnectionLimiter.current?.beginRequest(isPrivileged: permission == .administer) != false else {
+                throw HTTPProblem.overloaded
+            }
             let begun = ContinuousClock.now
             return try await Response.observingStatus {
                 try await next(request, context)

@@ -19,6 +19,8 @@ struct WebConsoleSnapshot: Sendable, Equatable, Encodable {
         self.status = status
         self.rates = rates
         self.point = point
+        // All viewers get the same snapshot, whatever their roles.
+        self.status.verification?.hideRowValues()
         // Blank out recent contact times and round-trip times: their jitter would make every snapshot differ.
         for index in self.cluster.members.indices {
             if let contact = self.cluster.members[index].lastContactMS, contact < 2_500 {

@@ -1,4 +1,5 @@
 import ClusterCore
+import NIOCore
 
 /// A JSON syntax error, or an exceeded parser limit.
 struct JSONError: Error, Sendable, Hashable, CustomStringConvertible {
@@ -13,13 +14,22 @@ struct JSONError: Error, Sendable, Hashable, CustomStringConvertible {
 struct JSONParser {
     static let depthMax = 64
     static let valuesMax = 1_000_000
+    /// An object or array takes as much memory as several plain values.
+    static let containersMax: Int = 200_000
 
-    private let bytes: [UInt8]
+    private let bytes: UnsafeRawBufferPointer
     private var offset = 0
     private var depth = 0
     private var values = 0
+    private var containers: Int = 0
 
-    static func parse(_ bytes: [UInt8]) throws(JSONError) -> JSONValue {
+    static func parse(_ bytes: [UInt8]) throws(JSONError) -> JSONValue { try parse(ByteBuffer(bytes: bytes)) }
+
+    static func parse(_ buffer: ByteBuffer) throws(JSONError) -> JSONValue {
+        try buffer.withUnsafeReadableBytes { bytes in Result { () throws(JSONError) in try parse(bytes) } }.get()
+    }
+
+    private static func parse(_ bytes: UnsafeRawBufferPointer) throws(JSONError) -> JSONValue {
         var parser = JSONParser(bytes: bytes)
         let value = try parser.value()
         parser.skipWhitespace()
@@ -27,7 +37,7 @@ struct JSONParser {
         return value
     }
 
-    private init(bytes: [UInt8]) { self.bytes = bytes }
+    private init(bytes: UnsafeRawBufferPointer) { self.bytes = bytes }
 
     private func error(_ reason: String) -> JSONError { JSONError(offset: offset, reason: reason) }
 
@@ -65,6 +75,10 @@ struct JSONParser {
     private mutating func nested(
         _ body: (inout JSONParser) throws(JSONError) -> JSONValue
     ) throws(JSONError) -> JSONValue {
+        containers += 1
+        guard containers <= JSONParser.containersMax else {
+            throw error("more than \(JSONParser.containersMax) objects and arrays; send a large document as a string")
+        }
         depth += 1
         guard depth <= JSONParser.depthMax else { throw error("deeper than \(JSONParser.depthMax) levels") }
         offset += 1

@@ -21,16 +21,11 @@ enum JSONValue: Sendable, Hashable {
         }
     }
 
-    /// The value with every object's members sorted by name, so that equivalent JSON texts compare equal.
-    var canonical: JSONValue {
-        switch self {
-        case .null, .bool, .number, .string: self
-        case .array(let elements): .array(elements.map(\.canonical))
-        case .object(let members):
-            .object(
-                members.map { JSONObjectField(name: $0.name, value: $0.value.canonical) }
-                    .sorted { $0.name.unicodeScalars.lexicographicallyPrecedes($1.name.unicodeScalars) })
-        }
+    /// The value serialized with every object's members sorted by name, so that equivalent JSON texts are equal.
+    var canonicalText: String {
+        var text: String = ""
+        write(to: &text, isSorted: true)
+        return text
     }
 
     /// The value serialized as compact JSON.
@@ -40,7 +35,7 @@ enum JSONValue: Sendable, Hashable {
         return text
     }
 
-    private func write(to text: inout String) {
+    private func write(to text: inout String, isSorted: Bool = false) {
         switch self {
         case .null: text += "null"
         case .bool(let value): text += value ? "true" : "false"
@@ -50,16 +45,17 @@ enum JSONValue: Sendable, Hashable {
             text += "["
             for (index, element) in elements.enumerated() {
                 if index > 0 { text += "," }
-                element.write(to: &text)
+                element.write(to: &text, isSorted: isSorted)
             }
             text += "]"
-        case .object(let members):
+        case .object(var members):
+            if isSorted { members.sort { $0.name.unicodeScalars.lexicographicallyPrecedes($1.name.unicodeScalars) } }
             text += "{"
             for (index, member) in members.enumerated() {
                 if index > 0 { text += "," }
                 JSONValue.write(member.name, to: &text)
                 text += ":"
-                member.value.write(to: &text)
+                member.value.write(to: &text, isSorted: isSorted)
             }
             text += "}"
         }

@@ -2,6 +2,7 @@ import ClusterCore
 import Foundation
 import Hummingbird
 import MariaDBClient
+import NIOCore
 
 /// Typed access to the fields of a JSON request body, with errors that name the field.
 struct JSONRequestFields {
@@ -144,7 +145,9 @@ extension JSONBigIntEncoding {
 
 extension JSONValue {
     /// Parses a request body, reporting invalid JSON as 400 Bad Request.
-    init(body: [UInt8]) throws(HTTPProblem) {
+    init(body: [UInt8]) throws(HTTPProblem) { try self.init(body: ByteBuffer(bytes: body)) }
+
+    init(body: ByteBuffer) throws(HTTPProblem) {
         do {
             self = try JSONParser.parse(body)
         } catch {

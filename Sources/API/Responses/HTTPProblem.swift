@@ -110,6 +110,9 @@ extension HTTPProblem {
         HTTPProblem(.unavailable, status: 503, detail, retryAfterSeconds: max(1, retryAfterSeconds))
     }
 
+    static let overloaded: HTTPProblem = .unavailable(
+        "This node has reached its limit of requests in flight. Nothing was executed.", retryAfterSeconds: 1)
+
     var response: Response {
         var headers: HTTPFields = [.contentType: "application/problem+json"]
         if let retryAfterSeconds { headers[.retryAfter] = String(retryAfterSeconds) }
@@ -195,7 +198,7 @@ extension HTTPProblem {
         switch error.errno {
         case 1022, 1062, 1169, 1216, 1217, 1451, 1452, 1557, 1586, 1761, 1762:
             return HTTPProblem(.conflict, status: 409, detail)
-        case 1044, 1045, 1095, 1142, 1143, 1227, 1370, 1410, 1698:
+        case 1044, 1045, 1095, 1142, 1143, 1227, 1370, 1410, 1419, 1698:
             return HTTPProblem(.forbidden, status: 403, detail)
         case 1290 where detail.contains("read-only") || detail.contains("read_only"), 1792, 1836:
             return HTTPProblem(
@@ -212,6 +215,12 @@ extension HTTPProblem {
             return HTTPProblem(.badData, status: 422, detail)
         case 1048, 1136, 1210, 1264, 1265, 1292, 1364, 1366, 1367, 1406, 1411, 1690, 3819, 4025, 4038, 1906:
             return HTTPProblem(.badData, status: 422, detail)
+        case _ where error.mixesEngines:
+            return HTTPProblem(
+                .badData, status: 422,
+                "Galera cannot commit changes of InnoDB and of another engine together. Those of InnoDB, and the "
+                    + "Idempotency-Key, were rolled back. Those of the other engine remain, so do not repeat the request."
+            )
         case 1046:
             return .badRequest("\(detail): write the table as database.table, or configure database.database")
         case 1390:
@@ -232,4 +241,9 @@ extension HTTPProblem {
         default: HTTPProblem(.database, status: 500, error.message)
         }
     }
+}
+
+extension SQLError {
+    /// Whether a Galera node has refused to commit a transaction that changed tables of several engines.
+    var mixesEngines: Bool { errno == 1180 && message.hasPrefix("Transactional commit not supported") }
 }

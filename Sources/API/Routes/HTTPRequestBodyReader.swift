@@ -1,7 +1,6 @@
 import Foundation
 import Hummingbird
 import NIOCore
-import Synchronization
 
 /// Buffers JSON request bodies within the size and memory limits, and holds the forwarder to the leader.
 struct HTTPRequestBodyReader: Sendable {
@@ -18,16 +17,21 @@ struct HTTPRequestBodyReader: Sendable {
         if needsBody || (announced ?? 0) > 0 { try HTTPRequestBodyReader.checkType(request) }
         var reservation = try budget.begin()
         defer { budget.end(reservation) }
-        return try await handle(collect(request.body, &reservation))
+        let body: ByteBuffer = try await collect(request.body, announced: announced ?? 0, &reservation)
+        try await budget.beginProcessing(&reservation)
+        return try await handle(body)
     }
 
-    private func collect(_ body: RequestBody, _ reservation: inout RequestBodyBudget.Reservation) async throws
+    private func collect(_ body: RequestBody, announced: Int, _ reservation: inout RequestBodyBudget.Reservation)
+        async throws
         -> ByteBuffer
     {
         var whole = ByteBuffer()
         for try await var part in body {
             guard whole.readableBytes + part.readableBytes <= bodyBytesMax else { throw tooLarge }
             try budget.grow(&reservation, by: part.readableBytes)
+            // Pages that are never written take no memory, whereas growing a buffer copies it.
+            whole.reserveCapacity(announced)
             whole.writeBuffer(&part)
         }
         return whole
@@ -46,58 +50,5 @@ struct HTTPRequestBodyReader: Sendable {
                 .unsupportedMediaType, status: 415, "Send the header `Content-Type: application/json`; it is '\(type)'."
             )
         }
-    }
-}
-
-/// Limits the number of requests in flight and the total bytes of their buffered bodies, across all connections.
-final class RequestBodyBudget: Sendable {
-    private struct State {
-        var bytes = 0
-        var requests = 0
-    }
-    private let state = Mutex(State())
-    let bytesMax: Int
-    let requestsMax: Int
-
-    init(bytesMax: Int, requestsMax: Int) {
-        self.bytesMax = bytesMax
-        self.requestsMax = requestsMax
-    }
-
-    /// One request's slot and the body bytes read so far. Release it with ``RequestBodyBudget/end(_:)``.
-    struct Reservation {
-        fileprivate var bytes = 0
-    }
-
-    func begin() throws(HTTPProblem) -> Reservation {
-        let granted = state.withLock { state in
-            guard state.requests < requestsMax else { return false }
-            state.requests += 1
-            return true
-        }
-        guard granted else { throw RequestBodyBudget.exhausted }
-        return Reservation()
-    }
-
-    func grow(_ reservation: inout Reservation, by bytes: Int) throws(HTTPProblem) {
-        let granted = state.withLock { state in
-            guard state.bytes + bytes <= bytesMax else { return false }
-            state.bytes += bytes
-            return true
-        }
-        guard granted else { throw RequestBodyBudget.exhausted }
-        reservation.bytes += bytes
-    }
-
-    func end(_ reservation: Reservation) {
-        state.withLock { state in
-            state.bytes -= reservation.bytes
-            state.requests -= 1
-        }
-    }
-
-    private static var exhausted: HTTPProblem {
-        .unavailable(
-            "This node has reached its limit of requests in flight. Nothing was executed.", retryAfterSeconds: 1)
     }
 }

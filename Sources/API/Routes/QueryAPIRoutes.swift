@@ -18,7 +18,7 @@ struct QueryAPIRoutes {
 
     private func respond(_ request: Request, _ context: APIRequestContext, _ body: ByteBuffer) async throws -> Response
     {
-        let query = try APIQueryRequest(try JSONValue(body: Array(buffer: body)))
+        let query = try APIQueryRequest(try JSONValue(body: body))
         let format = QueryResponseFormat(accept: request.headers[.accept])
         let watcher = CancelOnDisconnectHandler(watching: context.channel)
         do {

@@ -9,7 +9,11 @@ struct StatusRoutes {
     let cluster: any APIClusterStateProvider
 
     func add(to router: RouterGroup<APIRequestContext>) {
-        router.get("/status") { _, _ in JSONResponseBuilder.json(await cluster.status()) }
+        router.get("/status") { _, context in
+            var status: NodeStatus = await cluster.status()
+            if !context.mayReadRows { status.verification?.hideRowValues() }
+            return JSONResponseBuilder.json(status)
+        }
         router.get("/cluster") { _, _ in JSONResponseBuilder.json(await cluster.cluster()) }
         router.get("/cluster/nodes") { _, _ in JSONResponseBuilder.json(await cluster.cluster().members) }
         router.get("/cluster/route") { request, _ in

@@ -26,9 +26,7 @@ struct WriteAPIRoutes {
         switch await cluster.beginWrite(isHousekeeping: false) {
         case .local(let pool):
             return try await cluster.endingWrite {
-                let json = try JSONValue(body: Array(buffer: body))
-                let write = try APIWriteRequest(form, body: json)
-                let key = try IdempotentRequest(request.headers, path: request.uri.path, body: json)
+                let (write, key) = try Self.parse(form, request, body)
                 return Self.response(try await executor.execute(write, key: key, durability, on: pool), integers)
             }
         case .forward(let target):
@@ -36,6 +34,17 @@ struct WriteAPIRoutes {
         case .unavailable(let reason, let retryAfterSeconds):
             throw HTTPProblem.unavailable("\(reason) Nothing was executed.", retryAfterSeconds: retryAfterSeconds)
         }
+    }
+
+    /// The parsed JSON is released before the write is executed.
+    private static func parse(_ form: APIWriteRequest.WriteKind, _ request: Request, _ body: ByteBuffer)
+        throws(HTTPProblem) -> (APIWriteRequest, IdempotentRequest?)
+    {
+        let json: JSONValue = try JSONValue(body: body)
+        return (
+            try APIWriteRequest(form, body: json),
+            try IdempotentRequest(request.headers, path: request.uri.path, body: json)
+        )
     }
 
     /// Checked before forwarding, because a leader of an earlier release would ignore the parameter.

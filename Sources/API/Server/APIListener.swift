@@ -35,10 +35,10 @@ struct APIListener: CustomStringConvertible {
         defer { if let socket = configuration.socket { unlink(socket) } }
         let responder = router.buildResponder()
         var application = Application(
-            responder: responder, server: .api(configuration.security),
-            configuration: ApplicationConfiguration(
-                address: .hostname(configuration.host, port: configuration.port),
-                availableConnectionsDelegate: MaximumAvailableConnections(HTTPAPIConfiguration.connectionsMax)),
+            responder: responder,
+            server: .api(
+                configuration.security, limiter: APIConnectionLimiter(connectionsMax: configuration.connectionsMax)),
+            configuration: ApplicationConfiguration(address: .hostname(configuration.host, port: configuration.port)),
             services: services,
             onServerRunning: { await onListening($0.localAddress?.port ?? configuration.port) },
             eventLoopGroupProvider: .shared(group), logger: logger)

@@ -11,6 +11,7 @@ struct APIServerChannel: ServerChildChannel {
     let http: HTTP1Channel
     /// Each new connection uses the current certificate, so it can be replaced without a restart.
     let security: ServerCertificate?
+    let limiter: APIConnectionLimiter?
 
     /// Closes a connection that is never handled. A server that stops drops those that it has just accepted, and
     /// SwiftNIO crashes the process if an open `NIOAsyncChannel` is released.
@@ -18,7 +19,12 @@ struct APIServerChannel: ServerChildChannel {
         private let stream: HTTP1Channel.Value
         private let isHandled = Atomic(false)
 
-        init(_ stream: HTTP1Channel.Value) { self.stream = stream }
+        let limited: APIConnectionLimiter.Connection?
+
+        init(_ stream: HTTP1Channel.Value, limited: APIConnectionLimiter.Connection? = nil) {
+            self.stream = stream
+            self.limited = limited
+        }
 
         deinit {
             if isHandled.load(ordering: .relaxed) { return }
@@ -36,26 +42,38 @@ struct APIServerChannel: ServerChildChannel {
     }
 
     func setup(channel: any Channel, logger: Logger) -> EventLoopFuture<AcceptedConnection> {
-        channel.eventLoop.makeCompletedFuture {
+        let limited: APIConnectionLimiter.Connection? = limiter?.admit(channel)
+        return channel.eventLoop.makeCompletedFuture {
+            if let limited {
+                let reads = AdaptiveRecvByteBufferAllocator(
+                    minimum: 64, initial: 512, maximum: APIConnectionLimiter.readBytesMax)
+                try channel.syncOptions?.setOption(.recvAllocator, value: reads)
+                try channel.pipeline.syncOperations.addHandler(limited)
+            }
             guard let security else { return }
             try channel.pipeline.syncOperations.addHandler(TLSHandler(accepting: security.current.context))
-        }.flatMap { http.setup(channel: channel, logger: logger) }.map { AcceptedConnection($0) }
+        }.flatMap { http.setup(channel: channel, logger: logger) }.map { AcceptedConnection($0, limited: limited) }
     }
 
     func handle(value: AcceptedConnection, logger: Logger) async {
-        await http.handle(value: value.takeStream(), logger: logger)
+        await APIConnectionLimiter.$current.withValue(value.limited) {
+            await http.handle(value: value.takeStream(), logger: logger)
+        }
     }
 }
 
 extension HTTPServerBuilder {
     /// - Parameter security: The listener's TLS certificate; nil for plain HTTP.
-    static func api(_ security: ServerCertificate?) -> HTTPServerBuilder {
+    static func api(_ security: ServerCertificate?, limiter: APIConnectionLimiter? = nil) -> HTTPServerBuilder {
         HTTPServerBuilder { responder in
             let http = HTTP1Channel(
-                responder: responder,
+                responder: { request, writer, channel in
+                    defer { APIConnectionLimiter.current?.endRequest() }
+                    try await responder(request, writer, channel)
+                },
                 configuration: HTTP1Channel.Configuration(
                     additionalChannelHandlers: [ExpectContinueHandler()], idleTimeout: .seconds(120)))
-            return APIServerChannel(http: http, security: security)
+            return APIServerChannel(http: http, security: security, limiter: limiter)
         }
     }
 }

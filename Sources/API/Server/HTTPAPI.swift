@@ -40,7 +40,7 @@ public struct HTTPAPI: Service, CustomStringConvertible {
         let intake = HTTPRequestBodyReader(
             bodyBytesMax: configuration.bodyBytesMax,
             budget: RequestBodyBudget(
-                bytesMax: configuration.bodyBytesTotalMax, requestsMax: HTTPAPIConfiguration.requestsMax),
+                bodyBytesMax: configuration.bodyBytesMax, requestsMax: HTTPAPIConfiguration.requestsMax),
             forwarder: HTTPLeaderForwarder(
                 caller: AgentHTTPClient(
                     on: listener.group, trust: configuration.trust, members: configuration.members,
@@ -70,9 +70,13 @@ public struct HTTPAPI: Service, CustomStringConvertible {
         SnowflakeIDRoutes(cluster: cluster).add(to: writing)
         QueryAPIRoutes(service: APIQueryDispatcher(cluster: cluster, settings: configuration.data), intake: intake)
             .add(to: group(.query))
-        let administrationRoutes = AdministrationRoutes(administration: administration, intake: intake)
-        administrationRoutes.add(to: group(.administer))
-        administrationRoutes.addStatus(to: reading)
+        let adminIntake: HTTPRequestBodyReader = HTTPRequestBodyReader(
+            bodyBytesMax: configuration.bodyBytesMax,
+            budget: RequestBodyBudget(
+                bodyBytesMax: configuration.bodyBytesMax, requestsMax: HTTPAPIConfiguration.adminRequestsMax),
+            forwarder: intake.forwarder)
+        AdministrationRoutes(administration: administration, intake: adminIntake).add(to: group(.administer))
+        AdministrationRoutes(administration: administration, intake: intake).addStatus(to: reading)
         OpenAPIRoutes.add(to: reading, describing: router)
     }
 }
@@ -111,11 +115,11 @@ public struct HTTPAPIConfiguration: Sendable {
     public var writeTimeout: Duration
     /// The largest body of one request.
     public var bodyBytesMax: Int
-    /// The limit on the total size of all buffered request bodies.
-    var bodyBytesTotalMax: Int { max(128 << 20, bodyBytesMax) }
-    /// The limit on writes, queries and administrative requests in flight.
+    /// The limit on writes and queries in flight.
     static let requestsMax = 1024
-    static let connectionsMax = 4096
+    /// The limit on administrative requests in flight. They have their own, so that applications cannot use it up.
+    static let adminRequestsMax: Int = 64
+    var connectionsMax: Int = 1_536
     public var data = APIReadWriteSettings()
     /// Records a line in the node's history for each administrative request, and for denied requests.
     public var journal: @Sendable (String) -> Void = { _ in }

@@ -117,7 +117,7 @@ struct APITransactionExecutor: Sendable {
             return .committed(results, gtid: gtid?.isEmpty == true ? nil : gtid)
         } catch {
             // With these errors, MariaDB has rolled back. With any other, the outcome of COMMIT is unknown.
-            if case .server = error.kind, [1205, 1213, 1290, 1792].contains(error.errno) {
+            if case .server = error.kind, [1205, 1213, 1290, 1792].contains(error.errno) || error.mixesEngines {
                 return .refused(HTTPProblem(beforeCommit: error))
             }
             return .refused(.unknownOutcome(error.description, isKeyed: key != nil))

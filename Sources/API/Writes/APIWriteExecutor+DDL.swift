@@ -20,7 +20,8 @@ extension APIWriteExecutor {
         let outcome: AutocommitResult
         do {
             outcome = try await pool.run(deadline: max(.zero, deadline - .now)) { session throws(SQLError) in
-                try AutocommitResult(session.query(ddl.sql), session, isDDL: true)
+                try GaleraDDLGuard.check(ddl, session)
+                return try AutocommitResult(session.query(ddl.sql), session, isDDL: true)
             }
         } catch {
             throw error.isOutcomeUnknown ? .unknownOutcome(error.description, isKeyed: false) : HTTPProblem(error)
@@ -62,7 +63,10 @@ extension APIWriteExecutor {
             return .refused(.unavailable("The client is gone. Nothing was executed.", retryAfterSeconds: 1))
         }
         let answer: SQLResult
-        do throws(SQLError) { answer = try session.query(ddl.sql) } catch {
+        do throws(SQLError) {
+            try GaleraDDLGuard.check(ddl, session)
+            answer = try session.query(ddl.sql)
+        } catch {
             guard error.kind == .server else { throw error }
             // DDL that the server rejected was not executed, so free the key. A server that became read-only keeps it.
             do throws(SQLError) { try IdempotencyStore.release(key, session) } catch {

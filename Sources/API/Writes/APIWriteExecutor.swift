@@ -128,6 +128,9 @@ extension APIWriteExecutor {
         _ operations: [APITransactionStep], _ key: IdempotentRequest?, on pool: SQLPool,
         by deadline: ContinuousClock.Instant
     ) async throws(HTTPProblem) -> APITransactionResponse {
+        for table in operations.compactMap(\.table) where key != nil {
+            try await planner.requireAcceptsKey(table, on: pool, by: deadline)
+        }
         var mayPlanAgain = true
         return try await respond { () throws(HTTPProblem) in
             while true {

@@ -90,6 +90,16 @@ struct APITransactionStep: Sendable, Hashable {
     /// The transaction is rolled back unless the operation affects exactly this many rows.
     var expectRows: UInt64?
 
+    /// The table that the step changes; nil for a statement.
+    var table: QualifiedTable? {
+        switch mutation {
+        case .insert(let insert): insert.table
+        case .update(let update): update.table
+        case .delete(let delete): delete.table
+        case .statement: nil
+        }
+    }
+
     /// Parses the request body `{"operations": […]}`.
     static func list(_ fields: JSONRequestFields) throws(HTTPProblem) -> [APITransactionStep] {
         try fields.allow(["operations"])

@@ -18,7 +18,7 @@ struct IdempotentRequest: Sendable, Hashable {
     init?(_ headers: HTTPFields, path: String, body: JSONValue) throws(HTTPProblem) {
         guard let text = headers[.idempotencyKey] else { return nil }
         key = try IdempotentRequest.key(text)
-        fingerprint = CryptoHash.sha256(Array("POST \(path)\n\(body.canonical.text)".utf8))
+        fingerprint = CryptoHash.sha256(Array("POST \(path)\n".utf8), Array(body.canonicalText.utf8))
     }
 
     /// Validates an `Idempotency-Key` value, which may be bare or quoted as an HTTP structured field.

@@ -40,6 +40,19 @@ struct InsertStatementBuilder: Sendable {
         return InsertPlan(statement: ParameterizedStatement(insert), id: id, usedCache: cached != nil)
     }
 
+    /// Refuses a table whose changes would stay when Galera then fails to commit them together with an idempotency key.
+    func requireAcceptsKey(_ table: QualifiedTable, on pool: SQLPool, by deadline: ContinuousClock.Instant)
+        async throws(HTTPProblem)
+    {
+        // A refusal never rests on the cache, because the table may have been converted.
+        if let cached = metadata[table], cached.unsharedEngine == nil { return }
+        guard let engine = try await load(table, from: pool, by: deadline).unsharedEngine else { return }
+        throw HTTPProblem(
+            .badData, status: 422,
+            "Galera cannot commit an Idempotency-Key together with a change of the \(engine) table \(table.table.name). "
+                + "Convert the table to InnoDB, or send no key. Nothing was executed.")
+    }
+
     private func load(
         _ table: QualifiedTable, from pool: SQLPool, by deadline: ContinuousClock.Instant
     ) async throws(HTTPProblem) -> PrimaryKeyMetadata {
@@ -86,10 +99,18 @@ struct PrimaryKeyMetadata: Sendable, Hashable {
     var key: String?
     /// Whether the key is a BIGINT that the server does not fill in. If omitted, it gets a Snowflake ID.
     var wantsSnowflake = false
+    /// The table's engine, if this is a Galera node that cannot commit it together with InnoDB.
+    var unsharedEngine: String?
 
     /// Reads the metadata from `information_schema`. A table that does not exist is reported as having no key.
     init(_ table: QualifiedTable, _ session: SQLSession) throws(SQLError) {
         let schema: SQLValue = table.schema.map { .string($0.name) } ?? .null
+        unsharedEngine = try session.execute(
+            """
+            SELECT ENGINE FROM information_schema.TABLES WHERE TABLE_SCHEMA = COALESCE(?, DATABASE()) AND TABLE_NAME = ? \
+            AND @@wsrep_on AND (ENGINE = 'Aria' OR ENGINE = 'MyISAM' AND @@wsrep_mode LIKE '%REPLICATE_MYISAM%')
+            """, [schema, .string(table.table.name)]
+        ).scalar
         let columns = try session.execute(
             """
             SELECT COLUMN_NAME, DATA_TYPE, EXTRA, COLUMN_DEFAULT, IS_GENERATED FROM information_schema.COLUMNS \

@@ -25,6 +25,9 @@ int wolfscale_wait_readable(const int *descriptors, unsigned count, long long na
 /// others come from at most `arenas` arenas, each of which keeps up to `kept` free bytes at its end.
 void wolfscale_tune_allocator(int mapped_from, int kept, int arenas);
 
+/// `malloc_trim(3)`: returns the free pages of all arenas to the kernel.
+void wolfscale_release_free_memory(void);
+
 /// `pipe2(2)`: a pipe that children do not inherit; -1 with errno set.
 int wolfscale_pipe(int ends[2]);
 

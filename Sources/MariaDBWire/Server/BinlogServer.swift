@@ -121,6 +121,12 @@ public final class BinlogServer: @unchecked Sendable {  // all state is confined
     }
 
     func accept(_ channel: any Channel) throws {
+        // Strangers must not keep a database out, so the oldest connection that has not logged in makes room.
+        if connections.count >= configuration.connectionsMax,
+            let oldest = connections.filter(\.value.isLoggingIn).keys.min()
+        {
+            connections.removeValue(forKey: oldest)?.close()
+        }
         guard connections.count < configuration.connectionsMax else {
             configuration.logger.warning("the relay refuses a connection: \(connections.count) are open")
             throw MySQLProtocolError.unexpected("connection beyond the limit")

@@ -36,6 +36,8 @@ final class BinlogServerConnection: ChannelInboundHandler {
                 requiresTLS: configuration.tls != nil))
     }
 
+    var isLoggingIn: Bool { if case .login = state { true } else { false } }
+
     func close() { channel.close(promise: nil) }
 
     func channelActive(context: ChannelHandlerContext) {

@@ -28,6 +28,7 @@ final class FakeCluster: APIClusterStateProvider {
         var confirmation: RemoteConfirmation = .confirmed
         var remoteWaits: [String] = []
         var endedWrites: Int = 0
+        var verification: DataVerificationStatus?
         /// For the table of idempotency keys.
         var administration: SQLRunner?
     }
@@ -49,7 +50,7 @@ final class FakeCluster: APIClusterStateProvider {
             problems: [Problem(.diskFull, reason: "disk 91 % full")],
             events: [
                 ClusterEventRecord(time: "2026-01-02T03:04:05Z", kind: "leader_elected", message: "m", term: Term(3))
-            ])
+            ], verification: state.withLock { $0.verification })
     }
 
     func cluster() async -> ClusterStatus {

@@ -210,18 +210,17 @@ import Testing
 
     @Test("What is in hand at once is bounded, and given back")
     func budget() throws {
-        let budget = RequestBodyBudget(bytesMax: 100, requestsMax: 2)
+        let budget = RequestBodyBudget(bodyBytesMax: 32 << 20, requestsMax: 2)
         var first = try budget.begin()
         var second = try budget.begin()
         #expect(throws: HTTPProblem.self) { _ = try budget.begin() }
-        try budget.grow(&first, by: 60)
-        #expect(throws: HTTPProblem.self) { try budget.grow(&second, by: 41) }
-        try budget.grow(&second, by: 40)
+        try budget.grow(&first, by: 32 << 20)
+        // A small body fits beside the large one, and another large one does not.
+        try budget.grow(&second, by: 1_000)
+        #expect(throws: HTTPProblem.self) { try budget.grow(&second, by: 1 << 20) }
         budget.end(first)
-        var third = try budget.begin()
-        try budget.grow(&third, by: 60)
+        try budget.grow(&second, by: 1 << 20)
         budget.end(second)
-        budget.end(third)
     }
 
     @Test("Many clients at once: every write is carried out once, and identifiers are distinct")

@@ -196,6 +196,9 @@ import Testing
         let odd = try connect(to: server, loop: loop)
         try odd.channel.writeInbound(ByteBuffer(bytes: [0xFF, 0xFF, 0xFF, 0]))
         #expect(!odd.channel.isActive)
+        // One that never logs in makes room for the next two.
+        let idle = EmbeddedChannel(loop: loop)
+        try server.accept(idle)
         // One that logs in and then says nothing.
         let mute = try connect(to: server, loop: loop)
         let last = try connect(to: server, loop: loop)
