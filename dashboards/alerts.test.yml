@@ -137,6 +137,7 @@ tests:
       - {series: 'wolfscale_log_sync_duration_seconds_bucket{job="wolfscale", instance="db1:8080", le="1"}', values: '0+100x60'}
       - {series: 'wolfscale_log_sync_duration_seconds_bucket{job="wolfscale", instance="db1:8080", le="+Inf"}', values: '0+100x60'}
       - {series: 'wolfscale_api_requests_total{job="wolfscale", instance="db1:8080", status="401"}', values: '0+600x60'}
+      - {series: 'wolfscale_weak_secrets{job="wolfscale", instance="db1:8080"}', values: '1x60'}
     promql_expr_test:
       - expr: 'group by (alertname, severity) (ALERTS{alertstate="firing"})'
         eval_time: 50m
@@ -144,6 +145,7 @@ tests:
           - {labels: '{alertname="ManyElections", severity="warning"}', value: 1}
           - {labels: '{alertname="SlowDisk", severity="warning"}', value: 1}
           - {labels: '{alertname="TokensGuessed", severity="warning"}', value: 1}
+          - {labels: '{alertname="WeakSecret", severity="warning"}', value: 1}
 
   - name: a replication filter on a Galera node
     interval: 1m

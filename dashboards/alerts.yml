@@ -172,6 +172,12 @@ groups:
         annotations:
           summary: "Somebody tries tokens of the HTTP API. The warnings in the log say from where."
           runbook: /usr/share/doc/wolfscale/docs/run/security.md#invalid-tokens
+      - alert: WeakSecret
+        expr: 'wolfscale_weak_secrets > 0'
+        labels: {severity: warning}
+        annotations:
+          summary: "A key, secret or token of {{ $labels.instance }} can be guessed. `wolfscale status` names it."
+          runbook: /usr/share/doc/wolfscale/docs/run/security.md#weak-secrets
   - name: wolfscale-bridge
     rules:
       - alert: BridgeMissesWrites

@@ -72,7 +72,8 @@ struct CommitBenchmark: ParsableCommand {
 
     private func compare(_ cluster: LabCluster) throws {
         let key = cluster.folder + "/key"
-        try String(repeating: "0123456789abcdef", count: 4).write(toFile: key, atomically: true, encoding: .utf8)
+        try "3f9c1e7a5b2d8046c7e1a9f35d0b6284e8a2c4f6019b7d35a6c80e2f4b1d9357".write(
+            toFile: key, atomically: true, encoding: .utf8)
         let other = try LabCluster(
             name: "bench-other",
             settings: besideEncrypted

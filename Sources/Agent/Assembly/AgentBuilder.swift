@@ -29,6 +29,7 @@ struct AgentBuilder {
     func assemble(_ mode: NodeStartMode) async throws -> (node: NodeLifecycleService, listeners: [any Service]) {
         threads.start()
         let directory = try AgentDataDirectory.open(configuration.node.dataDirectory)
+        if !configuration.hasLog, let weak = configuration.weakSecrets.first { throw AgentError(weak.refusal) }
         if let warning = try SharedSecretCertificates(configuration)?.install(now: clock.date) {
             logger.warning("\(warning)")
         }

@@ -97,7 +97,7 @@ final class NodeLifecycleService: Service {
 /// Runs `wolfscale proxy`, a proxy without a local database, until SIGTERM or SIGINT.
 package func runStandaloneProxy(configuration: Configuration) async throws {
     let logger = prepareProcess()
-    for notice in configuration.notices { logger.warning("\(notice)") }
+    for notice in configuration.notices + configuration.weakSecrets.map(\.alarm) { logger.warning("\(notice)") }
     let tls = try ListenerCertificates(configuration)
     let clock = SystemClock()
     let jobs = await JobRunner(clock: clock, logger: logger)

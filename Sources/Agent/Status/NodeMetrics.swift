@@ -79,6 +79,9 @@ final class NodeMetrics: NodeComponent {
             .gauge("wolfscale_healthy", "1 while GET /health answers 200.", health.verdict == .ok),
             .gauge("wolfscale_warnings", "Number of warnings in GET /status.", UInt64(status.warnings.count)),
             .gauge(
+                "wolfscale_weak_secrets", "Keys, secrets and tokens that can be guessed, or are ambiguous.",
+                UInt64(credentials.weakSecretAlarms.count)),
+            .gauge(
                 "wolfscale_orphans", "Transactions that this database had and the committed log lacks.",
                 UInt64(status.orphans.reduce(0) { $0 + $1.transactions })),
             .gauge(

@@ -42,6 +42,7 @@ struct MariaDBAdoption {
     /// the adoption.
     mutating func compare(values: inout [String: SettingValue]) throws -> AdoptionSettingsComparison {
         var obstacles = try server.obstacles() + configuration.mistakes + takenPorts()
+        obstacles += configuration.weakSecrets.map(\.refusal)
         if FileManager.default.fileExists(atPath: paths.data) || configuration.hasLog {
             obstacles.append("\(paths.dataDirectory) holds another node already: choose another --data-dir")
         }

@@ -39,7 +39,14 @@ struct KeysCommand: AsyncParsableCommand {
     }
 
     func run() async throws {
-        let rows = try await Self.rows(options.load())
+        let configuration: Configuration = try options.load()
+        let rows = try await Self.rows(configuration)
+        for weak in configuration.weakKeys {
+            if rows.allSatisfy({ $0.logSegments + $0.backups.count + $0.backupObjects == 0 }), !configuration.hasLog {
+                throw CLIError(weak.refusal)
+            }
+            printError("warning: \(weak.alarm)")
+        }
         if json {
             for row in rows { try row.printAsJSON(keys: .convertToSnakeCase) }
         } else {

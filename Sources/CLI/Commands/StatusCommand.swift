@@ -24,10 +24,12 @@ struct StatusCommand: AsyncParsableCommand {
             do throws(CLIError) {
                 let text = try await render(api)
                 // Clear the screen only once the new status is complete.
-                print((json ? "" : Self.clear) + text)
+                if !json { Swift.print(Self.clear, terminator: "") }
+                print(text)
             } catch {
                 // Keep watching after an error, because the agent may be restarting.
-                printError((json ? "" : Self.clear) + error.description)
+                if !json { FileHandle.standardError.write(Data(Self.clear.utf8)) }
+                printError(error.description)
             }
         }
     }

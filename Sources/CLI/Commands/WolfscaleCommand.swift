@@ -18,6 +18,14 @@ struct WolfscaleCommand: AsyncParsableCommand {
 
     static func main() async {
         OpenSSL.start()
-        await main(nil)
+        do {
+            var command: any ParsableCommand = try parseAsRoot()
+            if var command = command as? any AsyncParsableCommand { try await command.run() } else { try command.run() }
+        } catch {
+            let message: String = fullMessage(for: error)
+            guard message != message.escapingControlCharacters(keepsLayout: true) else { exit(withError: error) }
+            printError(message)
+            exit(withError: exitCode(for: error))
+        }
     }
 }

@@ -4,7 +4,8 @@ import Platform
 /// Asks the user to confirm an action. The prompt goes to standard error, so that `--json` output stays parseable.
 enum ConfirmationPrompt {
     static func ask(_ question: String) throws(CLIError) {
-        FileHandle.standardError.write(Data("\(question) Type yes to continue: ".utf8))
+        FileHandle.standardError.write(
+            Data("\(question.escapingControlCharacters(keepsLayout: true)) Type yes to continue: ".utf8))
         guard readLine() == "yes" else { throw CLIError("nothing was done") }
     }
 
@@ -35,18 +36,23 @@ struct ProgressPrinter {
 
     mutating func show(_ line: String) {
         if !isQuiet, line != previous {
-            print(line)
+            print(line.escapingControlCharacters())
             fflush(nil)
         }
         previous = line
     }
 }
 
+/// Replaces the standard library's function in this module, so that no command sends control characters to a terminal.
+func print(_ text: String = "", terminator: String = "\n") {
+    Swift.print(text.escapingControlCharacters(keepsLayout: true), terminator: terminator)
+}
+
 /// Prints a line on standard error, so that standard output holds only the command's result.
-func printError(_ line: String) { FileHandle.standardError.write(Data((line + "\n").utf8)) }
+func printError(_ line: String) { FileHandle.standardError.writeLine(line) }
 
 /// Prints a line immediately, even if standard output is not a terminal.
-func printUnbuffered(_ line: String) { FileHandle.standardOutput.write(Data((line + "\n").utf8)) }
+func printUnbuffered(_ line: String) { FileHandle.standardOutput.writeLine(line) }
 
 extension Encodable {
     /// Prints the value for `--json`: on one line, or with `pretty` indented and sorted.
@@ -68,7 +74,7 @@ struct TextTable {
         self.rightAligned = rightAligned
     }
 
-    mutating func add(_ row: [String]) { rows.append(row) }
+    mutating func add(_ row: [String]) { rows.append(row.map { $0.escapingControlCharacters() }) }
 
     func render() -> String {
         let columns = rows.map(\.count).max() ?? 0

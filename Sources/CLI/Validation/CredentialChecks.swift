@@ -15,6 +15,10 @@ struct CredentialChecks {
         checks += DiagnosticCheck.failure("api.token_file") { _ = try configuration.apiToken() }
         checks += DiagnosticCheck.failure("api.monitor_token_file") { _ = try configuration.apiMonitorToken() }
         checks += listeners() + permissions()
+        let isNew: Bool = configuration.use == .node && !configuration.hasLog
+        checks += configuration.weakSecrets.map {
+            DiagnosticCheck($0.setting, isNew ? .failed : .warning, isNew ? $0.refusal : $0.alarm)
+        }
         guard configuration.use == .node else { return checks }
         checks += DiagnosticCheck.failure("api.tokens") {
             _ = try APITokenFile(dataDirectory: configuration.node.dataDirectory).read()

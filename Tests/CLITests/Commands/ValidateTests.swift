@@ -71,6 +71,15 @@ import Testing
         }
     }
 
+    @Test func aWeakTokenStopsOnlyANewNode() throws {
+        try "x".write(toFile: folder + "/token", atomically: true, encoding: .utf8)
+        let configuration = try node("[api]\ntoken_file = \"token\"")
+        #expect(failures(configuration).contains("is shorter than 16 characters. Make a new one with: openssl rand"))
+        try Lab.run("sh", ["-c", "mkdir -p \(folder)/data/wal && touch \(folder)/data/wal/segment"])
+        let check = CredentialChecks(configuration: configuration).run().first { $0.message.contains("is shorter") }
+        #expect(check?.result == .warning)
+    }
+
     @Test(.enabled(if: geteuid() == 0, "needs root, to act as another user"))
     func aKeyThatOnlyRootCanReadIsReported() throws {
         try Lab.run(

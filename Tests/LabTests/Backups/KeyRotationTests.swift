@@ -6,8 +6,8 @@ import Testing
 
 extension LabTests {
     @Suite struct KeyRotationTests {
-        private static let old = String(repeating: "0a", count: 32)
-        private static let new = String(repeating: "1b", count: 32)
+        private static let old = "3f9c1e7a5b2d8046c7e1a9f35d0b6284e8a2c4f6019b7d35a6c80e2f4b1d9357"
+        private static let new = "b84e2a6c0d9f1375e2c6a08b4f7d1935c0a7e3b95d1f68247e9b3c5a1f0d8264"
 
         private func write(_ keys: [String], at node: LabNode) throws {
             try keys.joined(separator: "\n").write(toFile: node.folder + "/keys", atomically: true, encoding: .utf8)
