@@ -406,3 +406,14 @@ let package = Package(
             path: "Tests/Lab", swiftSettings: strict),
     ]
 )
+
+// The fuzzer links libFuzzer, so only scripts/sanitize.sh builds it.
+if Context.environment["WOLFSCALE_FUZZER"] != nil {
+    package.targets.append(
+        .executableTarget(
+            name: "wolfscale-fuzzer",
+            dependencies: [
+                "API", "CChecksum", "ClusterCore", "MariaDBWire", "Proxy", "ReplicatedLog", "Replication", "Statements",
+                "WANLink", nioCore,
+            ], path: "Tests/Fuzzer", swiftSettings: strict))
+}

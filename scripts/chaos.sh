@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Faults at random on a cluster under load; nothing acknowledged may be missing, nothing refused may be there.
-#   scripts/chaos.sh [bridge | install | copies | backup] [--faults N] [--seed S] [--acts] [--json] [--only a,b] [--through-proxy [--pool N]] [--tls] [--no-build]
+#   scripts/chaos.sh [bridge | install | copies | backup | hostile] [--faults N] [--seed S] [--acts] [--json] [--only a,b] [--through-proxy [--pool N]] [--tls] [--no-build]
 #   bridge            two Galera clusters and the bridge between them; --witness adds automatic failover.
 #                     The standby site is kept behind, so that faults hit batches; --no-backlog lets it keep up
 #                     --restores N also makes backups, and restores N random moments
@@ -10,7 +10,9 @@
 #   copies            no faults: copies a site at a random point of a history, and compares each node and a restore afterwards.
 #                     --seeds N runs N seeds; --mariadb-tests takes the histories from MariaDB's own test files
 #   backup            backups to MinIO, and restores to random moments
-#   --power           power cuts and hung disks, on loop devices; needs root. --durability log lets the databases skip syncs
+#   hostile           no faults: a badly behaved application for --minutes N, against a cluster or a --bridge
+#   --power           power cuts and hung disks, on loop devices, with the server settings that the seed picks; needs root.
+#                     --durability log lets the databases skip syncs
 #   --starved         no faults, but a busy machine, long statements and locks; nothing may fail over
 #   --mariadb 11.8    servers of that release
 #   --mixed 11.8      servers of that release beside this machine's
@@ -23,7 +25,7 @@ set -euo pipefail
 arguments=()
 wants_build=yes
 what=chaos
-case "${1:-}" in bridge | install | copies | backup) what=chaos-$1; shift ;; esac
+case "${1:-}" in bridge | install | copies | backup | hostile) what=chaos-$1; shift ;; esac
 [ "$what" != chaos-backup ] || need_minio || die "this needs MinIO: install micromamba, or set WOLFSCALE_MINIO to the program"
 series=
 run=()

@@ -11,7 +11,7 @@ struct LabCommand: ParsableCommand {
             WANCommand.self, BridgeChaos.self, BridgeLocal.self, BridgeBenchmark.self, CopyBenchmark.self,
             BackupChaos.self, SiteCopyBenchmark.self, RestoreBenchmark.self, SitesBenchmark.self,
             RecordFormat.self, PowerChaos.self, StarvedHost.self, SiteBackupBenchmark.self, InstallationChaos.self,
-            BridgePowerChaos.self, CopyChaos.self, LargeCopyBenchmark.self,
+            BridgePowerChaos.self, CopyChaos.self, HostileChaos.self, LargeCopyBenchmark.self,
         ])
 }
 

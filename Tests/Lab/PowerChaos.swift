@@ -41,7 +41,7 @@ struct PowerChaos: ParsableCommand {
         while plan.count < faults { plan += kinds ?? PowerFault.round.shuffled(using: &generator) }
 
         var lab = try PowerLab(seed: seed, durability: durability)
-        progress("folder \(lab.cluster.folder)")
+        progress("folder \(lab.cluster.folder); \(lab.serverOptions.joined(separator: " "))")
         var failed = true
         defer { lab.remove(keepingLogs: failed) }
         let cluster = lab.cluster
@@ -75,7 +75,14 @@ struct PowerChaos: ParsableCommand {
         for (index, fault) in plan.prefix(faults).enumerated() {
             try awaitWrites()
             var prelude: Prelude?
-            if durability == "log" {
+            if durability == "log", lab.truncatesUndo {
+                try Lab.eventually("each agent says why its database syncs") {
+                    try cluster.nodes.allSatisfy {
+                        try $0.warnings().contains("innodb_undo_log_truncate")
+                            && $0.status().database.durability == "full"
+                    }
+                }
+            } else if durability == "log" {
                 (definitions.isPaused, schemas.isPaused) = (true, true)
                 try cluster.waitUntilSkippingSyncs()
                 if index % 4 == 3 { prelude = Prelude.allCases.randomElement(using: &generator) }

@@ -19,6 +19,8 @@ public struct HostileText {
         random = SplitMix64(seed: seed)
     }
 
+    public init(seed: UInt64) { random = SplitMix64(seed: seed) }
+
     /// A valid name of a schema, table, column or user.
     public mutating func name() -> String { text(pieces: 7) + "n" }
 

@@ -42,7 +42,7 @@ public final class LabNode: @unchecked Sendable {
     public static let password = "app-secret"
     public static let schema = "shop"
     /// Of the API; the lab speaks from outside the node's network namespace.
-    public static let token = "lab-token"
+    public static let token = "lab-token-5f1c9a7e3b"
 
     public init(
         id: String, folder: String, host: String = "127.0.0.1", peerPort: Int? = nil, apiPort: Int? = nil,
@@ -132,6 +132,14 @@ public final class LabNode: @unchecked Sendable {
     public var agentIsRunning: Bool { lock.withLock { agentProcess?.isRunning ?? false } }
     public var agentPID: pid_t? { lock.withLock { agentProcess.flatMap { $0.isRunning ? $0.pid : nil } } }
     public var exitStatus: Int32? { lock.withLock { agentProcess?.status } }
+
+    /// The most memory that the running agent has had.
+    public var peakMegabytes: Int {
+        get throws {
+            let status = try Lab.run("cat", ["/proc/\(agentPID ?? 0)/status"]).output
+            return (status.firstMatch(of: /VmHWM:\s*(\d+)/).flatMap { Int($0.1) } ?? .max) / 1_024
+        }
+    }
 
     public func signalAgent(_ signal: Int32) { lock.withLock { agentProcess }?.signal(signal) }
 

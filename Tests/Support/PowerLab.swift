@@ -16,6 +16,8 @@ public enum PowerFault: String, CaseIterable, Sendable {
 /// Three hosts and a backup folder, each on a disk of its own, and the faults of such disks.
 public struct PowerLab {
     public let cluster: LabCluster
+    /// The options that the seed has picked for the servers.
+    public let serverOptions: [String]
     private let store: PowerDisk
     private var generator: SplitMix64
 
@@ -25,14 +27,36 @@ public struct PowerLab {
             "backup": ["destination = \"\(store.mountPoint)/backups\"", "log_interval_seconds = 2", "keep = 2"],
             "database": ["durability = \"\(durability)\""],
         ]
-        // InnoDB's own sync, once a second, could hide one that the agent has left out.
-        let servers = LabCluster.smallServers(syncingEvery: seed.isMultiple(of: 2) ? 1 : 60)
+        serverOptions = Self.serverOptions(seed: seed)
+        let servers = ["database": ["server_options = \(serverOptions)"]]
         cluster = try LabCluster(
             name: "power",
             settings: LabCluster.proxy.merging(servers) { $1 }.merging(backup, uniquingKeysWith: +))
         cluster.commandTimeMax = .seconds(300)
         generator = SplitMix64(seed: seed)
     }
+
+    /// Varies what decides when InnoDB writes, and where it records its position.
+    private static func serverOptions(seed: UInt64) -> [String] {
+        var random = SplitMix64(seed: ~seed)
+        let choices: [[String]] = [
+            // InnoDB's own sync, once a second, could hide one that the agent has left out.
+            ["innodb_flush_log_at_timeout=1", "innodb_flush_log_at_timeout=60"],
+            ["innodb_undo_tablespaces=2", "innodb_undo_tablespaces=3", "innodb_undo_tablespaces=8"],
+            ["innodb_undo_log_truncate=OFF", "innodb_undo_log_truncate=OFF", "innodb_undo_log_truncate=ON"],
+            ["innodb_file_per_table=ON", "innodb_file_per_table=OFF"],
+            ["innodb_flush_method=O_DIRECT", "innodb_flush_method=fsync"],
+            ["binlog_commit_wait_count=0", "binlog_commit_wait_count=2"],
+            ["max_binlog_size=128M", "max_binlog_size=256K"],
+            ["slave_parallel_threads=0", "slave_parallel_threads=4"],
+            ["binlog_row_image=FULL", "binlog_row_image=MINIMAL"],
+        ]
+        return ["innodb_buffer_pool_size=32M", "innodb_log_file_size=16M", "binlog_commit_wait_usec=2000"]
+            + choices.compactMap { $0.randomElement(using: &random) }
+    }
+
+    /// Whether the servers truncate their undo tablespaces, so that the agents must keep full durability.
+    public var truncatesUndo: Bool { serverOptions.contains("innodb_undo_log_truncate=ON") }
 
     public func start() throws {
         try cluster.addNodesWithDisks(3)
