@@ -10,11 +10,15 @@ extension CheckedRowChangeApplier {
     ///
     /// The binlog lacks what foreign keys cascade. So nothing shows whether a cascade would reach the same rows again, and
     /// a row that one may have reached proves no conflict.
-    package static func couldApply(_ transactions: [ByteBuffer], inReverse: Bool, _ session: SQLSession)
+    ///
+    /// - Parameter mayBeCutOff: Whether the leading events of a transaction are enough.
+    package static func couldApply(
+        _ transactions: [ByteBuffer], inReverse: Bool, mayBeCutOff: Bool = false, _ session: SQLSession
+    )
         throws(SQLError) -> Bool?
     {
         let decoded: [DecodedBinlogTransaction] = transactions.map(DecodedBinlogTransaction.init)
-        guard decoded.allSatisfy({ $0.problem == nil && $0.statements.isEmpty }) else { return nil }
+        guard decoded.allSatisfy({ (mayBeCutOff || $0.problem == nil) && $0.statements.isEmpty }) else { return nil }
         let changes: [RowChange] = decoded.flatMap(\.applicationChanges)
         var writer: CheckedRowChangeApplier = CheckedRowChangeApplier(isDryRun: true)
         writer.isComparison = true

@@ -12,8 +12,8 @@ public struct LateCheckedDDL: Equatable, Sendable {
     public private(set) var alteredView: [String]?
     public private(set) var definesView: Bool = false
     public private(set) var createsFunction: Bool = false
-    /// The schema to which an ALTER EVENT moves the event.
-    public private(set) var eventSchema: String?
+    /// The schemas to which the statement moves an event, a table or a partition, or to which a foreign key refers.
+    public private(set) var schemas: Set<String> = []
     /// The sequences that the defaults of a table's columns use, each with its schema if the statement names one.
     public private(set) var sequences: Set<[String]> = []
 
@@ -45,12 +45,15 @@ public struct LateCheckedDDL: Equatable, Sendable {
                 if definesView, verb == "ALTER", !hasDefiner { alteredView = tokens.qualifiedName() }
             } else if kind == "EVENT", !isInBody {
                 isInBody = word == "DO"
-                if previous == "RENAME", word == "TO" { eventSchema = tokens.qualifiedName().dropLast().first }
+                if previous == "RENAME", word == "TO" { schemas.formUnion(tokens.qualifiedName().dropLast()) }
             } else if kind == "TABLE",
                 previous == "VALUE" && word == "FOR"
                     || ["NEXTVAL", "LASTVAL", "SETVAL"].contains(word) && tokens.take("(")
             {
                 sequences.insert(tokens.qualifiedName())
+            } else if kind == "TABLE", verb == "ALTER", ["RENAME", "TABLE", "REFERENCES"].contains(word) {
+                if word == "RENAME", !tokens.take("="), ["TO", "AS"].contains(tokens.word) { tokens.advance() }
+                schemas.formUnion(tokens.qualifiedName().dropLast())
             }
         }
     }
@@ -83,7 +86,8 @@ public struct LateCheckedDDL: Equatable, Sendable {
         }
 
         mutating func qualifiedName() -> [String] {
-            let first: String = name()
+            let first: String = take(".") ? "" : name()
+            if first.isEmpty { return [name()] }
             return take(".") ? [first, name()] : [first]
         }
 

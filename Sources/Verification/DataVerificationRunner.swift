@@ -141,7 +141,7 @@ package final class DataVerificationRunner {
         status.repaired = Array(((status.repaired ?? []) + [difference]).prefix(Self.listedMax))
     }
 
-    private func takeDifference(in table: TableChecksumQueries, at id: String, endpoint: String?)
+    package func takeDifference(in table: TableChecksumQueries, at id: String, endpoint: String?)
         -> DataVerificationStatus.RowDifference?
     {
         status.differences.firstIndex {

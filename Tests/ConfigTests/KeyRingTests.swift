@@ -47,6 +47,7 @@ import Testing
     @Test(arguments: [
         "-----BEGIN ENCRYPTED PRIVATE KEY-----", "; This file is managed by Ansible. Do not edit.",
         "//managed-by-puppet-do-not-edit-this-file", "Key for the production cluster in Dublin", old,
+        "{{vault_wolfscale_encryption_key}}", "abcdefghijklmnopqrstuvwxyz012345",
     ])
     func aWeakKeyStillDecryptsButIsReportedUntilItIsRotated(line: String) throws {
         configuration.node.encryptionKeyFile = try write("node", "\(line)\n\(Self.random)\n")

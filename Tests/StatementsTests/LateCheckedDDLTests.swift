@@ -19,7 +19,11 @@ import Testing
     }
 
     @Test func objectsInOtherSchemasAreFound() {
-        #expect(parse("ALTER EVENT e RENAME TO hr.e DO RENAME TABLE a TO b.c").eventSchema == "hr")
+        #expect(parse("ALTER EVENT e RENAME TO hr.e DO RENAME TABLE a TO b.c").schemas == ["hr"])
+        let alter =
+            "ALTER TABLE t RENAME COLUMN x TO y, RENAME TO a.t, RENAME b . t, ADD FOREIGN KEY (x) REFERENCES c.p (x)"
+        #expect(parse(alter).schemas == ["a", "b", "c"])
+        #expect(parse("ALTER TABLE t CONVERT PARTITION p TO TABLE `d`.t").schemas == ["d"])
         #expect(parse("ALTER SQL SECURITY DEFINER VIEW shop.v AS SELECT 1").alteredView == ["shop", "v"])
         #expect(
             parse("CREATE TABLE t (a INT DEFAULT NEXTVAL(hr.s), b INT DEFAULT (NEXT VALUE FOR `x`))").sequences == [

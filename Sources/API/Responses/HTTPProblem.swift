@@ -213,13 +213,13 @@ extension HTTPProblem {
             return HTTPProblem(.storageFull, status: 507, detail)
         case 1051, 1054, 1091, 1146, 1049, 1050, 1060, 1061, 1068, 1007, 1008:
             return HTTPProblem(.badData, status: 422, detail)
-        case 1048, 1136, 1210, 1264, 1265, 1292, 1364, 1366, 1367, 1406, 1411, 1690, 3819, 4025, 4038, 1906:
+        case 1048, 1136, 1210, 1264, 1265, 1292, 1364, 1366, 1367, 1406, 1411, 1690, 3819, 4025, 4038, 4165, 1906:
             return HTTPProblem(.badData, status: 422, detail)
         case _ where error.mixesEngines:
             return HTTPProblem(
                 .badData, status: 422,
                 "Galera cannot commit changes of InnoDB and of another engine together. Those of InnoDB, and the "
-                    + "Idempotency-Key, were rolled back. Those of the other engine remain, so do not repeat the request."
+                    + "Idempotency-Key, were rolled back. Those of the other engine may remain, so do not repeat the request."
             )
         case 1046:
             return .badRequest("\(detail): write the table as database.table, or configure database.database")

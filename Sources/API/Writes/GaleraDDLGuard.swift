@@ -38,7 +38,8 @@ enum GaleraDDLGuard {
                     "Creating a function needs log_bin_trust_function_creators = ON on all nodes. Nothing was executed."
             )
         }
-        if let schema = parts.eventSchema { try probe("SHOW EVENTS FROM \(identifier: schema) LIKE ''", session) }
+        // The account has all privileges on a schema, or not even this one.
+        for schema in parts.schemas { try probe("SHOW EVENTS FROM \(identifier: schema) LIKE ''", session) }
         for sequence in parts.sequences {
             try prepare("SELECT NEXTVAL(\(sequence.map(SQL.init(identifier:)).joined(separator: ".")))", session)
         }

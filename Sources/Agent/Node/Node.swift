@@ -149,7 +149,7 @@ final class Node: NodeComponent {
         consensus.members.promoteLearners()
         primarySite.moveVotes()
         locator.update()
-        environment.logDisk.check(work: cluster.log.durable)
+        environment.logDisk.check(work: cluster.log.durable, isInUse: cluster.log.durable >= cluster.log.first)
         flow.update()
         leadership.refresh()
         backend.reconcile()

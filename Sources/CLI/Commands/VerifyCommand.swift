@@ -76,7 +76,9 @@ struct VerifyCommand: AsyncParsableCommand {
                         ? "all members hold the same rows (\(status.tables) tables)\(others(status))"
                         : "no differences in what was compared (\(status.tables) tables)")
             }
-            print(Self.advice(isRepairing: repair, ofBridge: ofBridge))
+            if status.definitions?.isEmpty == false || status.differences.contains(where: { $0.endpoint == nil }) {
+                print(Self.advice(isRepairing: repair, ofBridge: ofBridge))
+            }
             if status.differences.contains(where: { $0.endpoint != nil }) { print(Self.nodeAdvice) }
         }
         if status.differs { throw ExitCode.failure }
@@ -95,8 +97,10 @@ struct VerifyCommand: AsyncParsableCommand {
         return lines + status.differences.map { "\($0.place) differs in \($0.table)\(keys($0))" }
     }
 
-    private static let nodeAdvice: String =
-        "a node that differs from its own cluster needs an SST: stop it, remove its grastate.dat, and start it"
+    private static let nodeAdvice: String = """
+        a node differs from its own cluster. At a standby site, `wolfscale verify --repair` corrects it. At the primary \
+        site, save what only that node has, and give it an SST: stop it, remove its grastate.dat, and start it
+        """
 
     static func advice(isRepairing: Bool, ofBridge: Bool) -> String {
         if ofBridge {

@@ -3,6 +3,7 @@ import Foundation
 /// Recognises keys, secrets and tokens that others could guess, or that are probably not what their file's author meant.
 enum SecretStrength {
     private static let distinctCharactersMin: Int = 6
+    private static let placeholderWords: [String] = ["changeme", "change_me", "change-me", "replace", "example"]
 
     /// Why `text` is a bad secret, as the end of a sentence; nil if it is a good one.
     static func weakness(of text: String, lengthMin: Int) -> String? {
@@ -14,8 +15,15 @@ enum SecretStrength {
         if text.contains(where: \.isNewline) { return "has several lines" }
         if text.contains(where: \.isWhitespace) { return "has spaces, so it may be a comment" }
         if bytes.count < lengthMin { return "is shorter than \(lengthMin) characters" }
-        let repeats: Bool = (1...bytes.count / 3).contains { bytes.dropFirst($0).elementsEqual(bytes.dropLast($0)) }
-        return repeats || Set(bytes).count < distinctCharactersMin ? "is not random" : nil
+        if ["{{", "${", "<", "%("].contains(where: text.hasPrefix)
+            || placeholderWords.contains(where: text.lowercased().contains)
+        {
+            return "looks like a placeholder"
+        }
+        let steps: Int = zip(bytes, bytes.dropFirst()).count { abs(Int($0) - Int($1)) == 1 }
+        let repeats: Bool = (1...bytes.count / 2).contains { bytes.dropFirst($0).elementsEqual(bytes.dropLast($0)) }
+        return repeats || steps * 5 > bytes.count * 4 || Set(bytes).count < distinctCharactersMin
+            ? "is not random" : nil
     }
 }
 

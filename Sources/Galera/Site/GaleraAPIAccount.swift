@@ -117,7 +117,7 @@ final class GaleraAPIAccount: NodeComponent {
         guard grants.isUsable else {
             credentials = nil
             warning =
-                "\(Self.user) \(grants.deviation), so the HTTP API runs no statements here. The primary site's agent "
+                "\(Self.user) \(grants.deviation), so the HTTP API runs no statements at this site. The primary site's agent "
                 + "corrects that unless it is paused. Give all sites the same database.database"
             return false
         }

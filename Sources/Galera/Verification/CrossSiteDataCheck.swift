@@ -183,7 +183,9 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
     private func compare(only: String?, with other: Member, and others: [ComparedNodes], _ run: Run) async throws {
         let inUse: ComparedNodes = ComparedNodes(standby: other)
         let known: [SchemaAndGrantDefinitions.Difference] = try await compareDefinitions(only: only, inUse, except: [])
-        let differing: [TableChecksumQueries] = try await compareRows(only: only, inUse, drift: known, run)
+        var differing: [TableChecksumQueries] = try await compareRows(only: only, inUse, drift: known, run)
+        let outvoted: [TableChecksumQueries] = try await outvotedTables(among: differing, by: others, run)
+        differing = try await repair(differing.filter { !outvoted.contains($0) }, inUse, run) + outvoted
         let tables: Int = status.tables
         for nodes in others {
             let place: String = nodes.place(primary: identity.nodeID)
@@ -192,8 +194,9 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
                     only: only, nodes, except: known)
                 guard run.places.contains(place) else { continue }
                 // Where the nodes in use differ, a difference could not be attributed to this one.
-                let own: [TableChecksumQueries] = try await compareRows(
+                var own: [TableChecksumQueries] = try await compareRows(
                     only: only, nodes, drift: known + drift, except: differing, run)
+                if nodes.primaryNode == nil { own = try await repair(own, nodes, run) }
                 if !own.isEmpty {
                     rotation.differing.insert(place)
                 } else if only == nil {
@@ -207,7 +210,29 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
         }
     }
 
-    /// - Returns: The tables whose rows differ, and were not repaired.
+    /// Finds the tables in which another node of this site agrees with the standby site, and attributes their differences
+    /// to the node in use. A repair would spread its rows.
+    private func outvotedTables(among differing: [TableChecksumQueries], by others: [ComparedNodes], _ run: Run)
+        async throws -> [TableChecksumQueries]
+    {
+        var outvoted: [TableChecksumQueries] = []
+        for nodes in others where nodes.primaryNode != nil {
+            for table in differing where !outvoted.contains(table) {
+                let before: DataVerificationStatus = status
+                let found: [TableChecksumQueries] = try await compare(
+                    [table], nodes, startingWith: snapshots.align(nodes), isScheduled: run.isScheduled)
+                let agrees: Bool = found.isEmpty && status.tables > before.tables
+                verifier.status = before
+                guard agrees, let used = bridge.inUse else { continue }
+                let keys: [String] = verifier.takeDifference(in: table, at: nodes.standby.id, endpoint: nil)?.keys ?? []
+                verifier.recordDifference(in: table, at: identity.nodeID, endpoint: site[used].name, keys: keys)
+                outvoted.append(table)
+            }
+        }
+        return outvoted
+    }
+
+    /// - Returns: The tables whose rows differ.
     private func compareRows(
         only: String?, _ nodes: ComparedNodes, drift: [SchemaAndGrantDefinitions.Difference],
         except excluded: [TableChecksumQueries] = [], _ run: Run
@@ -222,9 +247,15 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
             await snapshots.close(snapshot, nodes.standby)
             throw error
         }
-        let differing: [TableChecksumQueries] = try await compare(
+        return try await compare(
             tables.filter { !excluded.contains($0) }, nodes, startingWith: snapshot, isScheduled: run.isScheduled)
-        guard run.repairs, nodes.primaryNode == nil else { return differing }
+    }
+
+    /// Repairs the tables at the standby site if that was asked for, and returns those that still differ.
+    private func repair(_ differing: [TableChecksumQueries], _ nodes: ComparedNodes, _ run: Run) async throws
+        -> [TableChecksumQueries]
+    {
+        guard run.repairs else { return differing }
         var left: [TableChecksumQueries] = []
         for table in differing where try await !repair(table, nodes) { left.append(table) }
         return left

@@ -13,20 +13,27 @@ struct ApplierBlockers: Sendable {
     private static let plugin: String = "metadata_lock_info"
 
     init(_ session: SQLSession) throws(SQLError) {
-        certain = Set(try session.query(DatabaseProbe.rowLockBlockers).rows.compactMap { UInt64($0[0] ?? "") })
+        let rowLocks: [[String?]] = try session.query(DatabaseProbe.rowLockBlockers).rows
         let waits: [[String?]] = try session.query(
             """
             SELECT STATE, LEFT(INFO, 65536) FROM information_schema.PROCESSLIST \
             WHERE USER = 'system user' AND STATE LIKE 'Waiting for % lock'
             """
         ).rows
+        let needsLocks: Bool = !waits.isEmpty || rowLocks.count { $0[1] != nil } > 1
+        let locks: [[String?]] = needsLocks ? try Self.metadataLocks(session) : []
+        for row in rowLocks {
+            let table: Set<String> = Set((row[1] ?? "").sqlWords)
+            let usesTable: Bool = locks.contains { $0[0] == row[0] && table.isSuperset(of: ($0[2] ?? "").sqlWords) }
+            if let id = UInt64(row[0] ?? ""), row[1] == nil || !needsLocks || usesTable { certain.insert(id) }
+        }
         guard !waits.isEmpty else { return }
         let words: Set<String> = Set(waits.flatMap { ($0[1] ?? "").sqlWords })
         let isDDL: Bool = !words.isDisjoint(with: [
             "alter", "create", "drop", "rename", "truncate", "optimize", "repair",
         ])
         let isBackupLock: Bool = waits.allSatisfy { $0[0] == "Waiting for backup lock" }
-        for lock in try Self.metadataLocks(session) {
+        for lock in locks {
             guard let id = UInt64(lock[0] ?? ""), let mode = lock[1] else { continue }
             if isBackupLock {
                 if mode.hasPrefix("MDL_BACKUP_FTWRL") || mode.hasPrefix("MDL_BACKUP_WAIT") { certain.insert(id) }

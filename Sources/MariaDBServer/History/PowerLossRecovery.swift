@@ -60,15 +60,16 @@ final class PowerLossRecovery: UsesLocalDatabase {
         if try await runner.run(DurabilityStatements.mayTruncateUndo) {
             return "innodb_undo_log_truncate may have erased InnoDB's position"
         }
+        // The setting may also have been switched on just before the power cut.
         let committed: LSN = cluster.committed
-        guard let next = try await readLog({ try $0.wholeTransaction(after: position, through: committed) }) else {
+        guard let next = try await readLog({ try $0.firstEntry(after: position, through: committed) }) else {
             return nil
         }
         do throws(SQLError) {
             let fits: Bool? = try await runner.run(deadline: .seconds(30)) { session throws(SQLError) in
                 let comparing: SQLSession = try SQLSession(session.configuration)
                 defer { comparing.close() }
-                return try CheckedRowChangeApplier.couldApply([next], inReverse: false, comparing)
+                return try CheckedRowChangeApplier.couldApply([next], inReverse: false, mayBeCutOff: true, comparing)
             }
             return fits == false ? "its rows are not those of the position that InnoDB reports (\(position))" : nil
         } catch {
@@ -109,12 +110,12 @@ final class PowerLossRecovery: UsesLocalDatabase {
 }
 
 extension Log {
-    /// The events of the first transaction after `position`; nil if there is none, or it is too large for one entry.
-    fileprivate func wholeTransaction(after position: GTIDPosition, through end: LSN) throws -> ByteBuffer? {
+    /// The events of the first transaction after `position`, or the leading ones of a large one; nil if there is none.
+    fileprivate func firstEntry(after position: GTIDPosition, through end: LSN) throws -> ByteBuffer? {
         var next: LSN = try start(for: position)
         while next <= end, let batch = try read(from: next, bytesMax: 1).first {
             if let entry = try batch.entries().first(where: { $0.gtid.map(position.covers) == false }) {
-                return entry.part == nil ? entry.body : nil
+                return entry.body
             }
             next = batch.last.next
         }

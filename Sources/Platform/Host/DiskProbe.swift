@@ -16,13 +16,13 @@ package final class DiskProbe: Sendable {
     }
 
     package let directory: String
-    private let markerPath: String
+    private let marker: String
     private let state = Mutex((sample: Sample(), isStopped: false))
 
-    /// - Parameter marker: A file that the directory always has while it is in use.
+    /// - Parameter marker: How the name of some file in the directory ends, as long as that is in use.
     package init(directory: String, marker: String) {
         self.directory = directory
-        markerPath = "\(directory)/\(marker)"
+        self.marker = marker
         let thread = Thread { self.run() }
         thread.name = "disk-probe"
         thread.start()
@@ -44,7 +44,7 @@ package final class DiskProbe: Sendable {
             let works = file >= 0 && pwrite(file, block, block.count, 0) == block.count && fdatasync(file) == 0
             // Only I/O errors count: a full disk has its own check, and a missing directory may appear soon.
             let failure = !works && [EIO, EROFS].contains(errno) ? String(cString: strerror(errno)) : nil
-            let hasMarker: Bool = access(markerPath, F_OK) == 0 || errno != ENOENT
+            let hasMarker: Bool = findMarker()
             hadMarker = hadMarker || hasMarker
             state.withLock { [hadMarker] in
                 ($0.sample.inFlight, $0.sample.failure) = (nil, failure)
@@ -53,6 +53,20 @@ package final class DiskProbe: Sendable {
             sleep(1)
         }
         if file >= 0 { close(file) }
+    }
+
+    /// True also if the directory cannot be listed for another reason than that it is gone.
+    private func findMarker() -> Bool {
+        guard let listing = opendir(directory) else { return errno != ENOENT }
+        defer { closedir(listing) }
+        while let entry = readdir(listing) {
+            let offset: Int = MemoryLayout<dirent>.offset(of: \.d_name) ?? 0
+            if String(cString: (UnsafeRawPointer(entry) + offset).assumingMemoryBound(to: CChar.self)).hasSuffix(marker)
+            {
+                return true
+            }
+        }
+        return false
     }
 
     private func openUnnamedFile() -> CInt {

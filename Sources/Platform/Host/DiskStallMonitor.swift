@@ -19,7 +19,7 @@ package final class DiskStallMonitor {
     package nonisolated static let interval = Duration.milliseconds(500)
 
     /// - Parameter limit: How long the disk may make no progress.
-    /// - Parameter marker: A file that the directory always has while it is in use.
+    /// - Parameter marker: How the name of some file in the directory ends, as long as that is in use.
     package init(directory: String, marker: String, limit: Duration, logger: Logger) {
         probe = DiskProbe(directory: directory, marker: marker)
         checksMax = Int(limit / Self.interval)
@@ -33,10 +33,11 @@ package final class DiskStallMonitor {
 
     /// - Parameter work: A value that changes whenever the caller completes a write, so that a slow disk does not count
     ///   as hung.
-    /// - Parameter isInUse: False while the directory may be replaced.
+    /// - Parameter isInUse: False while the directory may be empty, or be replaced.
     package func check(work: some Hashable, isInUse: Bool = true) {
         let sample = probe.sample
-        isEmptied = isInUse && sample.probesWithoutMarker >= 2
+        // New files do not bring the deleted ones back.
+        isEmptied = isInUse && (isEmptied || sample.probesWithoutMarker >= 3)
         let progress = (work: work.hashValue, deviceBytes: sample.inFlight == nil ? nil : sample.device?.writtenBytes)
         detector.check(inFlight: sample.inFlight, hasProgressed: lastProgress.map { $0 != progress } ?? true)
         lastProgress = progress

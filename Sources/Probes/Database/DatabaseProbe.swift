@@ -60,14 +60,16 @@ public enum DatabaseProbe {
         ).scalar == "1"
     }
 
-    /// A query for the IDs of the client sessions whose InnoDB locks an applier waits for.
+    /// A query for the client sessions whose InnoDB locks an applier waits for. All transactions that have only read
+    /// have the ID 0, so for those the second column names the table, on which the blocker must have a lock.
     public static let rowLockBlockers: SQL = """
-        SELECT holder.trx_mysql_thread_id FROM information_schema.INNODB_LOCK_WAITS \
+        SELECT holder.trx_mysql_thread_id, IF(holder.trx_id = 0, lock_table, NULL) \
+        FROM information_schema.INNODB_LOCK_WAITS JOIN information_schema.INNODB_LOCKS ON lock_id = requested_lock_id \
         JOIN information_schema.INNODB_TRX waiter ON waiter.trx_id = requesting_trx_id \
         JOIN information_schema.PROCESSLIST applier ON applier.ID = waiter.trx_mysql_thread_id \
         JOIN information_schema.INNODB_TRX holder ON holder.trx_id = blocking_trx_id \
         JOIN information_schema.PROCESSLIST client ON client.ID = holder.trx_mysql_thread_id \
-        WHERE applier.USER = 'system user' AND client.USER <> 'system user'
+        WHERE applier.USER = 'system user' AND client.USER <> 'system user' AND holder.trx_lock_structs > 0
         """
 
     /// The status of all replica channels. Blocks while a STOP SLAVE is in progress.

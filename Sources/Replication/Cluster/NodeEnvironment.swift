@@ -40,7 +40,7 @@ package final class NodeEnvironment {
         peers = PeerMessenger(cluster, transport: transport, history: history, logger: logger)
         jobs = JobRunner(clock: clock, logger: logger)
         logDisk = DiskStallMonitor(
-            directory: configuration.node.dataDirectory + "/wal", marker: "metadata", limit: configuration.stallLimit,
+            directory: configuration.node.dataDirectory + "/wal", marker: ".wal", limit: configuration.stallLimit,
             logger: logger)
     }
 }
@@ -70,6 +70,8 @@ extension NodeEnvironment {
         guard logDisk.isEmptied else { return Problem(stall: fault, leads: leads) }
         return Problem(
             .filesDeleted, reason: fault,
-            advice: "stop the agent, and run `wolfscale join HOST:PORT` with the address of another member")
+            advice:
+                "stop the agent, remove that directory, and run `wolfscale join HOST:PORT` with another member's address"
+        )
     }
 }

@@ -8,7 +8,7 @@ import Testing
 
 @Suite struct KeysCommandTests {
     private static let recordedKey: String = String(repeating: "0123456789abcdef", count: 4)
-    private static let newKey: String = String(repeating: "fedcba9876543210", count: 4)
+    private static let newKey: String = "b84e2a6c0d9f1375e2c6a08b4f7d1935c0a7e3b95d1f68247e9b3c5a1f0d8264"
 
     @Test(arguments: ["", "[replication]\nmode = \"async\"\n[[galera.endpoint]]\nhost = \"127.0.0.1\"\n"])
     func theKeyOfABackupIsNeededInEveryMode(_ mode: String) async throws {

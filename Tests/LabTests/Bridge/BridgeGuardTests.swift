@@ -46,7 +46,8 @@ import Testing
             "CREATE /*!50013 DEFINER=root@localhost */ VIEW v AS SELECT 1", "ALTER VIEW foreign_view AS SELECT 2 AS a",
             "CREATE VIEW v AS SELECT hr.f()", "ALTER VIEW own AS SELECT hr.f()",
             "ALTER TABLE t ADD c INT DEFAULT NEXTVAL(hr.s)",
-            "ALTER EVENT e RENAME TO hr.e",
+            "ALTER EVENT e RENAME TO hr.e", "ALTER TABLE t RENAME TO hr.t", "ALTER TABLE t RENAME mysql.t",
+            "ALTER TABLE t ADD FOREIGN KEY (n) REFERENCES hr.pay (id)",
         ] {
             #expect(try ddl(text) == 403, "\(text)")
         }
@@ -105,6 +106,12 @@ import Testing
         try others[0].execute(local, "UPDATE shop.keyless SET n = 1")
         #expect(
             try verify(lab, ["--repair"], expecting: 0).contains("repaired shop.t at the node \(others[1].address)"))
+        // Rows that only the capture's node lacks must not be deleted at the standby site.
+        try used[0].execute(local, "DELETE FROM shop.t WHERE id = 1")
+        output = try verify(lab, ["--repair"], expecting: 1)
+        #expect(
+            output.contains("the node \(used[0].address) of agent-a differs in shop.t, at the keys: 1"), "\(output)")
+        #expect(try used[1].execute("SELECT COUNT(*) FROM shop.t WHERE id = 1").scalar == "1")
         try used[1].execute(local, "DELETE FROM shop.keyless LIMIT 1")
         #expect(try verify(lab, expecting: 1).contains("agent-b differs in shop.keyless"))
     }

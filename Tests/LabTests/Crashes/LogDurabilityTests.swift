@@ -15,8 +15,10 @@ extension LabTests {
         }
 
         /// The table has no key, so a transaction that is applied twice shows, as does one that is skipped.
-        private func withDisks(_ name: String, _ body: (LabCluster) throws -> Void) throws {
-            try LabTests.withCluster(name, nodes: 0, settings: Self.settings("log")) { cluster in
+        private func withDisks(
+            _ name: String, settings: [String: [String]] = Self.settings("log"), _ body: (LabCluster) throws -> Void
+        ) throws {
+            try LabTests.withCluster(name, nodes: 0, settings: settings) { cluster in
                 try cluster.addNodesWithDisks(3)
                 try cluster.start(3)
                 try cluster.leader().client().query("CREATE TABLE t (n INT)")
@@ -45,29 +47,38 @@ extension LabTests {
         }
 
         @Test func aPositionThatInnoDBMayHaveLostIsNotTrusted() throws {
-            try withDisks("log-aged") { cluster in
-                let leader = try cluster.leader()
-                try leader.client().query("CREATE TABLE keyed (id INT PRIMARY KEY, n INT) SELECT 1 AS id, 0 AS n")
-                let unlogged = try leader.administrator(database: LabNode.schema)
-                // A session stores the coordinates of its last logged commit with each unlogged one, in every rollback
-                // segment in turn. That is as if the newest coordinates were lost.
-                try Lab.eventually("a power cut finds an aged position", within: .seconds(180)) {
-                    try cluster.switchOver(to: leader)
+            let options = ["innodb_buffer_pool_size=96M", "innodb_undo_tablespaces=2"]
+            let settings = LabCluster.patientElections.merging([
+                "database": ["durability = \"log\"", "server_options = \(options)"]
+            ]) { $1 }
+            try withDisks("log-undo", settings: settings) { cluster in
+                try cluster.leader().client().query(
+                    "CREATE TABLE large (id INT PRIMARY KEY, v VARBINARY(4000)) SELECT seq AS id, REPEAT('a', 4000) AS v FROM seq_1_to_3000"
+                )
+                var rows = 0
+                // A checkpoint between the commit and the cut also shows the loss, so it may take several rounds.
+                try Lab.eventually("a truncation has erased the last position", within: .seconds(240)) {
+                    let leader = try cluster.waitUntilWritable()
                     try cluster.waitUntilSkippingSyncs()
-                    let session = try SQLSession(unlogged.configuration)
-                    try session.query("UPDATE keyed SET n = n + 1")
-                    try leader.client().query("UPDATE keyed SET n = n + 1")
-                    try session.query("SET sql_log_bin = 0")
-                    for _ in 0..<150 {
-                        for change in ["INSERT INTO t VALUES (0)", "DELETE FROM t"] { try session.query(change) }
-                    }
-                    for statement in ["SET GLOBAL innodb_flush_log_at_trx_commit = 1", "FLUSH LOCAL ENGINE LOGS"] {
+                    let (session, administrator) = (try leader.client(), try leader.administrator())
+                    for statement in [
+                        "BEGIN", "UPDATE large SET v = REPEAT(CHAR(ASCII(v) + 1), 4000)", "INSERT INTO t VALUES (0)",
+                    ] {
                         try session.query(statement)
+                    }
+                    try insert(1, into: cluster)
+                    try session.query("COMMIT")
+                    rows += 2
+                    // The agent must not see the setting before the cut.
+                    leader.signalAgent(SIGSTOP)
+                    try administrator.query("SET GLOBAL innodb_undo_log_truncate = ON")
+                    try Lab.eventually("InnoDB truncates") {
+                        try administrator.query("SHOW STATUS LIKE 'Innodb_undo_truncations'").rows[0][1] != "0"
                     }
                     try cutAndRestart([leader], of: cluster)
                     return cluster.count(ofLogLines: "its rows are not those of the position") > 0
                 }
-                try expect(rows: 0, in: cluster)
+                try expect(rows: rows, in: cluster)
 
                 let next = try cluster.waitUntilWritable()
                 try cluster.waitUntilSkippingSyncs()

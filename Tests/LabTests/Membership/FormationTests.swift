@@ -7,7 +7,7 @@ import Testing
 extension LabTests {
     /// Clusters that form without `--bootstrap`, and members whose addresses change.
     @Suite struct FormationTests {
-        private static let secret = "0123456789abcdef0123456789abcdef\n"
+        private static let secret = "3f9c1e7a5b2d8046c7e1a9f35d0b6284\n"
 
         @Test func hostsWithOneConfigurationFormOneCluster() throws {
             try LabTests.withCluster("formation", nodes: 0, settings: [:]) { cluster in
@@ -67,7 +67,7 @@ extension LabTests {
                 try waitUntilReady(cluster)
                 try cluster.waitUntilWritable().client().query("CREATE TABLE t (n INT)")
 
-                let (old, new) = (Self.secret, "fedcba9876543210fedcba9876543210\n")
+                let (old, new) = (Self.secret, "b84e2a6c0d9f1375e2c6a08b4f7d1935\n")
                 func restart(_ node: LabNode, with secrets: String) throws {
                     let file = node.dataDirectory + ".secret"
                     node.endAgent()

@@ -42,7 +42,7 @@ extension LabTests {
             try leader.client().query("CREATE TABLE other (id INT PRIMARY KEY)")
             try cluster.waitUntilApplied()
             let bystander = try follower.client()
-            for statement in ["BEGIN", "SELECT * FROM other"] { try bystander.query(statement) }
+            for statement in ["BEGIN", "SELECT * FROM other LOCK IN SHARE MODE"] { try bystander.query(statement) }
             for (lock, write) in [
                 ("SELECT * FROM tickets", "ALTER TABLE tickets ADD size INT"),
                 ("SELECT * FROM tickets LOCK IN SHARE MODE", "UPDATE tickets SET size = 1"),
@@ -87,16 +87,18 @@ extension LabTests {
         }
 
         private func deleteFiles(_ cluster: LabCluster) throws {
-            let followers = try cluster.followers()
-            for (node, folder) in zip(followers, ["wal", "mariadb"]) {
+            // The leader writes some of its files again when it hands over.
+            for (node, folder) in try [(cluster.leader(), "wal"), (cluster.followers()[0], "mariadb")] {
                 try Lab.run("find", ["\(node.dataDirectory)/\(folder)", "-mindepth", "1", "-delete"])
                 try Lab.eventually("\(node.id) reports its empty folder") {
                     try node.warnings().contains("/\(folder) have been deleted")
                 }
+                try Lab.eventually("another member leads") { try cluster.leader() !== node }
                 #expect(try node.http("GET", "/health").status == 503)
                 // The advice of the warning.
                 if folder == "wal" {
                     node.endAgent()
+                    try FileManager.default.removeItem(atPath: node.dataDirectory + "/wal")
                     try node.start(.join(cluster.leader().address))
                 } else {
                     try cluster.command(node, ["rebuild", node.id, "--yes"])
