@@ -41,7 +41,7 @@ final class APIConnectionLimiter: Sendable {
     static let readBytesMax: Int = 16 << 10
 
     /// - Parameter connectionsMax: It is lowered if it would leave too few file descriptors for the log and the links.
-    init(connectionsMax: Int) { self.connectionsMax = min(connectionsMax, sysconf(CInt(_SC_OPEN_MAX)) / 4) }
+    init(connectionsMax: Int) { self.connectionsMax = min(connectionsMax, sysconf(CInt(_SC_OPEN_MAX)) / 2) }
 
     /// Registers a new connection. The result must be the first handler of its pipeline.
     func admit(_ channel: any Channel) -> Connection {

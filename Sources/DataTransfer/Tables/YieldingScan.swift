@@ -10,7 +10,7 @@ package enum YieldingScan {
 
     /// The scan was stopped, and may be repeated later.
     package struct Yielded: Error, CustomStringConvertible {
-        package let description: String = "another session was waiting for a metadata lock"
+        package let description: String = "the scan was stopped, because another session may wait for its metadata lock"
     }
 
     /// - Parameter login: For a second session at the runner's server. It is opened only for a slow query.
@@ -24,13 +24,17 @@ package enum YieldingScan {
             return try await withThrowingTaskGroup(of: SQLResult.self) { group in
                 group.addTask { try await runner.query(query, deadline: timeMax) }
                 group.addTask {
-                    repeat { try await clock.sleep(for: pollInterval) } while try await !watcher.run(isAnyoneWaiting)
+                    repeat {
+                        try await clock.sleep(for: pollInterval)
+                    } while (try? await watcher.run(isAnyoneWaiting)) == false
                     throw Yielded()
                 }
                 defer { group.cancelAll() }
                 guard let result = try await group.next() else { throw CancellationError() }
                 return result
             }
+        } catch let error as SQLError where error.kind == .server {
+            throw error
         } catch {
             // The server would continue the scan after a disconnect. The closure keeps the pool open until it has run.
             try? watcher.enqueue { session in

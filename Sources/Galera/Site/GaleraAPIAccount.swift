@@ -43,6 +43,12 @@ final class GaleraAPIAccount: NodeComponent {
         let hash: String?
     }
 
+    private enum Purpose: Equatable {
+        /// Only corrects the grants.
+        case upkeep
+        case login(mayCreate: Bool)
+    }
+
     init(_ environment: NodeEnvironment, drain: ProxyDrain) {
         self.environment = environment
         self.drain = drain
@@ -51,7 +57,7 @@ final class GaleraAPIAccount: NodeComponent {
     /// Checks the account in the background, if it exists. Called periodically.
     func reconcile(at node: MonitoredGaleraNode, isWritable: Bool) {
         guard configuration.api.enabled, node.connection.runner != nil, checking.isDue else { return }
-        startCheck(node, isWritable: isWritable, mayCreate: false)
+        startCheck(node, isWritable: isWritable, for: .upkeep)
     }
 
     /// Returns a login that works at `node`.
@@ -62,7 +68,7 @@ final class GaleraAPIAccount: NodeComponent {
         // A check that is running may not be allowed to create the account.
         if !isChecked(node) { await checking.waitUntilFinished() }
         if !isChecked(node) {
-            if !checking.isRunning { startCheck(node, isWritable: isWritable, mayCreate: mayCreate) }
+            if !checking.isRunning { startCheck(node, isWritable: isWritable, for: .login(mayCreate: mayCreate)) }
             await checking.waitUntilFinished()
         }
         guard isChecked(node), let credentials else {
@@ -80,7 +86,7 @@ final class GaleraAPIAccount: NodeComponent {
         lastCheck.map { $0.node == node.login.address && clock.now - $0.at < Self.checkInterval } ?? false
     }
 
-    private func startCheck(_ node: MonitoredGaleraNode, isWritable: Bool, mayCreate: Bool) {
+    private func startCheck(_ node: MonitoredGaleraNode, isWritable: Bool, for purpose: Purpose) {
         checking.postpone(by: Self.idleCheckInterval)
         checking.start { [self] in
             var login: SQLConfiguration = node.login
@@ -89,18 +95,18 @@ final class GaleraAPIAccount: NodeComponent {
             let runner = SQLRunner(login, deadline: MonitoredGaleraNode.controlDeadline, name: "api-account")
             defer { runner.close() }
             do throws(SQLError) {
-                let isReady: Bool = try await check(runner, isWritable: isWritable, mayCreate: mayCreate)
+                let isReady: Bool = try await check(runner, isWritable: isWritable, for: purpose)
                 (lastCheck, failure) = (isReady ? (node.login.address, clock.now) : nil, nil)
             } catch { failure = error }
         }
     }
 
-    private func check(_ runner: SQLRunner, isWritable: Bool, mayCreate: Bool) async throws(SQLError) -> Bool {
+    private func check(_ runner: SQLRunner, isWritable: Bool, for purpose: Purpose) async throws(SQLError) -> Bool {
         let database: String? = configuration.database.database
         let hash: String? = try await runner.run(Self.passwordHash)
         if hash == nil {
             warning = nil
-            guard mayCreate else { return false }
+            guard purpose == .login(mayCreate: true) else { return false }
             try await Self.run(Self.creation(database: database), on: runner)
         }
         var grants: APIAccountGrants = try await readGrants(runner)
@@ -122,7 +128,10 @@ final class GaleraAPIAccount: NodeComponent {
             return false
         }
         warning = nil
-        if credentials == nil || credentials?.hash != hash { credentials = try await setPassword(runner) }
+        if credentials == nil || credentials?.hash != hash {
+            guard purpose != .upkeep else { return false }
+            credentials = try await setPassword(runner)
+        }
         return true
     }
 

@@ -72,11 +72,13 @@ package final class UnsyncedSchemaFiles: Sendable {
     /// Reports a `.frm` file that does not begin like a table or view definition. The daily verification finds damage
     /// further in. Blocks.
     func damage(ofDefinition file: String) -> CorruptTableOrFile? {
+        let path: String = "\(dataDirectory)/\(file)"
         // The name comes from the error log, so it may be anything.
-        guard !file.contains(".."), !file.contains("\0"),
-            let bytes = FileManager.default.contents(atPath: "\(dataDirectory)/\(file)"),
+        guard !file.contains(".."), !file.contains("\0"), let bytes = FileManager.default.contents(atPath: path),
             !bytes.starts(with: [0xFE, 0x01]), !bytes.starts(with: "TYPE=".utf8)
         else { return nil }
+        // The file of a table that is being created is empty for a moment.
+        if bytes.isEmpty, !(0..<Self.now - 10_000_000_000).contains(Self.changeTime(of: path)) { return nil }
         return CorruptTableOrFile(file: file, reason: "the file \(file) holds no table definition")
     }
 

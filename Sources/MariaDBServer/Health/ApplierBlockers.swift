@@ -7,61 +7,77 @@ import Reconciler
 struct ApplierBlockers: Sendable {
     /// The holders of the row locks that an applier waits for, and of locks on the objects that its statement names.
     private(set) var certain: Set<UInt64> = []
-    /// The holders of other metadata locks. MariaDB does not show which of them an applier waits for.
+    /// The sessions that the server does not rule out. It does not show which metadata lock an applier waits for.
     private(set) var possible: Set<UInt64> = []
 
     private static let plugin: String = "metadata_lock_info"
 
     init(_ session: SQLSession) throws(SQLError) {
-        let rowLocks: [[String?]] = try session.query(DatabaseProbe.rowLockBlockers).rows
         let waits: [[String?]] = try session.query(
             """
             SELECT STATE, LEFT(INFO, 65536) FROM information_schema.PROCESSLIST \
             WHERE USER = 'system user' AND STATE LIKE 'Waiting for % lock'
             """
         ).rows
-        let needsLocks: Bool = !waits.isEmpty || rowLocks.count { $0[1] != nil } > 1
-        let locks: [[String?]] = needsLocks ? try Self.metadataLocks(session) : []
-        for row in rowLocks {
-            let table: Set<String> = Set((row[1] ?? "").sqlWords)
-            let usesTable: Bool = locks.contains { $0[0] == row[0] && table.isSuperset(of: ($0[2] ?? "").sqlWords) }
-            if let id = UInt64(row[0] ?? ""), row[1] == nil || !needsLocks || usesTable { certain.insert(id) }
+        if waits.contains(where: { $0[0] == "Waiting for backup lock" }) {
+            // That lock also keeps the plugin from being loaded. Only administrators can take it.
+            let query: SQL = """
+                SELECT ID FROM information_schema.PROCESSLIST \
+                WHERE BINARY USER IN (SELECT User FROM mysql.user WHERE Reload_priv = 'Y')
+                """
+            possible = Set(try session.query(query).rows.compactMap { UInt64($0[0] ?? "") })
+            return
         }
-        guard !waits.isEmpty else { return }
-        let words: Set<String> = Set(waits.flatMap { ($0[1] ?? "").sqlWords })
+        let rowLocks: [[String?]] = try session.query(DatabaseProbe.rowLockBlockers).rows
+        let needsLocks: Bool = !waits.isEmpty || rowLocks.count { $0[1] != nil } > 1
+        let locks: [MetadataLock] = needsLocks ? try Self.metadataLocks(session) : []
+        for row in rowLocks {
+            guard let id = UInt64(row[0] ?? "") else { continue }
+            let table: Set<String> = Set((row[1] ?? "").sqlWords)
+            if row[1] == nil || !needsLocks || locks.contains(where: { $0.session == id && $0.isNamed(in: table) }) {
+                certain.insert(id)
+            }
+        }
+        if !waits.isEmpty { addHolders(of: locks, blocking: Set(waits.flatMap { ($0[1] ?? "").sqlWords })) }
+    }
+
+    private struct MetadataLock {
+        let session: UInt64
+        /// Whether a mere reader has it. Such a lock blocks DDL, but no change of rows.
+        let isReaders: Bool
+        let object: [String]
+
+        func isNamed(in words: Set<String>) -> Bool { !object.isEmpty && words.isSuperset(of: object) }
+    }
+
+    /// - Parameter words: The words of the appliers' statements.
+    private mutating func addHolders(of locks: [MetadataLock], blocking words: Set<String>) {
         let isDDL: Bool = !words.isDisjoint(with: [
             "alter", "create", "drop", "rename", "truncate", "optimize", "repair",
         ])
-        let isBackupLock: Bool = waits.allSatisfy { $0[0] == "Waiting for backup lock" }
-        for lock in locks {
-            guard let id = UInt64(lock[0] ?? ""), let mode = lock[1] else { continue }
-            if isBackupLock {
-                if mode.hasPrefix("MDL_BACKUP_FTWRL") || mode.hasPrefix("MDL_BACKUP_WAIT") { certain.insert(id) }
-            } else if let object = lock[2], !object.isEmpty {
-                let name: [String] = object.sqlWords
-                // Changes of rows wait only for LOCK TABLES and FLUSH TABLES, not for readers.
-                guard isDDL || !["MDL_SHARED_READ", "MDL_SHARED_HIGH_PRIO", "MDL_SHARED"].contains(mode) else {
-                    continue
-                }
-                if !name.isEmpty, words.isSuperset(of: name) { certain.insert(id) } else { possible.insert(id) }
-            }
+        for lock in locks where isDDL || !lock.isReaders {
+            if lock.isNamed(in: words) { certain.insert(lock.session) } else { possible.insert(lock.session) }
         }
     }
 
     /// Only a plugin shows who holds a metadata lock. It is loaded for the moment, unless the server has it.
-    private static func metadataLocks(_ session: SQLSession) throws(SQLError) -> [[String?]] {
-        let query: SQL = """
-            SELECT THREAD_ID, LOCK_MODE, TABLE_NAME FROM information_schema.METADATA_LOCK_INFO \
-            JOIN information_schema.PROCESSLIST ON ID = THREAD_ID \
-            WHERE USER <> 'system user' AND ID <> CONNECTION_ID() AND LOCK_TYPE <> 'User lock'
-            """
-        let unknownTable: UInt32 = 1109
-        do throws(SQLError) { return try session.query(query).rows } catch {
-            guard error.errno == unknownTable else { throw error }
+    private static func metadataLocks(_ session: SQLSession) throws(SQLError) -> [MetadataLock] {
+        func read() throws(SQLError) -> [MetadataLock] {
+            try session.query(
+                """
+                SELECT THREAD_ID, LOCK_MODE IN ('MDL_SHARED', 'MDL_SHARED_HIGH_PRIO', 'MDL_SHARED_READ'), TABLE_NAME \
+                FROM information_schema.METADATA_LOCK_INFO JOIN information_schema.PROCESSLIST ON ID = THREAD_ID \
+                WHERE USER <> 'system user' AND ID <> CONNECTION_ID() AND LOCK_TYPE <> 'User lock' AND TABLE_NAME <> ''
+                """
+            ).rows.map {
+                MetadataLock(session: UInt64($0[0] ?? "") ?? 0, isReaders: $0[1] == "1", object: ($0[2] ?? "").sqlWords)
+            }
         }
+        let unknownTable: UInt32 = 1109
+        do throws(SQLError) { return try read() } catch { if error.errno != unknownTable { throw error } }
         try DatabaseProbe.install(plugin, session)
         defer { _ = try? session.query("UNINSTALL SONAME \(literal: plugin)") }
-        return try session.query(query).rows
+        return try read()
     }
 
     /// Spares the agent's own sessions. They make copies and checksums, and release their locks without help.

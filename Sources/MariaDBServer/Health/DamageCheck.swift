@@ -16,7 +16,7 @@ final class DamageCheck: UsesLocalDatabase {
     private lazy var job: Job = jobs.makeJob("checking a table for damage", backoff: .fixed(.seconds(10)))
 
     private static let filesMax: Int = 1_000
-    /// After reading an intact table, the check pauses so many times as long. Forged hints then cause little load.
+    /// After work that finds no damage, the check pauses so many times as long. Forged hints then cause little load.
     private static let pauseFactor: Int = 10
 
     init(_ database: LocalDatabase, onDamage: @escaping @NodeLoop (CorruptTableOrFile) -> Void) {
@@ -35,11 +35,16 @@ final class DamageCheck: UsesLocalDatabase {
     }
 
     func runIfDue() {
-        guard !files.isEmpty, let control else { return }
+        guard !files.isEmpty, control != nil else { return }
         job.startIfDue { [self] in
+            var login: SQLConfiguration = server.administration
+            // Without a read view, a scan does not keep InnoDB from purging.
+            login.initStatements += [
+                DataCopySessionSettings.statement, "SET SESSION TRANSACTION ISOLATION LEVEL READ UNCOMMITTED",
+            ]
             while !files.isEmpty {
                 let file: String = files.removeFirst()
-                do { try await check(file, control.runner) } catch {
+                do { try await check(file, login) } catch {
                     if !Task.isCancelled { add(file) }
                     throw error
                 }
@@ -47,28 +52,30 @@ final class DamageCheck: UsesLocalDatabase {
         }
     }
 
-    private func check(_ file: String, _ runner: SQLRunner) async throws {
-        for table in try await runner.run({ session throws(SQLError) in try Self.tables(in: file, session) }) {
-            let begun: ClusterCore.Instant = clock.now
-            if let reason = try await readError(of: table) {
-                onDamage(CorruptTableOrFile(object: table.description, reason: reason))
-                continue
-            }
-            database.warnOnce(
-                "the error log reports damage in the file of \(table), but the server can read that table")
+    private func check(_ file: String, _ login: SQLConfiguration) async throws {
+        var begun: ClusterCore.Instant = clock.now
+        func pause() async throws {
             try await clock.sleep(for: (clock.now - begun) * Self.pauseFactor)
+            begun = clock.now
         }
+        let runner: SQLRunner = SQLRunner(login, deadline: .seconds(60), name: "damage-check")
+        defer { runner.close() }
+        for table in try await runner.run({ session throws(SQLError) in try Self.tables(in: file, session) }) {
+            if let reason = try await readError(of: table, runner, login) {
+                onDamage(CorruptTableOrFile(object: table.description, reason: reason))
+                begun = clock.now
+            } else {
+                database.warnOnce(
+                    "the error log reports damage in the file of \(table), but the server can read that table")
+                try await pause()
+            }
+        }
+        try await pause()
     }
 
     /// Reads all rows and indexes. Unlike CHECK TABLE, this cannot mark an index as corrupt.
-    private func readError(of table: TableName) async throws -> String? {
-        var login: SQLConfiguration = server.administration
-        // Without a read view, the scan does not keep InnoDB from purging.
-        login.initStatements += [
-            DataCopySessionSettings.statement, "SET SESSION TRANSACTION ISOLATION LEVEL READ UNCOMMITTED",
-        ]
-        let runner: SQLRunner = SQLRunner(login, deadline: .seconds(60), name: "damage-check")
-        defer { runner.close() }
+    private func readError(of table: TableName, _ runner: SQLRunner, _ login: SQLConfiguration) async throws -> String?
+    {
         do {
             for query in try await runner.run({ session throws(SQLError) in try Self.scans(of: table, session) }) {
                 _ = try await YieldingScan.run(query, on: runner, login: login, clock: clock)

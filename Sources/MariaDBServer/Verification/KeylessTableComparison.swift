@@ -26,8 +26,12 @@ final class KeylessTableComparison: UsesMariaDBSupervisor {
         let followers: [Member] = cluster.membership.members.filter {
             $0.number != identity.number && $0.role.hasDatabase
         }
-        let held: [String: Result<[ChecksumResult], any Error>] = await onEach(followers) {
-            try await self.ask(.hold, $0)
+        let held: [String: Result<[ChecksumResult], any Error>] = await onEach(followers) { [self] member in
+            // Waiting for a member that is offline would prolong the pause of the others.
+            guard cluster.recentReport(of: member.number)?.database == .replica else {
+                throw AgentError("it is offline or too far behind")
+            }
+            return try await ask(.hold, member)
         }
         let paused: [Member] = followers.filter { (try? held[$0.id]?.get()) != nil }
         var results: [String: Result<Bool, any Error>] = held.mapValues { $0.map { _ in true } }

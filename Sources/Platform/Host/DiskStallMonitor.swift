@@ -8,6 +8,8 @@ package final class DiskStallMonitor {
     private let checksMax: Int
     private let logger: Logger
     private var detector = OperationStallDetector()
+    /// The probes that missed the marker while the directory was not in use.
+    private var excusedProbes: Int = 0
     private var lastProgress: (work: Int, deviceBytes: UInt64?)?
     /// A description of the disk's failure; nil while the disk works.
     package private(set) var fault: String?
@@ -36,8 +38,9 @@ package final class DiskStallMonitor {
     /// - Parameter isInUse: False while the directory may be empty, or be replaced.
     package func check(work: some Hashable, isInUse: Bool = true) {
         let sample = probe.sample
+        excusedProbes = isInUse ? min(excusedProbes, sample.probesWithoutMarker) : sample.probesWithoutMarker
         // New files do not bring the deleted ones back.
-        isEmptied = isInUse && (isEmptied || sample.probesWithoutMarker >= 3)
+        isEmptied = isInUse && (isEmptied || sample.probesWithoutMarker - excusedProbes >= 3)
         let progress = (work: work.hashValue, deviceBytes: sample.inFlight == nil ? nil : sample.device?.writtenBytes)
         detector.check(inFlight: sample.inFlight, hasProgressed: lastProgress.map { $0 != progress } ?? true)
         lastProgress = progress

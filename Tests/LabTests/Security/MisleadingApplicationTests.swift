@@ -55,7 +55,13 @@ extension LabTests {
                 #expect(throws: SQLError.self, "\(lock)") { try blocker.query("SELECT 1") }
                 try bystander.query("SELECT * FROM other")
             }
-            bystander.close()
+            let backup = try SQLSession(
+                SQLConfiguration(address: .unix(follower.socket), user: NSUserName(), password: nil))
+            try backup.query("FLUSH TABLES WITH READ LOCK")
+            try leader.client().query("UPDATE tickets SET size = 3")
+            try cluster.waitUntilApplied()
+            #expect(throws: SQLError.self) { try backup.query("SELECT 1") }
+            try bystander.query("COMMIT")
         }
 
         private func compareTablesWithoutKeys(_ leader: LabNode, _ follower: LabNode, _ cluster: LabCluster) throws {
