@@ -61,18 +61,27 @@ fuzz() {
     printf '%s\n' "$@" | xargs -P "$(nproc)" -I{} bash -ec 'fuzz_one "$0"' {}
 }
 
+threads_one() { # module
+    local log=.build-threads/$1.log status=0
+    "$tests" --testing-library swift-testing --filter "^$1\\." --skip Benchmarks/ >"$log" 2>&1 || status=1
+    echo "$1: $(grep -ac 'WARNING: ThreadSanitizer' "$log") reports; $(grep -a 'Test run with' "$log")"
+    return $status
+}
+
 threads() {
-    "${swift_build[@]}" --scratch-path .build-threads "${unoptimised[@]}" --build-tests --sanitize thread 2>&1 | show_progress
-    local tests=(.build-threads/release/wolfscalePackageTests.xctest --testing-library swift-testing) module failed=0
+    local shim=$root/.build-threads/tsan-mutex.o linking=() symbol
+    mkdir -p .build-threads
+    clang -c -fPIC scripts/lib/tsan-mutex.c -o "$shim"
+    while read -r symbol; do linking+=(-Xlinker "--wrap=$symbol"); done < <(grep -o '[$]s15[A-Za-z0-9_]*' scripts/lib/tsan-mutex.c)
+    "${swift_build[@]}" --scratch-path .build-threads "${unoptimised[@]}" --build-tests --sanitize thread \
+        -Xlinker "$shim" "${linking[@]}" -Xlinker -lswiftSynchronization 2>&1 | show_progress
+    export tests=.build-threads/release/wolfscalePackageTests.xctest
     export WOLFSCALE_BINARY=$root/.build-threads/release/wolfscale
-    export TSAN_OPTIONS="suppressions=$root/Tests/thread-sanitizer.txt"
     # shellcheck disable=SC2046 # One word for each module.
-    [ $# -gt 0 ] || set -- $("${tests[@]}" --list-tests | cut -d. -f1 | grep -vx LabTests | sort -u)
-    for module in "$@"; do
-        "${tests[@]}" --filter "^$module\\." --skip Benchmarks/ >".build-threads/$module.log" 2>&1 || failed=1
-        echo "$module: $(grep -ac 'WARNING: ThreadSanitizer' ".build-threads/$module.log") reports; $(grep -a 'Test run with' ".build-threads/$module.log")"
-    done
-    [ $failed = 0 ] || die "see the logs in .build-threads"
+    [ $# -gt 0 ] || set -- $("$tests" --testing-library swift-testing --list-tests | cut -d. -f1 | grep -vx LabTests | sort -u)
+    export -f threads_one
+    # shellcheck disable=SC2016 # The inner shell expands it.
+    printf '%s\n' "$@" | xargs -P "$(nproc)" -I{} bash -c 'threads_one "$0"' {} || die "see the logs in .build-threads"
 }
 
 need_build_packages
