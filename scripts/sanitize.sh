@@ -49,8 +49,7 @@ fuzz() {
     local library
     library=$(clang -print-file-name="libclang_rt.fuzzer_no_main-$(uname -m).a")
     [ -f "$library" ] || die "this Swift toolchain lacks libFuzzer"
-    WOLFSCALE_FUZZER=all "${swift_build[@]}" --scratch-path .build-fuzz --product wolfscale-fuzzer \
-        -c release -debug-info-format none -Xswiftc -enable-testing -Xswiftc -no-emit-module-separately-wmo \
+    WOLFSCALE_FUZZER=all "${swift_build[@]}" --scratch-path .build-fuzz "${unoptimised[@]}" --product wolfscale-fuzzer \
         --sanitize address -Xswiftc -sanitize-coverage=edge,inline-8bit-counters,pc-table,trace-cmp \
         -Xlinker "$library" -Xlinker -lstdc++ 2>&1 | grep --line-buffered -v 'Cannot export local symbol' | show_progress
     fuzzer=.build-fuzz/release/wolfscale-fuzzer

@@ -15,6 +15,8 @@ import Verification
 final class KeylessTableComparison: UsesMariaDBSupervisor {
     let driver: MariaDBSupervisor
     let table: TableChecksumQueries
+    /// The followers' answers to the step in progress.
+    private var answers: [String: Result<[ChecksumResult], any Error>] = [:]
 
     private static let attemptsMax: Int = 200
     private static let retryDelay: Duration = .milliseconds(5)
@@ -84,18 +86,19 @@ final class KeylessTableComparison: UsesMariaDBSupervisor {
         async
         -> [String: Result<[ChecksumResult], any Error>]
     {
-        await withTaskGroup(of: (String, Result<[ChecksumResult], any Error>).self) { group in
-            for member in members {
-                group.addTask {
-                    do { return (member.id, .success(try await body(member))) } catch {
-                        return (member.id, .failure(error))
-                    }
-                }
-            }
-            var results: [String: Result<[ChecksumResult], any Error>] = [:]
-            for await (id, result) in group { results[id] = result }
-            return results
+        // Swift 6.3's optimiser miscompiles a child task that returns such a result, so the children store theirs.
+        answers = [:]
+        await withTaskGroup(of: Void.self) { group in
+            for member in members { group.addTask { await self.storeAnswer(of: member, body) } }
         }
+        return answers
+    }
+
+    private func storeAnswer(of member: Member, _ body: @NodeLoop (Member) async throws -> [ChecksumResult]) async {
+        do {
+            let checksums: [ChecksumResult] = try await body(member)
+            answers[member.id] = .success(checksums)
+        } catch { answers[member.id] = .failure(error) }
     }
 }
 
