@@ -83,6 +83,7 @@ public final class Log: Sendable {
         // Stop the writer thread in case the log was never closed.
         monitor.withLock { $0.isClosing = true }
         monitor.wakeAll()
+        thread.withLock { $0?.detach() }
     }
 
     /// The LSN of the oldest retained entry; greater than ``last`` if the log is empty.

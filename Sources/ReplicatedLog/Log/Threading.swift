@@ -58,4 +58,7 @@ struct JoinableThread: Sendable {
 
     /// Waits for the thread to exit. Call it only once.
     func join() { pthread_join(handle, nil) }
+
+    /// Lets the thread free its stack when it exits, in place of ``join()``.
+    func detach() { pthread_detach(handle) }
 }
