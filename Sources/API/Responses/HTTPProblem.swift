@@ -111,7 +111,8 @@ extension HTTPProblem {
     }
 
     static let overloaded: HTTPProblem = .unavailable(
-        "This node has reached its limit of requests in flight. Nothing was executed.", retryAfterSeconds: 1)
+        "This node has reached its limit of requests in flight. Nothing was executed; try again in a second.",
+        retryAfterSeconds: 1)
 
     var response: Response {
         var headers: HTTPFields = [.contentType: "application/problem+json"]

@@ -89,7 +89,7 @@ struct VerifyCommand: AsyncParsableCommand {
             one.keys.isEmpty ? "" : ", at the keys: " + one.keys.joined(separator: " ")
         }
         let left: String? = status.nodesLeft.map {
-            "compared the definitions of \($0.joined(separator: ", ")); --all-nodes compares their rows too"
+            "compared the definitions, but not the rows, of \($0.joined(separator: ", ")); add --all-nodes for those"
         }
         var lines: [String] = status.skipped.map { "not compared: \($0)" } + [left].compactMap(\.self)
         lines += (status.definitions ?? []).map(\.text)

@@ -52,7 +52,7 @@ struct EncryptionKeyFile {
     }
 
     private static func binaryFile(_ path: String) -> String {
-        "\(path) is binary, so an editor may change it; `base64 -w0 \(path)` prints the same key as a line of text"
+        "\(path) is binary, and an editor may damage it. To keep this key, replace the content by the output of `base64 -w0 \(path)`"
     }
 
     /// The keys of a binary file before which lines of keys were put, as a rotation does; nil for any other file.

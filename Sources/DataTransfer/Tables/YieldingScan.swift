@@ -24,6 +24,7 @@ package enum YieldingScan {
             return try await withThrowingTaskGroup(of: SQLResult.self) { group in
                 group.addTask { try await runner.query(query, deadline: timeMax) }
                 group.addTask {
+                    // A scan that cannot be watched yields too.
                     repeat {
                         try await clock.sleep(for: pollInterval)
                     } while (try? await watcher.run(isAnyoneWaiting)) == false

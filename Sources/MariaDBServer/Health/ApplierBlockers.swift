@@ -76,6 +76,7 @@ struct ApplierBlockers: Sendable {
         let unknownTable: UInt32 = 1109
         do throws(SQLError) { return try read() } catch { if error.errno != unknownTable { throw error } }
         try DatabaseProbe.install(plugin, session)
+        // If this fails, the plugin stays loaded, and later searches use it.
         defer { _ = try? session.query("UNINSTALL SONAME \(literal: plugin)") }
         return try read()
     }
