@@ -1,3 +1,4 @@
+import ClusterCore
 import Foundation
 import MariaDBClient
 
@@ -44,19 +45,22 @@ extension LabNode {
         let result: SQLResult = try node.execute(
             "CREATE DATABASE IF NOT EXISTS \(LabNode.schema)", "SELECT @@gtid_binlog_pos, @@wsrep_gtid_domain_id")
         let (position, domain): (String, String) = (result.rows[0][0] ?? "", result.rows[0][1] ?? "")
-        guard let gtid = position.split(separator: ",").first(where: { $0.hasPrefix(domain + "-") }) else {
+        guard let gtid = UInt32(domain).flatMap({ GTIDPosition(position)?[$0] }) else {
             throw LabError("\(node.name) has logged nothing: \(position)")
         }
+        // The agent commits transactions of its own, so the capture may never be seen at this very GTID.
         try Lab.eventually("the log has \(gtid)") {
             let bridge: [String: Any]? =
                 try JSONSerialization.jsonObject(with: http("GET", "/status").body) as? [String: Any]
             let sites: [[String: Any]]? = (bridge?["bridge"] as? [String: Any])?["sites"] as? [[String: Any]]
-            return ((sites?.first?["capture"] as? [String: Any])?["gtid"] as? String)?.contains(gtid) == true
+            let captured: String = (sites?.first?["capture"] as? [String: Any])?["gtid"] as? String ?? ""
+            if GTIDPosition(captured)?.covers(gtid) == true { return true }
+            throw LabError("the capture is at \(captured)")
         }
         try Lab.eventually("the log is archived", every: .milliseconds(200)) {
             let status: LabStatus = try status()
             return status.backup?.loggedThroughLsn ?? 0 >= status.log.lastLsn
         }
-        return String(gtid)
+        return gtid.description
     }
 }
