@@ -19,6 +19,7 @@ import Testing
         for purpose in PeerConnectionPurpose.allCases {
             var hello = HandshakeTests.hello(purpose)
             if purpose == .bulk { hello.stream = BulkStreamID(session: 9, index: 1, count: 4) }
+            if purpose == .invitation { hello.advertisedAddress = "a:7654" }
             var bytes = ByteBuffer()
             hello.write(to: &bytes)
             bytes.writeString("from a later release")

@@ -11,11 +11,11 @@ import Testing
         let name = "localhost:\(two.network.localPort)"
         try await one.setPeers([2: name])
         try await one.delegate.wait { $0.connected == [NodeNumber(2)] }
-        #expect(try await one.onLoop { $0.peerAddress(of: NodeNumber(2)) } == PeerAddress(two.address))
+        #expect(try await one.onLoop { $0.route(to: NodeNumber(2))?.address } == PeerAddress(two.address))
 
         try await two.close()
         try await one.log.wait(for: "no control connection to \(name)")
-        #expect(try await one.onLoop { $0.peerAddress(of: NodeNumber(2)) } == PeerAddress(name))
+        #expect(try await one.onLoop { $0.route(to: NodeNumber(2))?.address } == PeerAddress(name))
         try await one.close()
     }
 
@@ -72,4 +72,8 @@ import Testing
         try await leader.close()
         try await joiner.close()
     }
+}
+
+extension PeerRoute {
+    fileprivate var address: PeerAddress? { if case .direct(let address) = self { address } else { nil } }
 }

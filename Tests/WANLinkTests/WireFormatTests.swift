@@ -95,9 +95,12 @@ import Testing
         try Recorded.check(
             cases: PeerFrameType.self,
             "hello=1 welcome=2 refusal=3 ping=4 pong=5 control=6 bulk=7 request=8 response=9 credit=10 opened=11 data=12"
+                // Only members that offer the feature `callbacks` are sent this one.
+                + " callback=13"
         )
-        // Only members whose reports have `apiByLink` are asked for the last one.
-        try Recorded.check(cases: PeerConnectionPurpose.self, "control=1 bulk=2 request=3 tunnel=4 copy=5 api=6 seed=7")
+        // Only members whose reports have `apiByLink` are asked for `api`, and only hosts in `link.invite` get an invitation.
+        try Recorded.check(
+            cases: PeerConnectionPurpose.self, "control=1 bulk=2 request=3 tunnel=4 copy=5 api=6 seed=7 invitation=8")
     }
 
     @Test func bulk() throws {

@@ -14,14 +14,14 @@ extension PeerConnection {
 
         func frameBytesMax(_ purpose: PeerConnectionPurpose) -> Int {
             switch purpose {
-            case .control, .request: controlFrameBytesMax
+            case .control, .request, .invitation: controlFrameBytesMax
             case .bulk: bulkFrameBytesMax
             case .tunnel, .copy, .api, .seed: DatabaseTunnelLimits.frameBytesMax
             }
         }
         func queueBytesMax(_ purpose: PeerConnectionPurpose) -> Int {
             switch purpose {
-            case .control, .request: controlQueueBytesMax
+            case .control, .request, .invitation: controlQueueBytesMax
             case .bulk: bulkConnectionBytesMax
             case .tunnel, .copy, .api, .seed: DatabaseTunnelLimits.unsentBytesMax
             }

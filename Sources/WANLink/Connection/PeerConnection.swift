@@ -115,6 +115,12 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
     /// Whether the connection is established and its send queue is less than half full.
     var isWritable: Bool { isEstablished && (context?.channel.isWritable ?? false) }
 
+    /// Whether the TCP connection has been opened.
+    var hasConnected: Bool { ticker != nil }
+
+    /// The IP address and port that were dialled; nil for a link-local IPv6 address, which needs its interface.
+    var directAddress: PeerAddress? { PeerAddress(remoteAddress).flatMap { $0.host.hasPrefix("fe80:") ? nil : $0 } }
+
     var unsentBytes: Int { socketWriter.hasBacklog ? context?.channel.unsentBytes ?? 0 : 0 }
 
     /// The free space in the connection's send queue, in bytes.
@@ -165,9 +171,12 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
 
     /// Closes the connection without notifying its owner.
     func abandon() {
-        owner = nil
+        disown()
         close(reason: "no longer wanted")
     }
+
+    /// Ends the notifications to the connection's owner.
+    func disown() { owner = nil }
 
     private func finishAndClose(_ mode: CloseMode, reason: String, context: ChannelHandlerContext) {
         state = .closing(reason: reason)
@@ -320,12 +329,19 @@ final class PeerConnection: ChannelInboundHandler, RemovableChannelHandler {
             (.request, .accepted, true) where hello?.purpose == .request,
             (.response, .dialled, true) where hello?.purpose == .request,
             (.opened, .dialled, true) where hello?.purpose.isTunnel == true,
-            (.data, _, true) where hello?.purpose.isTunnel == true:
+            (.data, _, true) where hello?.purpose.isTunnel == true,
+            (.callback, .dialled, true) where mayAskForCallback(frame):
             owner?.connection(self, received: frame)
         case (.hello, _, _), (.welcome, _, _), (.refusal, _, _), (.ping, _, _), (.pong, _, _), (.control, _, _),
-            (.bulk, _, _), (.request, _, _), (.response, _, _), (.credit, _, _), (.opened, _, _), (.data, _, _):
+            (.bulk, _, _), (.request, _, _), (.response, _, _), (.credit, _, _), (.opened, _, _), (.data, _, _),
+            (.callback, _, _):
             close(reason: PeerHandshakeError.unexpected(frame.type).description)
         }
+    }
+
+    private func mayAskForCallback(_ frame: PeerFrame) -> Bool {
+        (hello?.purpose == .control || hello?.purpose == .invitation)
+            && frame.payload.readableBytes == CallbackPreamble.tokenByteCount
     }
 
     private func receiveHello(_ payload: ByteBuffer, context: ChannelHandlerContext) {

@@ -3,6 +3,13 @@ import Glibc
 import NIOCore
 import NIOPosix
 
+/// How a connection to a peer is opened.
+enum PeerRoute: Sendable {
+    case direct(PeerAddress)
+    /// The peer is asked to connect to this node. The function may be called on any thread, and yields the socket.
+    case callback(@Sendable (_ timeout: TimeAmount) -> EventLoopFuture<CInt>)
+}
+
 /// Opens TCP connections and explains, in an operator's words, why one could not be opened.
 enum TCPConnector {
     struct ConnectFailure {
@@ -19,18 +26,15 @@ enum TCPConnector {
     /// - Parameter extend: Adds handlers after `connection`.
     /// - Parameter failed: Called if connecting fails. Success is reported to the connection's owner.
     static func connect(
-        _ connection: PeerConnection, to address: PeerAddress, on eventLoop: any EventLoop, timeout: TimeAmount,
+        _ connection: PeerConnection, by route: PeerRoute, on eventLoop: any EventLoop, timeout: TimeAmount,
         protect: TLSInstaller?, extend: @escaping (any Channel) throws -> Void = { _ in },
         failed: @escaping (ConnectFailure) -> Void
     ) {
-        let bootstrap = ClientBootstrap.resolving(on: eventLoop)
-            .connectTimeout(timeout)
-            .channelOption(.tcpOption(.tcp_nodelay), value: 1)
-            .channelOption(.recvAllocator, value: SocketTuning.readBuffers)
         // Add handlers only after connecting: for a host with several addresses, NIO initialises several channels.
-        opened(bootstrap, address).assumeIsolated().whenComplete { result in
+        open(route, on: eventLoop, timeout: timeout).assumeIsolated().whenComplete { result in
             switch result {
             case .failure(let error):
+                guard case .direct(let address) = route else { return failed(ConnectFailure(reason: "\(error)")) }
                 failed(ConnectFailure(reason: explain(error, address: address), isRefused: isRefusal(error)))
             case .success(let channel):
                 do {
@@ -40,10 +44,27 @@ enum TCPConnector {
                     try extend(channel)
                 } catch {
                     channel.close(promise: nil)
-                    failed(ConnectFailure(reason: "\(address) closed the connection at once"))
+                    failed(ConnectFailure(reason: "the other side closed the connection at once"))
                 }
             }
         }
+    }
+
+    /// Opens a channel without handlers.
+    static func open(_ route: PeerRoute, on eventLoop: any EventLoop, timeout: TimeAmount) -> EventLoopFuture<
+        any Channel
+    > {
+        switch route {
+        case .direct(let address): opened(bootstrap(on: eventLoop).connectTimeout(timeout), address)
+        case .callback(let request):
+            request(timeout).hop(to: eventLoop).flatMap { bootstrap(on: eventLoop).withConnectedSocket($0) }
+        }
+    }
+
+    private static func bootstrap(on eventLoop: any EventLoop) -> ClientBootstrap {
+        ClientBootstrap.resolving(on: eventLoop)
+            .channelOption(.tcpOption(.tcp_nodelay), value: 1)
+            .channelOption(.recvAllocator, value: SocketTuning.readBuffers)
     }
 
     private static func opened(_ bootstrap: ClientBootstrap, _ address: PeerAddress) -> EventLoopFuture<any Channel> {

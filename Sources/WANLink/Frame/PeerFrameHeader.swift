@@ -26,6 +26,8 @@ enum PeerFrameType: UInt8, CaseIterable, Sendable {
     case opened = 11
     /// Raw bytes in an open tunnel, in either direction.
     case data = 12
+    /// Asks the dialling side to open another connection. The payload is the token of its ``CallbackPreamble``.
+    case callback = 13
 }
 
 /// The 16 bytes before every payload, integers in network order:

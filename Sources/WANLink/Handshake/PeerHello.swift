@@ -17,11 +17,13 @@ public enum PeerConnectionPurpose: UInt8, Sendable, CaseIterable {
     case api = 6
     /// A tunnel for a physical copy of a Galera site, from a host that need not belong to the cluster.
     case seed = 7
+    /// Offers callbacks to a host that cannot dial the caller, and need not belong to the cluster.
+    case invitation = 8
 
     /// Whether the connection carries a raw byte stream in both directions.
     var isTunnel: Bool { self == .tunnel || self == .copy || self == .api || self == .seed }
     /// Whether only a member of the cluster may open the connection.
-    var requiresMembership: Bool { self != .request && self != .seed }
+    var requiresMembership: Bool { self != .request && self != .seed && self != .invitation }
 }
 
 /// Optional parts of the protocol; a connection uses those that both sides offer.
@@ -39,8 +41,10 @@ public struct PeerProtocolFeatures: OptionSet, Sendable, Hashable {
 
     /// Appends may hold groups of batches in place of single ones (decision 17).
     static let batchGroups = PeerProtocolFeatures(rawValue: 1 << 3)
+    /// The dialling side of a control connection opens more connections on request (decision 61).
+    static let callbacks: PeerProtocolFeatures = PeerProtocolFeatures(rawValue: 1 << 4)
 
-    static let supported: PeerProtocolFeatures = [.bulkSessions, .zstd, .tunnels, .batchGroups]
+    static let supported: PeerProtocolFeatures = [.bulkSessions, .zstd, .tunnels, .batchGroups, .callbacks]
 }
 
 /// Identifies a bulk connection as one of the parallel streams of a session.
@@ -59,7 +63,8 @@ struct BulkStreamID: Sendable, Equatable {
 ///
 /// Layout, integers in network order: protocol min u16, protocol max u16, features u64, purpose u8, from u16 (0 = has
 /// no number yet), to u16 (0 = whoever answers), cluster id and node id each as length u16 and UTF-8; for bulk the session
-/// u64, the stream's index u8 and their number u8. Bytes after that are from a later release and are skipped.
+/// u64, the stream's index u8 and their number u8; for an invitation the sender's address, as length u16 and UTF-8.
+/// Bytes after that are from a later release and are skipped.
 public struct PeerHello: Sendable, Equatable {
     /// The protocol versions that the sender speaks.
     public var protocols: ClosedRange<UInt16> = PeerHello.supportedProtocols
@@ -74,6 +79,8 @@ public struct PeerHello: Sendable, Equatable {
     public var to: NodeNumber?
     /// The session and stream of a bulk connection; nil for other purposes.
     var stream: BulkStreamID?
+    /// The sender's own address in an invitation; nil for other purposes.
+    var advertisedAddress: String?
     /// Where the connection comes from, `host:port`. Filled in by the receiver, not on the wire.
     public var remoteAddress = ""
     /// The sender's TLS certificate. Filled in by the receiver, not on the wire.
@@ -89,6 +96,7 @@ public struct PeerHello: Sendable, Equatable {
         buffer.writeShortString(clusterID)
         buffer.writeShortString(id)
         if let stream { buffer.writeMultipleIntegers(stream.session, stream.index, stream.count) }
+        if let advertisedAddress { buffer.writeShortString(advertisedAddress) }
     }
 
 }
@@ -130,6 +138,10 @@ extension PeerHello {
         self.clusterID = clusterID
         self.id = id
         if self.purpose == .bulk { stream = try BulkStreamID(from: &buffer) }
+        if self.purpose == .invitation {
+            guard let address = buffer.readShortString() else { throw .malformed("invitation") }
+            advertisedAddress = address
+        }
     }
 }
 

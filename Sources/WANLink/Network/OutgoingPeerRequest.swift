@@ -8,34 +8,46 @@ import TLS
 /// All state is confined to the loop.
 final class OutgoingPeerRequest: PeerConnectionDelegate {
     private let payload: ByteBuffer
-    private let address: PeerAddress
+    let address: String
     private let promise: EventLoopPromise<ByteBuffer>
     private var connection: PeerConnection?
     private var timer: Scheduled<Void>?
     private var isDone = false
+    private var connect: ((PeerRoute) -> Void)?
 
-    init(_ payload: ByteBuffer, to address: PeerAddress, promise: EventLoopPromise<ByteBuffer>) {
+    init(_ payload: ByteBuffer, to address: String, promise: EventLoopPromise<ByteBuffer>) {
         self.payload = payload
         self.address = address
         self.promise = promise
     }
 
     func start(
-        _ hello: PeerHello, limits: PeerConnection.Limits, timeout: TimeAmount, on eventLoop: any EventLoop,
-        protect: TCPConnector.TLSInstaller?
+        _ hello: PeerHello, by route: PeerRoute, limits: PeerConnection.Limits, timeout: TimeAmount,
+        on eventLoop: any EventLoop, protect: TCPConnector.TLSInstaller?
     ) {
-        let connection = PeerConnection(dialling: hello, limits: limits, owner: self)
-        self.connection = connection
         timer = eventLoop.assumeIsolated().scheduleTask(in: timeout) { [weak self] in
             guard let self else { return }
             let text = "no answer from \(self.address) within \(timeout.nanoseconds / 1_000_000) ms"
             self.finish(.failure(PeerNetworkError(.timeout, text)))
         }
-        TCPConnector.connect(connection, to: address, on: eventLoop, timeout: timeout, protect: protect) {
-            [weak self] failure in
-            let remedy = "check that a node is running there and that its peer port is reachable"
-            self?.finish(.failure(PeerNetworkError(.cannotConnect, failure.reason, remedy: remedy)))
+        connect = { [unowned self] route in
+            let connection: PeerConnection = PeerConnection(dialling: hello, limits: limits, owner: self)
+            self.connection = connection
+            TCPConnector.connect(connection, by: route, on: eventLoop, timeout: timeout, protect: protect) {
+                [weak self] failure in
+                guard self?.connection === connection else { return }
+                let remedy = "check that a node is running there and that its peer port is reachable"
+                self?.finish(.failure(PeerNetworkError(.cannotConnect, failure.reason, remedy: remedy)))
+            }
         }
+        connect?(route)
+    }
+
+    /// Starts over by another route, unless the connection is open already. A firewall drops a dial without an answer.
+    func reroute(by route: PeerRoute) {
+        guard !isDone, let connection, !connection.hasConnected else { return }
+        connection.abandon()
+        connect?(route)
     }
 
     func cancel() { finish(.failure(PeerNetworkError(.closed, "this node is shutting down"))) }
@@ -82,13 +94,14 @@ public enum CertificatePinnedRequest {
                         .badAddress, "\(address.printable) is not host:port", remedy: "for example db1:7654"))
                 return promise.futureResult
             }
-            let request = OutgoingPeerRequest(payload, to: peer, promise: promise)
+            let request = OutgoingPeerRequest(payload, to: address, promise: promise)
             let hello = PeerHello(purpose: .request, clusterID: "", number: nil, id: "", to: nil)
             let timeout = TimeAmount(timeout)
             let limits = PeerConnection.Limits(
                 timeout: timeout, controlFrameBytesMax: 1 << 20, bulkFrameBytesMax: 0, controlQueueBytesMax: 1 << 20,
                 bulkConnectionBytesMax: 0)
-            request.start(hello, limits: limits, timeout: timeout, on: eventLoop) { channel, connection in
+            request.start(hello, by: .direct(peer), limits: limits, timeout: timeout, on: eventLoop) {
+                channel, connection in
                 try protect(channel, connection, authority)
             }
             // Retain the request object until it completes.

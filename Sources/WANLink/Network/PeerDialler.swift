@@ -60,14 +60,24 @@ final class PeerDialler: PeerConnectionDelegate {
         }
         let connection = PeerConnection(dialling: hello, limits: limits, owner: self)
         state = .connecting(connection)
+        let callback: PeerRoute? = owner?.callbackRoute(for: self)
+        let timeout: TimeAmount? = callback == nil ? owner?.directDialTimeout : nil
         TCPConnector.connect(
-            connection, to: address, on: eventLoop, timeout: limits.timeout,
+            connection, by: callback ?? .direct(address), on: eventLoop,
+            timeout: min(timeout ?? limits.timeout, limits.timeout),
             protect: owner?.security?.protect(dialled:for:)
         ) { [weak self] failure in
             guard let self, self.current === connection else { return }
             self.failed(failure.reason, cause: .other)
             if failure.isRefused { self.owner?.diallerRefused(self) }
         }
+    }
+
+    /// Gives up a dial that has had no answer yet, and dials again after the backoff.
+    func abandonDial() {
+        guard case .connecting(let connection) = state, !connection.hasConnected else { return }
+        connection.abandon()
+        wait()
     }
 
     /// Closes the connection and stops redialling, without notifying the link.
@@ -89,10 +99,14 @@ final class PeerDialler: PeerConnectionDelegate {
 
     private func failed(_ reason: String, cause: LinkFailureCause) {
         lastFailure = (reason, cause)
+        owner?.diallerFailed(self, mayBeTransient: cause == .other && current?.hasConnected == true)
         if logFilter.shouldLog(reason, now: .now()) {
             logger.log(
-                level: purpose == .control ? .warning : .debug, "no \(purpose) connection to \(address): \(reason)")
+                level: purpose == .control && owner?.usesCallbacks != true ? .warning : .debug,
+                "no \(purpose) connection to \(address): \(reason)")
         }
+        // A long backoff from the time when the peer was offline must not delay the first callback.
+        if purpose == .control, owner?.usesCallbacks == true, cause == .other { backoff = ReconnectBackoff() }
         wait()
     }
 

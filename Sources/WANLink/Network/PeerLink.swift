@@ -21,6 +21,13 @@ final class PeerLink: BulkLinkSenderDelegate {
     private var streams: [PeerDialler] = []
     private var session = UInt64.random(in: .min ... .max)
     private(set) var bulk: BulkLinkSender?
+    /// Whether the peer opens this link's connections, because dialling it has failed while it could dial this node.
+    private(set) var usesCallbacks: Bool = false
+    private var brokenHandshakes: Int = 0
+
+    /// How long a dial may take before callbacks are tried, if the peer offers them.
+    private static let directDialTimeMax: TimeAmount = .seconds(1)
+    private static let brokenHandshakesMax: Int = 12
 
     init(to peer: NodeNumber, at address: String, network: PeerNetwork) {
         self.peer = peer
@@ -50,13 +57,31 @@ final class PeerLink: BulkLinkSenderDelegate {
     var connections: [PeerConnection] { diallers.compactMap(\.connection) }
     var lastFailure: (reason: String, cause: LinkFailureCause)? { diallers.lazy.compactMap(\.lastFailure).first }
 
-    /// Where to open tunnels and requests: at the peer's IP address while the link is up, so that they work while DNS
-    /// is down. A link-local IPv6 address cannot be dialled without its interface.
-    var dialAddress: PeerAddress? {
-        guard let connected = controlConnection.flatMap({ PeerAddress($0.remoteAddress) }),
-            !connected.host.hasPrefix("fe80:")
-        else { return PeerAddress(address) }
-        return connected
+    /// How to open tunnels and requests. While the link is up, they use the peer's IP address, so that they work while
+    /// DNS is down.
+    var route: PeerRoute? {
+        if let callbackRoute { return callbackRoute }
+        let connected: PeerAddress? = usesCallbacks ? nil : controlConnection?.directAddress
+        return (connected ?? PeerAddress(address)).map(PeerRoute.direct)
+    }
+
+    private var callbackRoute: PeerRoute? { usesCallbacks ? network?.callbackRoute(from: peer) : nil }
+
+    /// The route of the next dial; nil for a direct one.
+    func callbackRoute(for dialler: PeerDialler) -> PeerRoute? {
+        if dialler === control, callbackRoute == nil { usesCallbacks = false }
+        return callbackRoute
+    }
+
+    /// The limit for a direct dial, if it is shorter than usual. A firewall drops a dial without an answer.
+    var directDialTimeout: TimeAmount? {
+        controlConnection == nil && network?.callbackRoute(from: peer) != nil ? Self.directDialTimeMax : nil
+    }
+
+    /// The peer has connected to this node, so neither a backoff nor a dial from before is worth waiting for.
+    func peerConnected(for purpose: PeerConnectionPurpose) {
+        if purpose == .control, !usesCallbacks { control?.abandonDial() }
+        dial()
     }
 
     func dial() { for dialler in diallers { dialler.dial() } }
@@ -98,7 +123,15 @@ final class PeerLink: BulkLinkSenderDelegate {
     }
 
     func diallerUp(_ dialler: PeerDialler) {
-        guard dialler.purpose == .bulk else { return connectIfUp() }
+        guard dialler.purpose == .bulk else {
+            brokenHandshakes = 0
+            if usesCallbacks {
+                network?.configuration.logger.notice(
+                    "\(address) cannot be dialled, so it opens the connections of this link")
+                dial()
+            }
+            return connectIfUp()
+        }
         guard dialler.connection?.welcome?.features.contains(.bulkSessions) == true else {
             dialler.connection?.close(
                 reason: "the peer's release is too old for this node's bulk connections; upgrade it")
@@ -110,9 +143,26 @@ final class PeerLink: BulkLinkSenderDelegate {
 
     func dialler(_ dialler: PeerDialler, received frame: PeerFrame) {
         if frame.type == .credit { bulk?.received(credit: frame.payload) }
+        guard frame.type == .callback else { return }
+        let connected: PeerAddress? = usesCallbacks ? nil : dialler.connection?.directAddress
+        if let address = connected ?? PeerAddress(address) { network?.callBack(frame, at: address) }
     }
 
     func diallerWritable(_ dialler: PeerDialler) { if dialler.purpose == .bulk { bulk?.advance() } }
+
+    /// A connection could not be established. The control connection then tries the other route, and the rest follow.
+    ///
+    /// - Parameter mayBeTransient: The connection was opened, and broke during its handshake. That also happens on a
+    ///   path that works, but always behind a forwarder whose target is closed.
+    func diallerFailed(_ dialler: PeerDialler, mayBeTransient: Bool) {
+        guard dialler === control else { return }
+        brokenHandshakes = mayBeTransient ? brokenHandshakes + 1 : 0
+        if mayBeTransient, !usesCallbacks, brokenHandshakes < Self.brokenHandshakesMax { return }
+        usesCallbacks = !usesCallbacks && network?.callbackRoute(from: peer) != nil
+        guard let callbackRoute else { return }
+        for stream in streams { stream.abandonDial() }
+        network?.rerouteRequests(to: address, by: callbackRoute)
+    }
 
     /// A dial failed because nothing listens at the peer's address. The dialler retries automatically.
     func diallerRefused(_ dialler: PeerDialler) {
@@ -122,7 +172,7 @@ final class PeerLink: BulkLinkSenderDelegate {
 
     /// An established connection closed. The dialler reconnects automatically.
     func diallerDown(_ dialler: PeerDialler, reason: String) {
-        if dialler.purpose == .bulk { beginNewSession(after: dialler) }
+        if dialler.purpose == .bulk { beginNewSession(after: dialler) } else { usesCallbacks = false }
         guard connectedSince != nil, let network else { return }
         connectedSince = nil
         network.delegate?.peerNetwork(network, disconnected: peer, reason: reason)
@@ -194,6 +244,8 @@ public struct PeerLinkStatus: Sendable, Equatable {
     /// The last error of a connection that is down; nil if all are up.
     public var lastFailure: String?
     public var failureCause: LinkFailureCause?
+    /// Whether the link is up although the peer cannot be dialled, because the peer opens its connections.
+    public var usesCallbacks: Bool
 
     init(_ link: PeerLink) {
         address = link.address
@@ -211,5 +263,6 @@ public struct PeerLinkStatus: Sendable, Equatable {
         droppedControlFrames = link.droppedControlFrames
         lastFailure = link.lastFailure?.reason
         failureCause = link.lastFailure?.cause
+        usesCallbacks = link.usesCallbacks && controlConnected
     }
 }

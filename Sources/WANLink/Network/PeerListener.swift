@@ -18,6 +18,7 @@ final class PeerListener: PeerConnectionDelegate {
     private var fullLimiter: LogLineRateLimiter
     private var gate = PreAuthConnectionLimiter()
     private let tunnels: TunnelServer
+    let callbacks: CallbackRequests
 
     init(network: PeerNetwork) {
         self.network = network
@@ -26,6 +27,7 @@ final class PeerListener: PeerConnectionDelegate {
         let limiter = LogLineRateLimiter(interval: network.configuration.warningInterval)
         (garbageLimiter, refusalLimiter, fullLimiter) = (limiter, limiter, limiter)
         tunnels = TunnelServer(on: network.eventLoop, logger: logger, limiter: limiter)
+        callbacks = CallbackRequests(on: network.eventLoop)
     }
 
     /// Sets up the pipeline of an accepted channel. Throws if the connection limit is reached.
@@ -37,8 +39,12 @@ final class PeerListener: PeerConnectionDelegate {
         }
         let connection = PeerConnection(acceptedBy: self, limits: network.configuration.limits)
         try pass(connection, from: channel.remoteAddress?.ipAddress ?? "")
+        let detector: CallbackDetector = CallbackDetector { [weak connection, callbacks] preamble, socket in
+            connection?.disown()
+            callbacks.arrived(preamble, socket: socket)
+        }
         do {
-            try channel.pipeline.syncOperations.addHandlers(connection.socketWriter, FlushReentrancyGuard())
+            try channel.pipeline.syncOperations.addHandlers(connection.socketWriter, FlushReentrancyGuard(), detector)
             try network.security?.protect(accepted: channel, for: connection, allowsEnrolment: network.allowsEnrolment)
             try channel.pipeline.syncOperations.addHandler(connection)
         } catch {
@@ -62,6 +68,12 @@ final class PeerListener: PeerConnectionDelegate {
     }
 
     func controlConnection(from peer: NodeNumber) -> PeerConnection? { controlConnections[peer] }
+    /// The newest invitation of the node that advertises `address`.
+    func invitation(from address: String) -> PeerConnection? {
+        accepted.values.filter { $0.isEstablished && $0.hello?.advertisedAddress == address }
+            .max { $0.establishedAt ?? .distantPast < $1.establishedAt ?? .distantPast }
+    }
+
     func receiver(from peer: NodeNumber) -> BulkLinkReceiver? { receivers[peer] }
 
     /// Sends updated flow control credit to every peer.
@@ -81,6 +93,7 @@ final class PeerListener: PeerConnectionDelegate {
     private func forget(_ connection: PeerConnection) {
         gate.leave(ObjectIdentifier(connection))
         guard accepted.removeValue(forKey: ObjectIdentifier(connection)) != nil else { return }
+        callbacks.carrierClosed(connection)
         guard let hello = connection.hello else { return }
         if hello.purpose.isTunnel { return tunnels.peerClosed(connection) }
         guard let peer = hello.number else { return }
@@ -96,7 +109,8 @@ final class PeerListener: PeerConnectionDelegate {
         if connection.secured != nil, let reason = PeerCertificateValidator.objection(to: hello) {
             verdict = .refusal(reason)
         }
-        if case .welcome = verdict, hello.purpose != .request, let reason = network.objection(to: hello) {
+        let needsAuthorization: Bool = hello.purpose != .request && hello.purpose != .invitation
+        if case .welcome = verdict, needsAuthorization, let reason = network.objection(to: hello) {
             verdict = .refusal(reason)
         }
         if case .welcome = verdict, let reason = tunnelObjection(to: hello, network) {
@@ -120,6 +134,11 @@ final class PeerListener: PeerConnectionDelegate {
 
     func connectionEstablished(_ connection: PeerConnection) {
         guard let network, let hello = connection.hello else { return }
+        if let address = hello.advertisedAddress {
+            logger.info("\(hello.id.printable) has invited this node; its address is \(address.printable)")
+            if let route = network.invitationRoute(to: address) { network.rerouteRequests(to: address, by: route) }
+            return
+        }
         if hello.purpose != .request { gate.leave(ObjectIdentifier(connection)) }
         if hello.purpose == .copy || hello.purpose == .seed {
             let copy = network.delegate?.peerNetwork(network, copyFor: hello)
@@ -140,10 +159,10 @@ final class PeerListener: PeerConnectionDelegate {
             receivers[peer] = receiver
             receiver.add(connection)
         case .tunnel, .api: return tunnels.open(connection, to: network.tunnelTarget(for: hello))
-        case .request, .copy, .seed: return
+        case .request, .copy, .seed, .invitation: return
         }
         logger.debug("\(hello.purpose) connection from member \(peer) at \(hello.remoteAddress) is up")
-        network.redialNow(peer)
+        network.redialNow(peer, after: hello.purpose)
     }
 
     func connection(_ connection: PeerConnection, received frame: PeerFrame) {
@@ -158,7 +177,7 @@ final class PeerListener: PeerConnectionDelegate {
         case (.request, _): answer(frame.payload, on: connection, network: network, delegate: delegate)
         case (.tunnel, .some), (.copy, .some), (.api, .some), (.seed, _):
             tunnels.received(frame.payload, on: connection)
-        case (.control, .none), (.bulk, .none), (.tunnel, .none), (.copy, .none), (.api, .none):
+        case (.control, .none), (.bulk, .none), (.tunnel, .none), (.copy, .none), (.api, .none), (.invitation, _):
             connection.close(reason: "no member number")
         }
     }

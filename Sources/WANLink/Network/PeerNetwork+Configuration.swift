@@ -78,12 +78,18 @@ extension PeerNetwork.Configuration {
     public func openSeedTunnel(
         to address: PeerAddress, as id: String, handler: any ChannelHandler & Sendable, on eventLoop: any EventLoop
     ) -> EventLoopFuture<any Channel> {
+        openSeedTunnel(by: .direct(address), as: id, handler: handler, on: eventLoop)
+    }
+
+    func openSeedTunnel(
+        by route: PeerRoute, as id: String, handler: any ChannelHandler & Sendable, on eventLoop: any EventLoop
+    ) -> EventLoopFuture<any Channel> {
         let hello: PeerHello = PeerHello(purpose: .seed, clusterID: "", number: nil, id: id, to: nil)
-        let route: TunnelDialParameters = TunnelDialParameters(
-            address: address, hello: hello, limits: limits, security: security)
+        let parameters: TunnelDialParameters = TunnelDialParameters(
+            route: route, hello: hello, limits: limits, security: security)
         return eventLoop.flatSubmit {
             let promise: EventLoopPromise<any Channel> = eventLoop.makePromise()
-            OutboundPeerTunnel(route, promise: promise) { _, _ in }
+            OutboundPeerTunnel(parameters, promise: promise) { _, _ in }
                 .start(on: eventLoop) { $0.pipeline.addHandler(handler) }
             return promise.futureResult
         }

@@ -5,6 +5,7 @@ import NIOPosix
 
 /// The transport between cluster members. It carries opaque payloads on one control connection and one bulk session per
 /// peer and direction: a node sends on the connections that it dialled, and receives on those that it accepted.
+/// Where only one side can open TCP connections, the other asks it for callbacks.
 ///
 /// Bound to one event loop: all methods except ``start(_:identity:on:delegate:)`` and ``close()`` must be called on it,
 /// and the delegate is called on it. `@unchecked Sendable` because all mutable state is confined to that loop.
@@ -19,7 +20,8 @@ public final class PeerNetwork: BulkLinkReceiverDelegate, @unchecked Sendable {
     private var server: (any Channel)?
     private var links: [NodeNumber: PeerLink] = [:]
     private var requests: [ObjectIdentifier: OutgoingPeerRequest] = [:]
-    private var isClosed = false
+    var inviters: [PeerInviter] = []
+    private(set) var isClosed = false
     /// The local backlog that reduces the peers' credit; see ``setBulk(heldBytes:obstacle:)``.
     private(set) var bulkHeldBytes = 0
     private(set) var bulkObstacle: String?
@@ -28,7 +30,7 @@ public final class PeerNetwork: BulkLinkReceiverDelegate, @unchecked Sendable {
     public var isSecured: Bool { configuration.security != nil }
     var allowsEnrolment = false
     var tunnelRateLimit = TunnelOpenRateLimit()
-    private lazy var listener = PeerListener(network: self)
+    private(set) lazy var listener = PeerListener(network: self)
 
     private init(
         _ configuration: Configuration, identity: LocalHandshakeIdentity?, on eventLoop: any EventLoop,
@@ -194,7 +196,8 @@ public final class PeerNetwork: BulkLinkReceiverDelegate, @unchecked Sendable {
             failure = PeerNetworkError(.tooLarge, "a request of \(payload.readableBytes) bytes is too long")
         } else if let peer = PeerAddress(address), peer.port != 0 {
             let link: PeerLink? = links.values.first { $0.address == address }
-            return request(payload, to: link?.dialAddress ?? peer, timeout: TimeAmount(timeout))
+            let route: PeerRoute = link?.route ?? invitationRoute(to: address) ?? .direct(peer)
+            return request(payload, to: address, by: route, timeout: TimeAmount(timeout))
         } else {
             failure = PeerNetworkError(
                 .badAddress, "\(address.printable) is not host:port", remedy: "for example db1:7654")
@@ -202,18 +205,23 @@ public final class PeerNetwork: BulkLinkReceiverDelegate, @unchecked Sendable {
         return eventLoop.makeFailedFuture(failure)
     }
 
-    private func request(_ payload: ByteBuffer, to peer: PeerAddress, timeout: TimeAmount) -> EventLoopFuture<
-        ByteBuffer
-    > {
+    /// Lets the requests to `address` that are still connecting use a route that has just become available.
+    func rerouteRequests(to address: String, by route: PeerRoute) {
+        for request in requests.values where request.address == address { request.reroute(by: route) }
+    }
+
+    private func request(
+        _ payload: ByteBuffer, to address: String, by route: PeerRoute, timeout: TimeAmount
+    ) -> EventLoopFuture<ByteBuffer> {
         let promise = eventLoop.makePromise(of: ByteBuffer.self)
-        let request = OutgoingPeerRequest(payload, to: peer, promise: promise)
+        let request = OutgoingPeerRequest(payload, to: address, promise: promise)
         let id = ObjectIdentifier(request)
         requests[id] = request
         let hello = PeerHello(
             purpose: .request, clusterID: identity?.clusterID ?? "", number: identity?.number, id: identity?.id ?? "",
             to: nil)
         request.start(
-            hello, limits: configuration.limits, timeout: timeout, on: eventLoop,
+            hello, by: route, limits: configuration.limits, timeout: timeout, on: eventLoop,
             protect: security?.protect(dialled:for:))
         promise.futureResult.assumeIsolated().whenComplete { [weak self] _ in self?.requests[id] = nil }
         return promise.futureResult
@@ -230,6 +238,7 @@ public final class PeerNetwork: BulkLinkReceiverDelegate, @unchecked Sendable {
         isClosed = true
         for link in links.values { _ = link.stop() }
         links = [:]
+        for inviter in inviters { inviter.stop() }
         for request in requests.values { request.cancel() }
         listener.closeAll(reason: "this node is shutting down")
         delegate = nil
@@ -250,8 +259,8 @@ public final class PeerNetwork: BulkLinkReceiverDelegate, @unchecked Sendable {
         listener.controlConnection(from: peer) != nil || listener.receiver(from: peer)?.isConnected == true
     }
 
-    /// The address at which `peer` is dialled; nil for an unknown peer or an invalid address.
-    func peerAddress(of peer: NodeNumber) -> PeerAddress? { links[peer]?.dialAddress }
+    /// How connections to `peer` are opened; nil for an unknown peer or an invalid address.
+    func route(to peer: NodeNumber) -> PeerRoute? { links[peer]?.route }
 
     // MARK: For the listener
 
@@ -264,7 +273,9 @@ public final class PeerNetwork: BulkLinkReceiverDelegate, @unchecked Sendable {
     }
 
     /// Skips the reconnect backoff for a peer that has just connected to this node.
-    func redialNow(_ peer: NodeNumber) { links[peer]?.dial() }
+    func redialNow(_ peer: NodeNumber, after purpose: PeerConnectionPurpose) {
+        links[peer]?.peerConnected(for: purpose)
+    }
 }
 
 extension PeerNetwork {
@@ -294,19 +305,19 @@ extension PeerNetwork {
         func fail(_ reason: String) -> EventLoopFuture<TunnelDialParameters> {
             eventLoop.makeFailedFuture(PeerNetworkError(.cannotConnect, reason))
         }
-        guard let me = identity, let address = peerAddress(of: peer) else {
+        guard let me = identity, let route = route(to: peer) else {
             return fail("member \(peer) is not known here")
         }
         guard let wait = tunnelRateLimit.take(peer.rawValue, now: .now()) else {
             return fail("too many tunnels to member \(peer) are being opened")
         }
-        let route = TunnelDialParameters(
-            address: address,
+        let parameters = TunnelDialParameters(
+            route: route,
             hello: PeerHello(purpose: purpose, clusterID: me.clusterID, number: me.number, id: me.id, to: peer),
             limits: configuration.limits, security: security,
             wantedID: delegate?.peerNetwork(self, idOf: peer))
-        guard wait > .zero else { return eventLoop.makeSucceededFuture(route) }
-        return eventLoop.scheduleTask(in: wait) { route }.futureResult
+        guard wait > .zero else { return eventLoop.makeSucceededFuture(parameters) }
+        return eventLoop.scheduleTask(in: wait) { parameters }.futureResult
     }
 }
 

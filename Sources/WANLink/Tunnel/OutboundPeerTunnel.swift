@@ -12,7 +12,7 @@ final class OutboundPeerTunnel: ChannelDuplexHandler, PeerConnectionDelegate {
 
     private enum State { case handshaking, open, closed }
 
-    private let route: TunnelDialParameters
+    private let parameters: TunnelDialParameters
     private let opened: (any Channel, String) -> Void
     private let promise: EventLoopPromise<any Channel>
     private var state = State.handshaking
@@ -22,22 +22,22 @@ final class OutboundPeerTunnel: ChannelDuplexHandler, PeerConnectionDelegate {
     private var unflushedBytes = 0
 
     init(
-        _ route: TunnelDialParameters, promise: EventLoopPromise<any Channel>,
+        _ parameters: TunnelDialParameters, promise: EventLoopPromise<any Channel>,
         opened: @escaping (any Channel, String) -> Void
     ) {
-        self.route = route
+        self.parameters = parameters
         self.promise = promise
         self.opened = opened
     }
 
     /// - Parameter initializer: adds the handlers that talk to the database.
     func start(on eventLoop: any EventLoop, initializer: @escaping (any Channel) -> EventLoopFuture<Void>) {
-        let connection = PeerConnection(dialling: route.hello, limits: route.limits, owner: self)
+        let connection = PeerConnection(dialling: parameters.hello, limits: parameters.limits, owner: self)
         self.connection = connection
         TCPConnector.connect(
-            connection, to: route.address, on: eventLoop,
-            timeout: min(DatabaseTunnelLimits.connectTimeout, route.limits.timeout),
-            protect: route.security?.protect(dialled:for:),
+            connection, by: parameters.route, on: eventLoop,
+            timeout: min(DatabaseTunnelLimits.connectTimeout, parameters.limits.timeout),
+            protect: parameters.security?.protect(dialled:for:),
             extend: { [self] channel in
                 try channel.pipeline.syncOperations.addHandler(self)
                 initializer(channel).whenFailure { _ in channel.close(promise: nil) }
@@ -107,7 +107,7 @@ final class OutboundPeerTunnel: ChannelDuplexHandler, PeerConnectionDelegate {
     func connection(_ connection: PeerConnection, validate welcome: PeerHelloReply) -> String? {
         guard welcome.features.contains(.tunnels) else { return "its release does not support tunnels; upgrade it" }
         guard let secured = connection.secured else { return nil }
-        return PeerCertificateValidator.objection(to: welcome, certificate: secured.peer, wanted: route.wantedID)
+        return PeerCertificateValidator.objection(to: welcome, certificate: secured.peer, wanted: parameters.wantedID)
     }
 
     /// Shrinks the read buffers: a peer connection's default is too large for thousands of tunnels.
@@ -133,7 +133,7 @@ final class OutboundPeerTunnel: ChannelDuplexHandler, PeerConnectionDelegate {
 
 /// The parameters for dialling a tunnel. Created on the network's event loop and usable on any.
 struct TunnelDialParameters: Sendable {
-    var address: PeerAddress
+    var route: PeerRoute
     var hello: PeerHello
     var limits: PeerConnection.Limits
     var security: PeerTLSContexts?
