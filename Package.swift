@@ -110,7 +110,7 @@ let package = Package(
         .target(
             name: "Platform",
             dependencies: [
-                "CLinux", "ClusterCore", logging, nioCore, nioPosix,
+                "CCurl", "CLinux", "ClusterCore", logging, nioCore, nioPosix,
             ], swiftSettings: strict),
         .target(
             name: "Config",
@@ -170,7 +170,7 @@ let package = Package(
         .target(
             name: "Backups",
             dependencies: [
-                "APIModel", "CCurl", "CExpat", "ClusterCore", "Config", "Cryptography", "DataTransfer", "Jobs",
+                "APIModel", "CExpat", "ClusterCore", "Config", "Cryptography", "DataTransfer", "Jobs",
                 "MariaDBClient", "Platform", "Probes", "Reconciler", "ReplicatedLog", "Replication", "WANLink",
             ], swiftSettings: strict),
         // The commands that build a database of either backend from a backup. No running agent uses them.

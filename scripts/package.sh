@@ -81,7 +81,7 @@ put 644 "$files/copyright" $documents/copyright
 # The manual, as it lies in the repository, so that its links work. Messages and alerts name its pages.
 while IFS= read -r page; do put 644 "$root/$page" "$documents/$page"; done < <(
     cd "$root" && printf '%s\n' README.md CHANGELOG.md CONTRIBUTING.md &&
-        find docs dashboards topologies \( -name '*.md' -o -name '*.yml' -o -name '*.json' -o -name '*.toml' -o -name '*.png' \) | sort
+        find docs dashboards topologies \( -name '*.md' -o -name '*.yml' -o -name '*.json' -o -name '*.toml' -o -name '*.cfg' -o -name '*.png' \) | sort
 )
 # Whoever publishes the package sets these two, as for other Debian tools.
 maintainer="${DEBFULLNAME:-WolfScale developers} <${DEBEMAIL:-packages@wolfscale.example}>"

@@ -275,3 +275,17 @@ public struct DryRunRequest: Sendable, Hashable, Codable {
 
     public init(dryRun: Bool? = nil) { self.dryRun = dryRun }
 }
+
+/// The body of `POST /bridge/nodes`.
+public struct NodeServiceRequest: Sendable, Hashable, Codable {
+    /// A Galera node's `host:port` or `wsrep_node_name`.
+    public var node: String
+    public var inService: Bool
+
+    enum CodingKeys: String, CodingKey {
+        case node
+        case inService = "in_service"
+    }
+
+    public init(node: String, inService: Bool) { (self.node, self.inService) = (node, inService) }
+}

@@ -30,17 +30,20 @@ public struct BridgeSiteStatus: Sendable, Hashable, Codable {
     public var choice: String?
     /// Whether applications can currently write at the site. Earlier releases omit this.
     public var writable: Bool?
+    /// True if the agent has lost contact with all nodes while they were writable; otherwise omitted.
+    public var mayBeWritable: Bool?
 
     enum CodingKeys: String, CodingKey {
         case member, site, state, trouble, domain, nodes, channel, capture, choice, writable
         case clusterID = "cluster_id"
+        case mayBeWritable = "may_be_writable"
     }
 
     public init(
         member: String, site: String, state: String, trouble: String?, domain: UInt32?, clusterID: String?,
         nodes: [GaleraNodeStatus], channel: BridgeReplicaChannelStatus?, capture: BridgeCaptureStatus?,
         choice: String? = nil,
-        writable: Bool? = nil
+        writable: Bool? = nil, mayBeWritable: Bool? = nil
     ) {
         self.member = member
         self.site = site
@@ -53,6 +56,7 @@ public struct BridgeSiteStatus: Sendable, Hashable, Codable {
         self.capture = capture
         self.choice = choice
         self.writable = writable
+        self.mayBeWritable = mayBeWritable
     }
 }
 

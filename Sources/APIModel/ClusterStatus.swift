@@ -13,11 +13,13 @@ public struct ClusterStatus: Sendable, Hashable, Codable {
     public var primaryID: String?
     /// The witness that enables automatic site failover; omitted if site failover is manual.
     public var arbiter: String?
+    /// Omitted by earlier releases.
+    public var overview: ClusterOverview?
 
     enum CodingKeys: String, CodingKey {
         case leaderID = "leader_id"
         case primaryID = "primary_id"
-        case term, members, bridge, arbiter
+        case term, members, bridge, arbiter, overview
     }
 
     public init(
@@ -68,6 +70,8 @@ public struct MemberStatus: Sendable, Hashable, Codable {
     public var condition: MemberHealthProblem?
     /// On a bridge, whether applications can currently write at the member's site.
     public var writable: Bool?
+    /// On a bridge, true if the member has lost contact with its writable Galera nodes; otherwise omitted.
+    public var mayBeWritable: Bool?
     /// The replication lag of a member at a standby site.
     public var lagSeconds: Double?
     /// The progress of the member's rebuild; omitted if none is in progress.
@@ -79,6 +83,7 @@ public struct MemberStatus: Sendable, Hashable, Codable {
 
     enum CodingKeys: String, CodingKey {
         case id, number, role, site, address, api, state, condition, rebuild, software, writable
+        case mayBeWritable = "may_be_writable"
         case lagSeconds = "lag_s"
         case copiedAt = "copied_at"
         case matchLSN = "match_lsn"

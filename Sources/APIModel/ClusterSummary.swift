@@ -40,18 +40,29 @@ extension ClusterStatus {
     /// Summarizes a bridge, which is healthy if the primary site is writable and the standby site replicates.
     private func bridgeHealth(_ working: Int) -> String {
         guard let leaderID, let primary = members.first(where: { $0.id == primaryID ?? leaderID }) else {
-            return "No leader: nothing crosses the bridge."
+            guard let fenced = members.first(where: { $0.id == primaryID && $0.writable == false }) else {
+                return "No leader: nothing crosses the bridge."
+            }
+            return "No leader: writes fail at \(fenced.siteName), the primary site."
         }
         let source = primary.siteName
         if primary.state == .offline { return "No contact with \(source), the primary site: nothing new arrives." }
         // The primary site's agent reports it as writable only while it is the leader, even if its Galera nodes are.
         if primary.id != leaderID { return "No leader at \(source), the primary site: nothing crosses the bridge." }
+        if primary.mayBeWritable == true {
+            return "No contact with the Galera nodes of \(source), the primary site: nothing crosses the bridge."
+        }
         if primary.writable == false { return "No writes: applications cannot write at \(source), the primary site." }
+        if primary.condition?.code == .commitsStalled {
+            return "No writes: commits do not complete at \(source), the primary site."
+        }
+        if primary.condition?.code == .nodeStalled { return "Degraded: a Galera node of \(source) is stalled." }
         if !primary.isHealthy {
             return "Degraded: applications write at \(source), but not all writes cross the bridge."
         }
         if let late = members.first(where: { $0.role.hasDatabase && !$0.isHealthy }) {
-            return "Degraded: applications write at \(source), but \(late.siteName) does not follow."
+            let trouble: String = late.condition?.code == .standbyWrite ? "has writes of its own" : "does not follow"
+            return "Degraded: applications write at \(source), but \(late.siteName) \(trouble)."
         }
         let spare = spareHosts
         if working == members.count {
@@ -89,7 +100,7 @@ extension ClusterStatus {
         return hosts.count > 1 && 2 * hosts.count { $0.state == .offline } > hosts.count
     }
 
-    private var spareHosts: Int {
+    var spareHosts: Int {
         let voters = members.filter(\.role.votes)
         // Writes need a majority of logs and one healthy database. A member with a broken database still stores the
         // log.
@@ -100,7 +111,7 @@ extension ClusterStatus {
 }
 
 extension MemberStatus {
-    fileprivate var siteName: String { site.isEmpty ? id : site.hasPrefix("site") ? site : "site \(site)" }
+    var siteName: String { site.isEmpty ? id : site.hasPrefix("site") ? site : "site \(site)" }
 
     /// A lagging member counts as healthy. One with a full disk does not: it serves reads but accepts no data.
     var isHealthy: Bool { (state == .active || state == .lagging) && (condition == nil || condition?.full == true) }

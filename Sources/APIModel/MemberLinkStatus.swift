@@ -38,9 +38,11 @@ public struct MemberLinkStatus: Sendable, Hashable, Codable {
     @ExplicitJSONNull public var lastFailure: String?
     /// The member's catch-up progress; nil unless it is far behind.
     @ExplicitJSONNull public var catchUp: CatchUpProgress?
+    /// True if the member opens all connections of the link, because it cannot be dialled; otherwise omitted.
+    public var reversed: Bool?
 
     enum CodingKeys: String, CodingKey {
-        case peer, state, compression, level, congestion, streams, obstacle
+        case peer, state, compression, level, congestion, streams, obstacle, reversed
         case rttMS = "rtt_ms"
         case congestionRefused = "congestion_refused"
         case bytesRaw = "bytes_raw"

@@ -78,3 +78,11 @@ private func joinedSentence(_ reason: String, _ action: String?, _ advice: Strin
     let parts: [String?] = [reason, action.map { "the agent is \($0)" }, advice.map { "you can \($0)" }]
     return parts.compactMap(\.self).joined(separator: "; ")
 }
+
+extension [Problem] {
+    /// The warning that status names as the cause while all members are healthy; nil if there is only standing advice.
+    public var mostUrgentWarning: Problem? {
+        let warnings: [Problem] = filter { ![.noLeader, .nodeSetting, .twoVoters].contains($0.code) }
+        return warnings.first { $0.advice != nil || $0.code == .repairsPaused } ?? warnings.first
+    }
+}

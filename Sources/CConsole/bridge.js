@@ -85,5 +85,6 @@ function stateOf(node) {
 export function withNodeNames(text, sites) {
   const nodes = sites.flatMap(site => site.nodes).filter(node => node.name);
   nodes.sort((a, b) => b.endpoint.length - a.endpoint.length);
-  return nodes.reduce((result, node) => result.replaceAll(node.endpoint, node.name), text);
+  return nodes.reduce((result, {name, endpoint}) => result.replaceAll(`${name} (${endpoint})`, name)
+    .replaceAll(endpoint, name), text);
 }

@@ -50,6 +50,18 @@ function clusterSummary({summary, cluster, rates}) {
   return {level, first: first.replace(/\.$/, ''), second: rest.join(' ')};
 }
 
+// The four answers, and then the root cause with the one step to take.
+function showOverview({cluster, status}) {
+  const {writes, at_risk: atRisk, takeover, restorable, cause} = cluster.overview;
+  const answers = [['Writes', writes], ['At risk', atRisk], ['Takeover', takeover], ['Restorable', restorable]];
+  const named = text => withCode(withNodeNames(text, status.bridge?.sites ?? []));
+  show(find('overview'),
+    element('dl', {}, answers.map(([label, text]) => [element('dt', {}, label), element('dd', {}, text)])),
+    cause && element('dl', {class: 'cause'},
+      element('dt', {}, 'Cause'), element('dd', {}, element('strong', {}, cause.member), ': ', named(cause.reason)),
+      element('dt', {}, 'Next step'), element('dd', {}, withCode(cause.next_step))));
+}
+
 // MARK: Problems
 
 const troubleOf = (member, status) => siteOf(member, status)?.trouble;
@@ -64,14 +76,14 @@ function showProblems({status, cluster}) {
   const others = status.problems.map((found, index) => ({...found, text: status.warnings[index]}))
     .filter(found => !isShown(found));
   const items = [
-    cluster.leader_id == null && leaderless(status.problems.find(({code}) => code === 'no_leader'), status),
+    cluster.leader_id == null && !status.bridge && leaderless(status.problems.find(({code}) => code === 'no_leader')),
     silent.map(offline),
     ill.map(member => problem(member, siteOf(member, status))),
     (status.bridge?.sites ?? []).filter(site => !site.trouble).map(lostNodes),
     others.map(({text, code}) => element('li', {},
       element('p', {}, withCode(asSentence(text, cluster))), problemCode(code))),
   ].flat(2).filter(Boolean);
-  show(find('problems'), items.length > 0 && element('ul', {}, items));
+  show(find('problems'), items.length > 0 && [element('h2', {}, 'All problems'), element('ul', {}, items)]);
 }
 
 // A member's name stays as it is written.
@@ -79,11 +91,11 @@ const asSentence = (text, {members}) => (members.some(({id}) => text.startsWith(
 
 const problemCode = code => code && element('p', {class: 'hint'}, 'Code: ', element('code', {}, code));
 
-function leaderless(found, status) {
+function leaderless(found) {
   return element('li', {class: 'bad'},
     element('p', {}, 'The members elect a leader as soon as more than half of the voters are connected.'),
     found && element('p', {class: 'hint'}, capitalized(found.reason), '.'),
-    !status.bridge && element('p', {class: 'hint'}, 'Are most hosts lost for good? Begin with ',
+    element('p', {class: 'hint'}, 'Are most hosts lost for good? Begin with ',
       element('code', {}, 'sudo wolfscale recover'), ' on each that is left.'),
     problemCode(found?.code));
 }
@@ -94,7 +106,6 @@ function offline({id, site, last_contact_ms: contact, condition}) {
   return element('li', {class: 'bad'},
     element('p', {}, element('strong', {}, id), site && ` at site ${site}`, ` ${silence}.`),
     condition && element('p', {class: 'hint'}, withCode(capitalized(condition.reason)), '.'),
-    condition?.advice && element('p', {class: 'hint'}, 'You can ', withCode(condition.advice), '.'),
     problemCode(condition?.code));
 }
 
@@ -110,7 +121,6 @@ function problem({id, state, condition, rebuild}, site) {
     isCopying && element('p', {class: 'hint'},
       `Until the copy is in place, ${id} answers no reads. The other members go on.`),
     condition?.action && !isCopying && element('p', {class: 'hint'}, `The agent is ${condition.action}.`),
-    condition?.advice && element('p', {class: 'hint'}, 'You can ', withCode(condition.advice), '.'),
     problemCode(condition?.code));
 }
 
@@ -276,6 +286,7 @@ export function showCluster(snapshot) {
   show(find('lost'));
   showTop(snapshot.status);
   showSummary(snapshot);
+  showOverview(snapshot);
   showProblems(snapshot);
   showMembers(snapshot);
   showSafety(snapshot);

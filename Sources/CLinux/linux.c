@@ -10,6 +10,7 @@
 #include <linux/sock_diag.h>
 #include <poll.h>
 #include <sched.h>
+#include <sys/mman.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/ioctl.h>
@@ -119,3 +120,5 @@ long long wolfscale_birth_time(const char *path) {
     if (statx(AT_FDCWD, path, 0, STATX_BTIME, &status) != 0 || !(status.stx_mask & STATX_BTIME)) return -1;
     return status.stx_btime.tv_sec * 1000000000LL + status.stx_btime.tv_nsec;
 }
+
+int wolfscale_memory_file(void) { return memfd_create("wolfscale", MFD_CLOEXEC); }

@@ -42,6 +42,7 @@ package protocol ServerRepairOperations: AnyObject, Sendable {
 @NodeLoop
 package protocol SiteRepairOperations: AnyObject, Sendable {
     func retryBridge(acceptingOrphans: Bool) async throws(AdministrationError) -> BridgeRetryResult
+    func setService(_ request: NodeServiceRequest) async throws(AdministrationError) -> GaleraNodeStatus
     func reloadSite(_ request: SiteReloadRequest) async throws(AdministrationError) -> SiteDataReloadStatus
     func resyncSite(_ request: SiteReloadRequest) async throws(AdministrationError) -> SiteDataReloadStatus
     var reloadStatus: SiteDataReloadStatus { get }

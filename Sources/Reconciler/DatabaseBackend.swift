@@ -1,5 +1,6 @@
 import APIModel
 import ClusterCore
+import Config
 import MariaDBClient
 import Orphans
 import Platform
@@ -112,6 +113,8 @@ package protocol ClientRouteSource: ServingStateSource {
     var readableAddress: (address: BackendAddress, secondsBehind: Int)? { get }
     /// The state that standalone proxies route by. Unlike ``state``, it ignores repairs in progress.
     var routingState: DatabaseServingState { get }
+    /// What clients can do at the named Galera node, or at any server if `name` is nil. Nil for an unknown name.
+    func availability(of name: String?) -> DatabaseAvailability?
     /// Completes the answer to a standalone proxy's poll.
     func fill(_ route: inout NodeRoutingInfo)
     /// Until when the proxy may send commands to the primary; nil if there is no such limit.
@@ -163,6 +166,11 @@ extension DatabaseBackend {
     package var readableAddress: (address: BackendAddress, secondsBehind: Int)? { nil }
     package var routingState: DatabaseServingState { state }
     package func fill(_ route: inout NodeRoutingInfo) {}
+    package func availability(of name: String?) -> DatabaseAvailability? {
+        guard name == nil || name == configuration.advertisedSQL else { return nil }
+        let takesWrites: Bool = cluster.isLeader && writableAddress != nil
+        return DatabaseAvailability(takesWrites: takesWrites, isPrimary: takesWrites, isReplica: readableAddress != nil)
+    }
     package var leaseExpiry: ClusterCore.Instant? { nil }
     package var remoteDomains: Set<UInt32>? { nil }
 

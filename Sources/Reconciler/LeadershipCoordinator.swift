@@ -24,6 +24,7 @@ package final class LeadershipCoordinator: NodeComponent, LeaderCandidacy {
     package let environment: NodeEnvironment
     package let consensus: Consensus
     package let drain: ProxyDrain
+    package let fencing: FencingHook
     private let timeouts: Timeouts
     private(set) weak var backend: (any LeadershipBackend)?
     /// The view that the backend received last.
@@ -46,6 +47,7 @@ package final class LeadershipCoordinator: NodeComponent, LeaderCandidacy {
         self.consensus = consensus
         self.timeouts = timeouts
         drain = ProxyDrain(environment)
+        fencing = FencingHook(environment)
     }
 
     /// Starts `backend`. The node is ineligible to lead until the backend reports otherwise.
@@ -66,7 +68,8 @@ package final class LeadershipCoordinator: NodeComponent, LeaderCandidacy {
             if case .transferAborted(_, let obstacle) = notice { transferEnded(obstacle) }
             refresh()
             cluster.routingChanged()
-        case .tick, .report, .pauseChanged, .routingChanged: break
+        case .report(let peer): fencing.received(reportFrom: peer)
+        case .tick, .pauseChanged, .routingChanged: break
         }
     }
 

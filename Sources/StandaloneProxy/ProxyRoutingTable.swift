@@ -160,11 +160,20 @@ struct ProxyRoutingTable {
         return fit.sorted { $0.number.rawValue < $1.number.rawValue }.map(\.replica)
     }
 
-    /// Whether a replica's lag, plus the response's age or the time without a leader, is within the limit.
+    /// The largest lag among the replicas that serve reads; nil if there are none, or if one's lag is unknown.
+    func readLag(now: Instant) -> Duration? {
+        let lags: [Duration?] = answers.values.filter { reading.contains($0.route.number) }.map { lag($0, now: now) }
+        return lags.contains(nil) ? nil : lags.compactMap(\.self).max()
+    }
+
     private func isFresh(_ answer: MemberResponse, now: Instant) -> Bool {
         guard let stalenessMax = rules.stalenessMax else { return true }
-        guard let lag = answer.route.lagSeconds else { return false }
+        return lag(answer, now: now).map { $0 <= stalenessMax } ?? false
+    }
+
+    /// A replica's reported lag, plus the response's age or the time without a leader.
+    private func lag(_ answer: MemberResponse, now: Instant) -> Duration? {
         let leaderless = leaderlessSince.map { now.duration(since: $0) } ?? .zero
-        return .seconds(lag) + max(leaderless, now.duration(since: answer.askedAt)) <= stalenessMax
+        return answer.route.lagSeconds.map { .seconds($0) + max(leaderless, now.duration(since: answer.askedAt)) }
     }
 }

@@ -1,6 +1,7 @@
 import API
 import APIModel
 import AccessControl
+import ClusterCore
 import Platform
 import Probes
 import Proxy
@@ -21,6 +22,17 @@ package struct ProxyStatusReporter: ProxyStatusProvider {
         let view = proxy.view
         guard view.leader == nil, view.replicas.isEmpty else { return .ok }
         return .failing(reason: view.reason)
+    }
+
+    package func health(for query: RoleHealthQuery) async -> NodeRoleHealth? {
+        let view: ProxyClusterView = proxy.view
+        func matches(_ address: BackendAddress) -> Bool { query.endpoint.map { $0 == "\(address)" } ?? true }
+        let hasPrimary: Bool = view.leader.map { matches($0.address) } ?? false
+        let hasReplica: Bool = view.replicas.contains { matches($0.address) }
+        // While the proxy has replicas, they get its reads, so their lag counts.
+        let database: DatabaseAvailability = DatabaseAvailability(
+            takesWrites: hasPrimary, isPrimary: hasPrimary && !hasReplica, isReplica: hasReplica)
+        return query.health(of: database, lagSeconds: poller.readLagSeconds)
     }
 
     package func status() async -> any Encodable & Sendable {

@@ -82,6 +82,9 @@ package final class ProxyTopologyPoller: Service {
         }
     }
 
+    /// The largest lag among the replicas that serve reads; nil if it is unknown.
+    var readLagSeconds: Double? { state.withLock { $0.table.readLag(now: clock.now) }.map { $0 / .seconds(1) } }
+
     package func run() async throws {
         let client = AgentHTTPClient(trust: trust, connectTimeout: Self.timeout)
         await cancelWhenGracefulShutdown {

@@ -33,7 +33,8 @@ package struct SchemaAndGrantDefinitions: Sendable, Equatable {
     package func differences(at member: SchemaAndGrantDefinitions) -> [Difference] {
         let all = Set(texts.keys).union(member.texts.keys).compactMap { name -> Difference? in
             let (mine, theirs) = (texts[name], member.texts[name])
-            return mine?.exact == theirs?.exact ? nil : Difference(name: name.description, leader: mine, member: theirs)
+            if mine?.exact == theirs?.exact || Self.areEqualOptions(of: name.description, mine, theirs) { return nil }
+            return Difference(name: name.description, leader: mine, member: theirs)
         }
         let missing = Set(all.filter { $0.leader == nil || $0.member == nil }.map(\.name.exact))
         return all.filter { one in
@@ -44,6 +45,21 @@ package struct SchemaAndGrantDefinitions: Sendable, Equatable {
             return one.name == one.object || !missing.contains(one.object.exact)
         }.sorted { $0.name.exact < $1.name.exact }
     }
+
+    /// `ALTER USER … ACCOUNT UNLOCK` and its like store a default value that a new account leaves out.
+    private static func areEqualOptions(of name: String, _ one: String?, _ other: String?) -> Bool {
+        guard name.hasPrefix("account "), object(of: name) == name, let one, let other else { return false }
+        func options(_ json: String) -> Set<ExactText> {
+            Set(json.dropFirst().dropLast().split(separator: ",").map { String($0).exact }).subtracting(defaultOptions)
+        }
+        return options(one) == options(other)
+    }
+
+    private static let defaultOptions: [ExactText] = [
+        #""account_locked":false"#, #""password_lifetime":-1"#, #""max_questions":0"#, #""max_updates":0"#,
+        #""max_connections":0"#, #""max_user_connections":0"#, #""max_statement_time":0.000000"#, #""ssl_type":0"#,
+        #""ssl_cipher":"""#, #""x509_issuer":"""#, #""x509_subject":"""#,
+    ]
 
     /// How the names of parts begin, for each kind of object that has parts. An object's own name may contain a colon.
     private static let parts: [String: [String]] = [

@@ -2,6 +2,7 @@ import ClusterCore
 import Foundation
 
 @testable import Backups
+@testable import Platform
 
 /// A versioned S3 bucket in memory, behind the production client. One thread uses it at a time.
 final class SimulatedBucket: @unchecked Sendable {

@@ -26,6 +26,15 @@ import Testing
         #expect(configuration.notices.allSatisfy { $0.contains("no effect") })
     }
 
+    @Test func aHookThatCannotRunIsFoundBeforeItIsNeeded() throws {
+        #expect(
+            Self.problems(Self.minimal + "\n[hooks]\ncommand = [\"notify --all\"]\n").joined().contains(
+                "without a shell"))
+        let missing = try ConfigurationReader.read(
+            text: Self.minimal + "\n[hooks]\nfence_command = [\"/etc/passwd\"]\n")
+        #expect(missing.mistakes.joined().contains("hooks.fence_command names /etc/passwd"))
+    }
+
     @Test func theDocumentedFileIsRead() throws {
         let text = """
             [node]

@@ -51,6 +51,7 @@ import Testing
         }
         values["node.id"] = .text("a")
         values["backup.destination"] = .text("/a\"\\é")
+        values["hooks.url"] = .text("https://a\"\\é")
         values["backup.schedule"] = .text("02:30")
         let configuration = try ConfigurationReader.read(text: ConfigurationTemplate.render(values))
         for (key, value) in values { #expect(SettingDefinition.byKey[key]?.read(configuration) == value, "\(key)") }

@@ -6,7 +6,7 @@
 tree_packages=(
     mariadb-server mariadb-client mariadb-backup galera-4 galera-arbitrator-4 socat
     libsqlite3-0 liblz4-1 libzstd1 libxml2 libexpat1 libmariadb3 ca-certificates
-    sysbench iproute2 nftables procps openssl curl jq faketime strace e2fsprogs xfsprogs gcc libc6-dev
+    sysbench haproxy iproute2 nftables procps openssl curl jq faketime strace e2fsprogs xfsprogs gcc libc6-dev
     libdbd-mysql-perl libdbd-mariadb-perl php-cli php-mysql
     python3 python3-boto3 python3-prometheus-client python3-pymysql python3-mysqldb python3-sqlalchemy python3-django
 )

@@ -11,6 +11,8 @@ public protocol APIClusterStateProvider: RemoteDurabilityWaiter {
     func health() async -> NodeRoleHealth
     /// Whether clients should be sent to this node, and a rolling restart may continue with the next one.
     func readiness() async -> NodeRoleHealth
+    /// Whether the database has the role that a load balancer asks for; nil if the query names an unknown endpoint.
+    func health(for query: RoleHealthQuery) async -> NodeRoleHealth?
     /// Up to `limit` recent cluster events, newest first.
     func events(limit: Int) async -> [ClusterEventRecord]
     /// The health of each Galera node. Empty unless this node is part of a Galera bridge.
@@ -154,6 +156,8 @@ public enum AdminAPIOperation: Sendable {
     case backUp
     /// Resumes this node's bridge site after an administrator fixed the cause of a stop.
     case retryBridge(BridgeRetryRequest)
+    /// Takes a Galera node of this node's site out of service, or puts it back.
+    case setNodeService(NodeServiceRequest)
     /// Starts replacing the data of this node's bridge site with the other site's.
     case reloadSite(SiteReloadRequest)
     /// Starts replacing only what differs from the other site.

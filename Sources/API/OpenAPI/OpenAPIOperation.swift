@@ -75,6 +75,11 @@ extension OpenAPIOperation.Parameter {
 extension OpenAPIOperation {
     static let all: [OpenAPIOperation] = health + status + console + data + administration
 
+    private static let endpoint: Parameter = Parameter(
+        name: "endpoint", location: .query, description: "The `host:port` or name of one Galera node.")
+    private static let maxLag: Parameter = Parameter(
+        name: "max_lag", location: .query, description: "The largest acceptable lag, in seconds.")
+
     private static let health: [OpenAPIOperation] = [
         OpenAPIOperation(
             method: "GET", path: "/health", access: .nothing, summary: "Check this node's health",
@@ -89,6 +94,18 @@ extension OpenAPIOperation {
             summary: "Check that this node is ready for clients",
             description: "For readiness probes and rolling restarts. 503 until the node is healthy and has caught up.",
             response: "Health", errorCodes: [503]),
+        OpenAPIOperation(
+            method: "GET", path: "/health/writable", access: .nothing, summary: "Check that the database takes writes",
+            description: "For load balancers. 200 only at the leader of a cluster, or at the primary site of a bridge.",
+            parameters: [endpoint], response: "Health", errorCodes: [400, 404, 503]),
+        OpenAPIOperation(
+            method: "GET", path: "/health/readable", access: .nothing, summary: "Check that the database answers reads",
+            description: "For load balancers. 200 at the primary, and at a running replica within `max_lag`.",
+            parameters: [endpoint, maxLag], response: "Health", errorCodes: [400, 404, 503]),
+        OpenAPIOperation(
+            method: "GET", path: "/health/replica", access: .nothing, summary: "Check that the database is a replica",
+            description: "For load balancers. 200 at a running replica within `max_lag`, but not at the primary.",
+            parameters: [endpoint, maxLag], response: "Health", errorCodes: [400, 404, 503]),
         OpenAPIOperation(
             method: "GET", path: "/health/galera", access: .nothing, summary: "Which Galera nodes are healthy",
             description: "200 if any node, or the named one, is healthy. For load balancer health checks.",
@@ -259,6 +276,10 @@ extension OpenAPIOperation {
             method: "POST", path: "/cluster/switchover", access: .administer, summary: "Transfer leadership",
             body: "Switchover", needsBody: false, response: "SwitchoverResult",
             errorCodes: [404, 409, 413, 415, 503, 504]),
+        OpenAPIOperation(
+            method: "POST", path: "/bridge/nodes", access: .administer,
+            summary: "Take a Galera node of this site out of service, or put it back",
+            body: "NodeService", response: "GaleraNode", errorCodes: [404, 409, 413, 415, 503]),
         OpenAPIOperation(
             method: "POST", path: "/bridge/retry", access: .administer,
             summary: "Resume this node's stopped bridge site",

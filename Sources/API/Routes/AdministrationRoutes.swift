@@ -39,6 +39,7 @@ struct AdministrationRoutes {
         router.post("/bridge/adopt", use: handler { .adoptSite($0) })
         router.post("/bridge/reload", use: handler { .reloadSite($0) })
         router.post("/bridge/resync", use: handler { .resyncSite($0) })
+        router.post("/bridge/nodes", use: handler(needsBody: true) { .setNodeService($0) })
         router.post("/bridge/retry", use: handler { .retryBridge($0) })
         addOrphans(to: router)
     }

@@ -93,7 +93,8 @@ public struct StandaloneProxyAPI: Service, CustomStringConvertible {
 
     private func addRoutes(to router: Router<APIRequestContext>, metrics: APIMetrics) {
         let policy = listener.configuration.accessPolicy
-        HealthRoutes.addChecks(to: router, policy: policy, health: proxy.health, readiness: proxy.health)
+        let health: HealthRoutes.Check = { [proxy] in await proxy.health() }
+        HealthRoutes.addChecks(to: router, policy: policy, health: health, readiness: health, role: proxy.health(for:))
         let reading = router.group("").add(
             middleware: AccessMiddleware(policy: policy, permission: .read, audit: APIAuditLog(), limiter: nil))
         reading.get("/status") { [proxy] _, _ in
@@ -108,6 +109,8 @@ public struct StandaloneProxyAPI: Service, CustomStringConvertible {
 public protocol ProxyStatusProvider: Sendable {
     /// Reports failure if the proxy has no database to send statements to.
     func health() async -> NodeRoleHealth
+    /// Whether the proxy has a database in the role that a load balancer asks for.
+    func health(for query: RoleHealthQuery) async -> NodeRoleHealth?
     /// The response body of `GET /status`.
     func status() async -> any Encodable & Sendable
     /// The proxy's Prometheus metrics, excluding those of the HTTP API.

@@ -28,7 +28,7 @@ public struct StartupAPI: Sendable {
     private func addRoutes(to router: Router<APIRequestContext>, metrics: APIMetrics) {
         let policy = listener.configuration.accessPolicy
         let health: HealthRoutes.Check = { [reason] in .failing(reason: await reason()) }
-        HealthRoutes.addChecks(to: router, policy: policy, health: health, readiness: health)
+        HealthRoutes.addChecks(to: router, policy: policy, health: health, readiness: health) { _ in await health() }
         for path: RouterPath in ["/status", "/cluster", "/cluster/nodes", "/metrics"] {
             router.get(path) { [reason] request, context -> Response in
                 let detail = await policy.mayRead(request, context) ? await reason() : "This node is starting."

@@ -107,7 +107,13 @@ struct AgentBuilder {
             let material = try TLSLoader.load(configuration.tlsFiles, node: configuration.node.id)
             network.security = try PeerTLSContexts(material)
         }
-        return try await PeerNetwork.start(network, identity: nil, on: NodeLoop.eventLoop).get()
+        return try await PeerNetwork.start(network, identity: nil, on: NodeLoop.eventLoop).map {
+            [configuration] started in
+            started.invite(
+                configuration.link.invite.compactMap { PeerAddress($0) }, as: configuration.node.id,
+                at: configuration.advertisedAddress(port: started.localPort))
+            return started
+        }.get()
     }
 
     /// Lets databases connect to the relay.

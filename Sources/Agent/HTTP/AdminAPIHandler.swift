@@ -66,6 +66,10 @@ struct AdminAPIHandler: ClusterAdministration {
         case .backUp: return try await node.backupCoordinator.ask()
         case .retryBridge(let request):
             return try await site().retryBridge(acceptingOrphans: request.acceptOrphans == true)
+        case .setNodeService(let request):
+            let status: GaleraNodeStatus = try await site().setService(request)
+            await node.history.drain()
+            return status
         case .resyncSite(let request): return try await site().resyncSite(request)
         case .reloadSite(let request): return try await site().reloadSite(request)
         case .adoptSite(let request): return try await site().adoptSite(request)

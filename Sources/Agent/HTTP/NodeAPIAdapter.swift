@@ -35,6 +35,10 @@ final class NodeAPIAdapter: APIClusterStateProvider {
     func cluster() async -> ClusterStatus { await node.clusterStatus.status }
     func health() async -> NodeRoleHealth { await node.health.verdict }
     func readiness() async -> NodeRoleHealth { await node.health.readiness }
+    @NodeLoop func health(for query: RoleHealthQuery) async -> NodeRoleHealth? {
+        node.router.health(for: query, lagSeconds: node.health.lagSeconds)
+    }
+
     func events(limit: Int) async -> [ClusterEventRecord] {
         // The stored history cannot be read while its disk hangs.
         guard await !node.environment.logDisk.isSuspect else {

@@ -1,4 +1,5 @@
 import API
+import APIModel
 import AccessControl
 import Backups
 import ClusterCore
@@ -41,23 +42,26 @@ final class Node: NodeComponent {
     private let settings: SettingsDriftDetector
     private let raftLog: RaftNoticeLogger
     private let purger: LogPurger
+    private let hooks: EventHooks
     private var timers: [ScheduledTimer] = []
 
     // MARK: Status
 
-    private(set) lazy var health: NodeHealthCheck = NodeHealthCheck(environment, backend: backend, flow: flow)
+    private(set) lazy var health: NodeHealthCheck = NodeHealthCheck(
+        environment, backend: backend, flow: flow, fencing: leadership.fencing)
     private(set) lazy var links: LinkStatusReporter = LinkStatusReporter(
         environment, consensus: consensus, flow: flow, health: health)
     private lazy var problems: ProblemCollector = ProblemCollector(
         environment, backend: backend, health: health, links: links, members: consensus.members, locator: locator,
         raftLog: raftLog, credentials: credentials, settings: settings, backups: backupCoordinator,
-        comparison: backend.comparison, importer: importer)
+        comparison: backend.comparison, importer: importer, hooks: hooks)
     private lazy var problemLog: ProblemLog = ProblemLog(logger)
     private(set) lazy var ownStatus: NodeStatusReporter = NodeStatusReporter(
         environment, backend: backend, health: health, links: links, problems: problems, credentials: credentials,
         orphans: orphanService, backups: backupCoordinator, comparison: backend.comparison)
     private(set) lazy var clusterStatus: ClusterStatusReporter = ClusterStatusReporter(
-        environment, health: health, locator: locator)
+        environment, hasMoved: { [locator] in locator.warning != nil },
+        backup: { [backupCoordinator] in backupCoordinator.status ?? backupCoordinator.lastKnown })
     private(set) lazy var metrics: NodeMetrics = NodeMetrics(
         environment, backend: backend, health: health, ownStatus: ownStatus, clusterStatus: clusterStatus,
         consensus: consensus, flow: flow, raftLog: raftLog, credentials: credentials, backups: backups)
@@ -81,6 +85,7 @@ final class Node: NodeComponent {
     // MARK: Running
 
     private static let reconcileInterval = Duration.milliseconds(500)
+    private static let alarmInterval: Duration = .seconds(1)
 
     init(_ consensus: Consensus, network: PeerNetwork, relayServer: BinlogServer, tls: ListenerCertificates) throws {
         let (environment, configuration) = (consensus.environment, consensus.configuration)
@@ -111,6 +116,7 @@ final class Node: NodeComponent {
         orphanService = OrphanTransactionService(environment, backend: backend)
         settings = SettingsDriftDetector(environment, backend: backend)
         raftLog = RaftNoticeLogger(environment)
+        hooks = EventHooks(environment)
         backupCoordinator.own = backups
     }
 
@@ -123,6 +129,7 @@ final class Node: NodeComponent {
         leadership.start(backend)
         timers = [
             clock.schedule(every: Self.reconcileInterval) { [self] in reconcile() },
+            clock.schedule(every: Self.alarmInterval) { [self] in checkAlarms() },
             clock.schedule(every: ProblemLog.interval) { [self] in problemLog.check(problems.all) },
         ]
     }
@@ -136,7 +143,8 @@ final class Node: NodeComponent {
             if case .membershipCommitted = notice { NodeLoop.enqueue { self.primarySite.moveVotes() } }
             admitMembers()
         case .report(let peer): if let report = cluster.reports[peer] { reports.received(report.content, from: peer) }
-        case .tick, .committed, .pauseChanged, .routingChanged: break
+        case .routingChanged: hooks.update(state: backend.state)
+        case .tick, .committed, .pauseChanged: break
         }
     }
 
@@ -163,6 +171,12 @@ final class Node: NodeComponent {
         // A server that falls behind the log is rebuilt automatically, and a witness keeps no backlog for others.
         let mayLeaveBehind: Bool = configuration.capabilities.controlsServer || !configuration.node.role.hasDatabase
         purger.checkpoint(applied: backend.storedLSN, mayLeaveBehind: mayLeaveBehind)
+    }
+
+    private func checkAlarms() {
+        let current: [Problem] = problems.all
+        reports.warning = current.filter { $0.code != health.problem?.code }.mostUrgentWarning
+        hooks.update(problems: current, members: clusterStatus.members)
     }
 
     // MARK: Shutdown
@@ -192,6 +206,8 @@ final class Node: NodeComponent {
                 logger.warning("no other member could take over", metadata: ["reason": "\(obstacle.text)"])
             }
         }
+        hooks.update(state: backend.state)
+        await hooks.drain()
         do { try await stopBackend() } catch {
             logger.error("the database could not be stopped", metadata: ["error": "\(error)"])
         }

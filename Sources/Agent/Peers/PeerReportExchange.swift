@@ -26,6 +26,8 @@ final class PeerReportExchange: NodeComponent, PeerMessengerDelegate {
     private let orphans: OrphanTransactionService
     private let backups: BackupCoordinator
     private let comparison: (any DataVerificationBackend)?
+    /// The first of this node's warnings, which the node updates periodically.
+    var warning: Problem?
 
     init(
         _ environment: NodeEnvironment, backend: any BackendStatusSource, dispatcher: PeerRequestDispatcher,
@@ -56,7 +58,7 @@ final class PeerReportExchange: NodeComponent, PeerMessengerDelegate {
         var report = peers.makeReport(applied: backend.appliedLSN, database: backend.state)
         (report.drain, report.drained) = (leadership.drain.announced, leadership.drain.completed)
         report.lagSeconds = health.lagSeconds
-        report.condition = health.condition
+        (report.condition, report.warning) = (health.condition, warning)
         report.orphans = orphans.unresolved.first?.sqlFile
         report.traffic = links.ownTraffic
         report.software = MemberSoftwareVersions(agent: AgentVersion.text, mode: backend.status.mode)

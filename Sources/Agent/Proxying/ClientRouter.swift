@@ -93,6 +93,23 @@ final class ClientRouter: NodeComponent {
         return replica.secondsBehind <= bound
     }
 
+    // MARK: Load balancers
+
+    /// - Parameter lagSeconds: The age of the oldest transaction in this node's log that its database lacks.
+    func health(for query: RoleHealthQuery, lagSeconds: Double?) -> NodeRoleHealth? {
+        guard var database = backend.availability(of: query.endpoint) else { return nil }
+        if readableAddress == nil { database.isReplica = false }
+        // A bridge's lag includes an outage of the link. Elsewhere, the log itself may be behind by an unknown time.
+        var lag: Double? = lagSeconds
+        if cluster.capabilities.holdsCommits {
+            let logAge: Double? = cluster.completeAsOf.map { (clock.now - $0) / .seconds(1) }
+            lag = cluster.leader == nil && logAge == nil ? nil : lagSeconds.map { max($0, logAge ?? 0) }
+        } else if let unshipped = cluster.leader.flatMap(cluster.recentReport(of:))?.atRiskSeconds {
+            lag = lagSeconds.map { max($0, unshipped) }
+        }
+        return query.health(of: database, lagSeconds: lag)
+    }
+
     // MARK: Standalone proxies
 
     /// The routing state that standalone proxies poll.

@@ -36,6 +36,7 @@ final class LinkStatusReporter: NodeComponent {
             (status.creditBytes, status.queuedBytes) = (UInt64(link.bulkCreditBytes), UInt64(link.bulkQueuedBytes))
             status.obstacle = link.peerObstacle.isEmpty ? nil : link.peerObstacle
             status.lastFailure = link.lastFailure
+            status.reversed = link.usesCallbacks ? true : nil
             status.catchUp = link.connectedSince == nil ? nil : catchUps[member.number]
             return status
         }

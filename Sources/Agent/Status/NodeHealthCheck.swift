@@ -13,17 +13,21 @@ final class NodeHealthCheck: NodeComponent {
     let environment: NodeEnvironment
     private let backend: any BackendStatusSource
     private let flow: CommitFlowControl
+    private let fencing: FencingHook
     private var onset: (code: ProblemCode, date: Date)?
 
-    init(_ environment: NodeEnvironment, backend: any BackendStatusSource, flow: CommitFlowControl) {
+    init(
+        _ environment: NodeEnvironment, backend: any BackendStatusSource, flow: CommitFlowControl, fencing: FencingHook
+    ) {
         self.environment = environment
         self.backend = backend
         self.flow = flow
+        self.fencing = fencing
     }
 
     /// Why this node is unhealthy; nil while it is healthy.
     var problem: Problem? {
-        guard flow.obstacle != nil else { return backend.problem }
+        guard flow.obstacle != nil else { return fencing.problem ?? backend.problem }
         return Problem(
             .diskFull,
             reason: "the disk of \(configuration.node.dataDirectory) is nearly full, so this node accepts no more data",
@@ -70,24 +74,5 @@ final class NodeHealthCheck: NodeComponent {
         return backend.health
     }
 
-    var ownState: MemberHealthState {
-        if cluster.isLeftBehind, backend.state != .rebuilding { return .needsProvision }
-        return MemberHealthState(database: backend.state, behind: cluster.committed - backend.appliedLSN)
-    }
-}
-
-extension MemberHealthState {
-    init(database: DatabaseServingState, behind: UInt64) {
-        self =
-            switch database {
-            case .diverged, .faulted: .diverged
-            case .provisioning: .needsProvision
-            case .rebuilding: .rebuilding
-            case .stalled: .stalled
-            case .repairing: .repairing
-            case .primary, .absent: .active
-            case .replica: behind > 1_000 ? .lagging : .active
-            case .promoting, .draining, .recovering, .starting, .fencing, .down: .syncing
-            }
-    }
+    var ownState: MemberHealthState { cluster.ownState(database: backend.state, applied: backend.appliedLSN) }
 }

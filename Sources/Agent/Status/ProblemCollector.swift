@@ -25,12 +25,13 @@ final class ProblemCollector: NodeComponent {
     private let backups: BackupCoordinator
     private let comparison: (any DataVerificationBackend)?
     private let importer: DataImportService?
+    private let hooks: EventHooks
 
     init(
         _ environment: NodeEnvironment, backend: any BackendStatusSource, health: NodeHealthCheck,
         links: LinkStatusReporter, members: MembershipAdministration, locator: MemberLocator, raftLog: RaftNoticeLogger,
         credentials: NodeCredentials, settings: SettingsDriftDetector, backups: BackupCoordinator,
-        comparison: (any DataVerificationBackend)?, importer: DataImportService?
+        comparison: (any DataVerificationBackend)?, importer: DataImportService?, hooks: EventHooks
     ) {
         self.environment = environment
         self.backend = backend
@@ -44,6 +45,7 @@ final class ProblemCollector: NodeComponent {
         self.backups = backups
         self.comparison = comparison
         self.importer = importer
+        self.hooks = hooks
     }
 
     var all: [Problem] {
@@ -62,7 +64,7 @@ final class ProblemCollector: NodeComponent {
             problems.add(
                 .repairsPaused, "repairs are paused until \(cluster.pause.until); `wolfscale resume` ends that")
         }
-        problems += links.warnings
+        problems += links.warnings + hooks.warnings
         problems.add(.settingsDiffer, settings.warnings)
         for one in comparison?.status.differences ?? [] {
             problems.add(

@@ -1,6 +1,7 @@
 import ClusterCore
 import Cryptography
 import Foundation
+import Platform
 
 /// Signs requests to one S3 bucket, sends them, and retries transient failures. Calls block.
 struct S3Client: Sendable {

@@ -1,4 +1,5 @@
 import CExpat
+import Platform
 
 /// An element of an XML response.
 struct XMLTree {
@@ -63,4 +64,8 @@ extension XMLTree {
             if open.isEmpty { root = element } else { open[open.count - 1].children.append(element) }
         }
     }
+}
+
+extension BlockingHTTPRequest.Response {
+    var xml: XMLTree? { XMLTree(body) }
 }

@@ -10,7 +10,7 @@ struct BridgeCommand: AsyncParsableCommand {
             BridgeCheckCommand.self, BridgePrepareCommand.self, BridgeAdoptCommand.self, BridgeSeedCommand.self,
             Resync.self, Reload.self,
             Retry.self,
-            Conflict.self,
+            Conflict.self, BridgeDisableCommand.self, BridgeEnableCommand.self,
         ])
 
     /// The limit for a request that surveys both sites.

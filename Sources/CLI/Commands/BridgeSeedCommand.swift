@@ -29,6 +29,11 @@ struct BridgeSeedCommand: AsyncParsableCommand {
     var token: String?
     @Option(
         help: ArgumentHelp(
+            "If this host cannot connect to the agent: where the agent connects to this host. List it in that agent's link.invite.",
+            valueName: "host:port"))
+    var listen: String?
+    @Option(
+        help: ArgumentHelp(
             "Copy this --target-dir of your own mariadb-backup, which stays unchanged.", valueName: "directory"))
     var backupDir: PathArgument?
     @Flag(help: "Restore from backup.destination.") var fromBackup: Bool = false
@@ -46,6 +51,14 @@ struct BridgeSeedCommand: AsyncParsableCommand {
         }
         guard fromBackup || to == nil && toGtid == nil else {
             throw ValidationError("--to and --to-gtid need --from-backup")
+        }
+        if let listen, !PeerAddressArgument.isValid(listen) {
+            throw ValidationError("\(listen) is not HOST:PORT, as 0.0.0.0:7655")
+        }
+        guard listen == nil || token == nil && !fromBackup else {
+            throw ValidationError(
+                "--listen needs the agent's address, and the certificate in this host's configuration instead of --token"
+            )
         }
         if let agent, !PeerAddressArgument.isValid(agent) {
             throw ValidationError("\(agent) is not HOST:PORT, as bridge-a:7654")
@@ -87,7 +100,7 @@ struct BridgeSeedCommand: AsyncParsableCommand {
         }
         let link: SeedLink = try await SeedLink(
             to: address, token: token, configuration: token == nil ? options.loadIfPresent() : nil,
-            directory: directory.work)
+            directory: directory.work, listenAddress: listen.flatMap { PeerAddress($0) })
         return try backupDir.map { try seed.copyBackup(in: $0.path, locatedOver: link) }
             ?? seed.copyPrimarySite(over: link)
     }

@@ -63,6 +63,18 @@ struct MembersCommand: AsyncParsableCommand {
 
 enum MemberListFormatter {
     static func render(_ cluster: ClusterStatus) -> String {
+        headline(cluster) + "\n\n" + conditions(cluster) + table(cluster) + "\n" + leader(cluster)
+    }
+
+    static func headline(_ cluster: ClusterStatus) -> String {
+        cluster.summary + (cluster.sites.map { "\n" + $0 } ?? "")
+    }
+
+    static func leader(_ cluster: ClusterStatus) -> String {
+        (cluster.leaderID.map { "leader \($0)" } ?? "no leader known") + ", term \(cluster.term)"
+    }
+
+    static func table(_ cluster: ClusterStatus) -> String {
         var table = TextTable(
             ["MEMBER", "NO", "ROLE", "STATE", "SITE", "ADDRESS", "API", "MATCH", "APPLIED", "LAST CONTACT"],
             rightAligned: [1, 7, 8, 9])
@@ -75,12 +87,18 @@ enum MemberListFormatter {
                 member.lastContactMS.map { "\($0) ms" } ?? "-",
             ])
         }
-        let conditions = cluster.members.compactMap { member in
+        return table.render()
+    }
+
+    /// One line for each member that is not well.
+    ///
+    /// - Parameter withAdvice: False if one next step has been given already.
+    static func conditions(_ cluster: ClusterStatus, withAdvice: Bool = true) -> String {
+        cluster.members.compactMap { member in
             let copy = member.rebuild.map { (member.condition.map { $0.reason + "; " } ?? "") + $0.description }
-            return (copy ?? member.condition?.sentence).map { "\(member.id): \($0)\n" }
-        }
-        let leader = cluster.leaderID.map { "leader \($0)" } ?? "no leader known"
-        return cluster.summary + (cluster.sites.map { "\n" + $0 } ?? "") + "\n\n" + conditions.joined() + table.render()
-            + "\n\(leader), term \(cluster.term)"
+            let isCause: Bool = !withAdvice && member.id == cluster.overview?.cause?.member
+            let condition: String? = isCause ? nil : withAdvice ? member.condition?.sentence : member.condition?.reason
+            return (copy ?? condition).map { "\(member.id): \($0)\n" }
+        }.joined()
     }
 }

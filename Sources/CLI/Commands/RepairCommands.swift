@@ -65,8 +65,8 @@ struct PauseCommand: AsyncParsableCommand {
         commandName: "pause", abstract: "Stop automatic repairs in the whole cluster, for maintenance by hand.",
         discussion: """
             The agents still report what is wrong with a database, and leave it as it is. Commits still need a majority, and a dead \
-            leader is still replaced. On a Galera bridge, a stopped replica channel stays stopped, while fencing and failover \
-            continue. `wolfscale resume` ends the pause; it also expires automatically.
+            leader is still replaced. On a Galera bridge, a stopped replica channel stays stopped, and a node that you make \
+            read-only stays so. Fencing and failover continue. `wolfscale resume` ends the pause; it also expires automatically.
             """)
 
     @OptionGroup var options: CLIRequestOptions

@@ -13,6 +13,8 @@ struct StatusCommand: AsyncParsableCommand {
     @OptionGroup var options: ConfigFileOption
     @Flag(help: "Print the API's JSON response.") var json = false
     @Flag(help: "Refresh every second, until you press Ctrl-C.") var watch = false
+    @Flag(name: .shortAndLong, help: "Add the state of Raft and the log, and the advice for every member.")
+    var verbose: Bool = false
 
     private static let clear = "\u{1B}[H\u{1B}[2J"
 
@@ -39,23 +41,46 @@ struct StatusCommand: AsyncParsableCommand {
         if json { return String(decoding: body, as: UTF8.self) }
         let status = try api.decode(NodeStatus.self, from: body)
         let cluster = try await api.cluster()
-        var parts = [NodeStatusFormatter.render(status)]
+        var parts: [String] = [MemberListFormatter.headline(cluster)]
+        if let overview = cluster.overview { parts.append(OverviewFormatter.render(overview)) }
+        // The agent of an earlier release sends no overview.
+        let showsAdvice: Bool = verbose || cluster.overview == nil
+        parts.append(
+            MemberListFormatter.conditions(cluster, withAdvice: showsAdvice) + MemberListFormatter.table(cluster)
+                + (verbose ? "\n" + MemberListFormatter.leader(cluster) : ""))
+        parts.append(NodeStatusFormatter.render(status, isVerbose: verbose))
         if let bridge = status.bridge {
             parts.append(BridgeStatusFormatter.render(bridge, unapplied: status.log.committed - status.log.applied))
         }
-        return ([MemberListFormatter.render(cluster)] + parts).joined(separator: "\n\n")
+        return parts.joined(separator: "\n\n")
+    }
+}
+
+enum OverviewFormatter {
+    static func render(_ overview: ClusterOverview) -> String {
+        var rows: [(label: String, text: String)] = [
+            ("Writes", overview.writes), ("At risk", overview.atRisk), ("Takeover", overview.takeover),
+            ("Restorable", overview.restorable),
+        ]
+        if let cause = overview.cause {
+            rows += [("Cause", "\(cause.member): \(cause.reason)"), ("Next step", cause.nextStep)]
+        }
+        return rows.map { $0.label.padding(toLength: 12, withPad: " ", startingAt: 0) + $0.text }.joined(
+            separator: "\n")
     }
 }
 
 enum NodeStatusFormatter {
-    static func render(_ status: NodeStatus) -> String {
+    static func render(_ status: NodeStatus, isVerbose: Bool) -> String {
         let node = status.node
         let site = node.site.isEmpty ? "" : ", site \(node.site)"
         var rows = [
             ("node", "\(node.id) (member \(node.number), \(node.role.rawValue)\(site)), version \(status.version)"),
             ("cluster", "\(status.cluster.name) (\(status.cluster.id))"),
-            ("raft", raft(status.raft)), ("log", log(status.log)), ("database", database(status.database)),
-            ("lag", status.raft.leaderID == nil ? "unknown" : lag(status.lag)),
+        ]
+        if isVerbose { rows += [("raft", raft(status.raft)), ("log", log(status.log))] }
+        rows += [
+            ("database", database(status.database)), ("lag", status.raft.leaderID == nil ? "unknown" : lag(status.lag)),
         ]
         if let catchUp = status.catchUp { rows.append(("catching up", PeerLinkStatusFormatter.progress(catchUp))) }
         rows += status.links.map { ("link", PeerLinkStatusFormatter.line($0)) }
@@ -131,6 +156,7 @@ enum PeerLinkStatusFormatter {
     static func line(_ link: MemberLinkStatus) -> String {
         var parts = ["\(link.peer): \(link.state.rawValue)"]
         if let rtt = link.rttMS { parts.append("\(rtt) ms") }
+        if link.reversed == true { parts.append("opened by \(link.peer)") }
         if link.streams > 1 { parts.append("\(link.streams) streams") }
         if let congestion = link.congestion { parts.append(congestion) }
         if let level = link.level { parts.append("\(link.compression) level \(level)") }

@@ -31,6 +31,9 @@ void wolfscale_release_free_memory(void);
 /// `pipe2(2)`: a pipe that children do not inherit; -1 with errno set.
 int wolfscale_pipe(int ends[2]);
 
+/// `memfd_create(2)`: a file in memory that children do not inherit; -1 with errno set.
+int wolfscale_memory_file(void);
+
 /// `syncfs(2)`: everything on the descriptor's file system is on its disk; -1 with errno set.
 int wolfscale_sync_filesystem(int descriptor);
 

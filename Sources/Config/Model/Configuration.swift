@@ -17,6 +17,7 @@ package struct Configuration: Sendable, Equatable {
     package var api = API()
     package var proxy = Proxy()
     package var backup = Backup()
+    package var hooks: Hooks = Hooks()
     package var log = LogOutput()
 
     /// The path of the configuration file, if there is one.
@@ -119,6 +120,15 @@ package struct Configuration: Sendable, Equatable {
         var streams = 1
         package var windowMB = 16
         var timeoutMs = 5_000
+        package var invite: [String] = []
+    }
+
+    package struct Hooks: Sendable, Equatable {
+        package var command: [String] = []
+        package var url: String?
+        package var tokenFile: String?
+        package var fenceCommand: [String] = []
+        package var timeoutSeconds: Int = 10
     }
 
     package struct Relay: Sendable, Equatable {

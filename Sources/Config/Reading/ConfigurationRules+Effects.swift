@@ -26,6 +26,15 @@ extension ConfigurationRules {
         return mistakes.compactMap(\.self)
     }
 
+    static func missingHookPrograms(_ hooks: Configuration.Hooks) -> [String] {
+        [("hooks.command", hooks.command), ("hooks.fence_command", hooks.fenceCommand)].compactMap { key, command in
+            guard let program = command.first, !FileManager.default.isExecutableFile(atPath: program) else {
+                return nil
+            }
+            return "\(key) names \(program), which is missing or not executable: correct the path, or run chmod +x"
+        }
+    }
+
     private static func hostProblem(_ host: String, _ key: String) -> String? {
         if let address = PeerAddress(host) {
             return
@@ -65,7 +74,7 @@ extension ConfigurationRules {
             ]
         let bridge = ["galera.", "relay.advertise_address", "wal.flush_interval_ms"]
         guard configuration.use == .node else {
-            let sections = ["node.", "wal.", "cluster.", "tls.", "link.", "relay.", "backup."]
+            let sections = ["node.", "wal.", "cluster.", "tls.", "link.", "relay.", "backup.", "hooks."]
             let keys = [
                 "database.host", "database.port", "database.pool_size", "proxy.enabled", "proxy.drain_timeout_ms",
                 "api.loopback_", "api.rate_limit_", "api.write_", "api.query_", "api.idempotency_",
@@ -83,7 +92,10 @@ extension ConfigurationRules {
                 true, ["proxy.members", "proxy.nearest_window_ms", "proxy.read_weights"],
                 "only `wolfscale proxy` uses it"
             ),
-            (isWitness, server + bridge + ["backup.", "database.durability"], "a witness has no database"),
+            (
+                isWitness, server + bridge + ["backup.", "database.durability", "hooks.fence_command"],
+                "a witness has no database"
+            ),
             (!isWitness, ["cluster.site_takeover"], "only a witness uses it"),
             (
                 !database.controlsServer, server.filter { $0 != "database.verify_hours" },
@@ -105,6 +117,7 @@ extension ConfigurationRules {
                 ["backup.schedule", "backup.keep", "backup.log_", "backup.check_days"],
                 "backup.destination is not set"
             ),
+            (configuration.hooks.url == nil, ["hooks.token_file"], "hooks.url is not set"),
             (!configuration.proxy.enabled, clients, "proxy.enabled is false"),
             (!configuration.api.enabled, ["api.tls", "api.rate_limit_"], "api.enabled is false"),
         ]

@@ -26,7 +26,7 @@ struct ConfigurationRules {
             checkAPI()
             checkStandalone()
         case .node:
-            configuration.mistakes = Self.mistakes(configuration)
+            configuration.mistakes = Self.mistakes(configuration) + Self.missingHookPrograms(configuration.hooks)
             if given.cluster.autoBootstrap, let problem = LocalHost.renameProblem(configuration) {
                 configuration.mistakes.append(problem)
             }
@@ -39,6 +39,7 @@ struct ConfigurationRules {
             checkBridge()
             checkRelayTLS()
             checkBackup()
+            checkHooks()
         }
     }
 
@@ -92,6 +93,22 @@ struct ConfigurationRules {
     }
 
     private mutating func report(_ key: String, _ message: String) { violations.append((key, message)) }
+
+    private mutating func checkHooks() {
+        let hooks: Configuration.Hooks = configuration.hooks
+        for (key, command) in [("hooks.command", hooks.command), ("hooks.fence_command", hooks.fenceCommand)]
+        where command.first?.hasPrefix("/") == false {
+            violations.append(
+                (
+                    key,
+                    "\(key) runs without a shell, so it begins with a program's absolute path, and lists each argument: "
+                        + #"["/usr/local/bin/notify", "--quiet"]"#
+                ))
+        }
+        if let url = hooks.url, !url.hasPrefix("http://"), !url.hasPrefix("https://") {
+            violations.append(("hooks.url", "hooks.url must begin with http:// or https://"))
+        }
+    }
 
     private mutating func checkKeyPair(_ section: String, _ certificate: String?, _ privateKey: String?) {
         guard (certificate == nil) != (privateKey == nil) else { return }

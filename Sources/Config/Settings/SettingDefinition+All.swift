@@ -1,7 +1,7 @@
 /// All settings except those of `[[galera.endpoint]]`, in the order of the generated file.
 extension SettingDefinition {
     package static let all: [SettingDefinition] =
-        node + database + replication + wal + cluster + tls + link + relay + galera + api + proxy + backup + log
+        node + database + replication + wal + cluster + tls + link + relay + galera + api + proxy + backup + hooks + log
 
     /// Obsolete settings, with the reason. They are accepted with a notice.
     static let retired = [
@@ -210,6 +210,10 @@ extension SettingDefinition {
         .integer(
             "link.timeout_ms", \.link.timeoutMs, 100...600_000,
             "A connection to a member is closed when it is silent for this long."),
+        .list(
+            "link.invite", \.link.invite, kind: .addresses,
+            "Hosts that a firewall or NAT keeps from connecting to this one. This agent connects to them, so that they can join or be seeded."
+        ),
     ]
 
     private static let relay: [SettingDefinition] = [
@@ -401,6 +405,24 @@ extension SettingDefinition {
         .text(
             "backup.check_dir", \.backup.checkDirectory, kind: .path, example: "\"/mnt/scratch/wolfscale\"",
             "The folder for the scratch servers of test restores and table restores. If not given: <data_dir>/check."),
+    ]
+
+    private static let hooks: [SettingDefinition] = [
+        .list(
+            "hooks.command", \.hooks.command,
+            "A program's absolute path and its arguments. It runs when this member's role changes, or an alarm begins or ends, with the event as JSON on standard input."
+        ),
+        .text(
+            "hooks.url", \.hooks.url, kind: .secret, example: "\"https://alerts.example.com/wolfscale\"",
+            "A webhook that receives the same events by POST."),
+        .text(
+            "hooks.token_file", \.hooks.tokenFile, kind: .path, example: "\"/etc/wolfscale/webhook.token\"",
+            "A file with a bearer token for the webhook."),
+        .list(
+            "hooks.fence_command", \.hooks.fenceCommand,
+            "A program that fences the former primary after a failover. This member takes no writes until it succeeds."),
+        .integer(
+            "hooks.timeout_seconds", \.hooks.timeoutSeconds, 1...600, "How long one hook may run before it is ended."),
     ]
 
     private static let log: [SettingDefinition] = [

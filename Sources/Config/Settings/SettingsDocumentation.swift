@@ -98,6 +98,7 @@ package enum SettingsReferencePage {
         "api": "The [HTTP API](../use/http-api.md) and the web console. See [HTTPS](../run/security.md#https).",
         "proxy": "The proxy for MySQL clients. See [Connect](../use/connect.md) and [Proxy](../use/proxy.md).",
         "backup": "Automatic backups. See [Back up and restore](../run/backup.md).",
+        "hooks": "Programs and webhooks that are told of events. See [Hooks](../run/hooks.md).",
         "log": "What the agent writes to its log.",
     ]
 

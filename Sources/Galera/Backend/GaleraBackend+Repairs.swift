@@ -18,6 +18,21 @@ extension GaleraBackend: SiteRepairOperations {
     package var catalogLogin: SQLConfiguration? { site.endpoints.first?.login }
     package func conflict() async throws -> BridgeApplyConflict? { try await bridge.channel.conflict() }
 
+    /// Returns when the node's verdict shows the change, or after a few seconds.
+    package func setService(_ request: NodeServiceRequest) async throws(AdministrationError) -> GaleraNodeStatus {
+        let node: MonitoredGaleraNode = try site.setService(request)
+        try await administer {
+            _ = try await clock.wait(upTo: Self.serviceChangeTimeout) {
+                guard node.isReachable else { return true }
+                if request.inService { return site.isSource ? node.isWritable : node.verdict.isUsable }
+                return !node.verdict.isUsable && node.observation?.isReadOnly == true && bridge.inUse != node.id
+            }
+        }
+        return nodeStatus(node)
+    }
+
+    private static let serviceChangeTimeout: Duration = .seconds(10)
+
     /// Runs `wolfscale bridge retry`. Accepted orphans stay in this cluster: they are never shipped, and no longer
     /// block it.
     package func retryBridge(acceptingOrphans: Bool) async throws(AdministrationError) -> BridgeRetryResult {

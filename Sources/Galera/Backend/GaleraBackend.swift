@@ -23,13 +23,13 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
     let reload: SiteDataReload
     let adoption: SiteAdoption
     private lazy var setup: SiteSetupResponder = SiteSetupResponder(verification: verification)
-    private lazy var resync: AutomaticResync = AutomaticResync(reload)
-    private let rebuiltSite: RebuiltSiteLoader
+    private(set) lazy var resync: AutomaticResync = AutomaticResync(reload)
+    let rebuiltSite: RebuiltSiteLoader
     private lazy var backups: SiteBackupSource = SiteBackupSource(bridge)
     /// Sends this site's data to a site that reloads.
     private lazy var copies = SiteCopyServer(bridge) { [weak self] in try await self?.skipLostBinlogs() }
     private lazy var seeds: SeedServer = SeedServer(bridge) { [weak self] in try await self?.skipLostBinlogs() }
-    private let apiAccount: GaleraAPIAccount
+    let apiAccount: GaleraAPIAccount
     private lazy var skipping: Job = jobs.makeJob("skipping lost binlogs", backoff: .fixed(.seconds(2)))
 
     var exporter: SiteOrphanExporter { bridge.exporter }
@@ -148,6 +148,7 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
         report.sql = writableNode?.description
         report.site = siteStatus
         report.topology = site.topology
+        report.atRiskSeconds = bridge.unshipped.atRiskSeconds
         report.captureWatermark = bridge.capture.watermark
         report.replicated =
             GTIDPosition(site.endpoints.flatMap { $0.observation?.slavePosition.gtids ?? [] }).description
@@ -233,6 +234,19 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
             at: node, isWritable: writableNode == node.address, mayCreate: mayCreateAccount)
     }
 
+    package func availability(of name: String?) -> DatabaseAvailability? {
+        var nodes: [MonitoredGaleraNode] = site.usableNodes
+        if let name {
+            guard let node = site.node(named: name) else { return nil }
+            nodes = node.verdict.isSynced ? [node] : []
+        }
+        // A site that holds the lease stays writable while its restarted agent waits for a leader.
+        let isPrimary: Bool = site.isWritable || site.policy == .untouched && site.lease.isRecorded
+        return DatabaseAvailability(
+            takesWrites: isPrimary && nodes.contains(where: \.isWritable),
+            isPrimary: (isPrimary || site.isSource) && !nodes.isEmpty, isReplica: readableNode != nil && !nodes.isEmpty)
+    }
+
     package var resultSettings: ResultAffectingVariables? { (readableNode ?? site.chosen)?.observation?.resultSettings }
     package var writableAddress: BackendAddress? { writableNode.map { .tcp(host: $0.host, port: $0.port) } }
 
@@ -240,122 +254,5 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
         (readableNode?.address).map {
             (.tcp(host: $0.host, port: $0.port), Int(bridge.channel.status?.secondsBehind ?? 0))
         }
-    }
-}
-
-/// The site's part of `/status` and `/health`.
-extension GaleraBackend {
-    package var state: DatabaseServingState { site.state.serving }
-    package var lagSeconds: Double? { bridge.channel.lagSeconds }
-
-    package var status: NodeStatus.Database {
-        NodeStatus.Database(
-            mode: "galera", state: site.state.name, endpoint: (bridge.inUse ?? site.choice.id).map { site[$0].name },
-            gtid: site.chosen?.observation?.position.description, writable: bridge.monitor.isWritable)
-    }
-
-    package var health: NodeRoleHealth {
-        if let problem = bridge.monitor.problem, !problem.isAlarm, !problem.isBrief {
-            return .failing(reason: problem.reason)
-        }
-        if let trouble = site.state.trouble { return .failing(reason: site.named(trouble)) }
-        return site.state.isRunning ? .ok : .failing(reason: "the site is \(site.state.name)")
-    }
-
-    package var warnings: [Problem] {
-        var warnings: [Problem] = []
-        warnings.add(.nodeUnreachable, site.unreachableMembers)
-        warnings.add(.fencingIncomplete, bridge.monitor.fencingWarnings)
-        warnings.add(.nodeLocalWrites, bridge.monitor.errantWarnings)
-        warnings.add(.gtidsShifted, bridge.auditor.warnings)
-        warnings.add(.siteTopology, bridge.monitor.topologyWarnings)
-        warnings.add(.scheduledEvents, bridge.events.warnings)
-        warnings.add(.nodeSetting, site.settingFindings.map(\.message))
-        warnings.add(.apiPrivileges, apiAccount.warning)
-        warnings.add(.siteReload, reload.warning)
-        warnings.add(.siteReload, rebuiltSite.warning)
-        warnings.add(.agentReplacement, bridge.replacement.warning)
-        return warnings
-    }
-
-    package var problem: Problem? {
-        if let problem = environment.logProblem(leads: false) { return problem }
-        if let problem = resync.problem { return problem }
-        guard let problem = bridge.monitor.problem else { return nil }
-        if reload.status.state == .running {
-            return Problem(problem.code, reason: problem.reason, action: "loading the other site's data")
-        }
-        if let reason = reload.automaticLoadObstacle, !adoption.isRunning { return Problem(.needsCopy, reason: reason) }
-        return adoption.problem ?? problem
-    }
-
-    package var details: BackendSpecificStatus {
-        var details = BackendSpecificStatus()
-        let otherSites = cluster.others.compactMap { cluster.reports[$0.number]?.content.site }
-        details.bridge = BridgeStatus(sites: [siteStatus] + otherSites, links: cluster.others.map(linkStatus))
-        details.endpoints = site.endpoints.map(endpointHealth)
-        return details
-    }
-
-    private func linkStatus(_ member: Member) -> BridgeLinkStatus {
-        let link = peers.linkState(of: member.number)
-        return BridgeLinkStatus(
-            member: member.id, connected: link?.controlConnected ?? false,
-            roundTripMS: link?.roundTrip.map { $0 / .milliseconds(1) },
-            behind: cluster.progress(of: member.number).map {
-                cluster.last - min($0.match, cluster.last)
-            },
-            lastContactMS: cluster.timeSinceContact(with: member.number).map { UInt64($0 / .milliseconds(1)) })
-    }
-
-    var siteStatus: BridgeSiteStatus {
-        let candidates = site.endpoints.map { $0.candidate(for: bridge.neededBinlogs) }
-        return BridgeSiteStatus(
-            member: cluster.membership[identity.number]?.id ?? "", site: configuration.node.site,
-            state: site.state.name,
-            trouble: (resync.problem ?? bridge.monitor.problem)?.reason ?? site.state.trouble.map(site.named),
-            domain: site.ownDomain,
-            clusterID: site.galeraIdentity?.stateID, nodes: site.endpoints.map(nodeStatus), channel: channelStatus,
-            capture: captureStatus, choice: bridge.inUse.map { GaleraNodeChoice.explain($0, among: candidates) },
-            writable: bridge.monitor.isWritable)
-    }
-
-    private func nodeStatus(_ endpoint: MonitoredGaleraNode) -> GaleraNodeStatus {
-        let seen = endpoint.observation
-        let assessment = endpoint.tracker.assessment
-        let reason =
-            assessment.reason.isEmpty ? endpoint.candidate(for: bridge.neededBinlogs).missing : assessment.reason
-        return GaleraNodeStatus(
-            endpoint: endpoint.name, name: seen?.nodeName ?? "", verdict: assessment.verdict.rawValue,
-            reason: reason, inUse: bridge.inUse == endpoint.id,
-            wsrepState: endpoint.isReachable ? seen?.localStateComment ?? "" : "", readOnly: seen?.isReadOnly ?? false,
-            receiveQueue: seen?.receiveQueue ?? 0, flowControlPausedNs: seen?.flowControlPausedNs ?? 0,
-            gtid: seen?.position.description ?? "", roundTripMS: endpoint.isReachable ? endpoint.roundTripMS : nil)
-    }
-
-    private var channelStatus: BridgeReplicaChannelStatus? {
-        guard let holder = bridge.channel.holder else { return nil }
-        let channel = bridge.channel.status
-        let failure = channel?.sqlFailure ?? channel?.ioFailure
-        return BridgeReplicaChannelStatus(
-            endpoint: site[holder].name, running: channel?.isRunning ?? false,
-            secondsBehind: UInt64(bridge.channel.lagSeconds),
-            error: failure.map { "error \($0.errno): \($0.message)" })
-    }
-
-    private var captureStatus: BridgeCaptureStatus? {
-        guard site.isSource else { return nil }
-        let capture = bridge.capture
-        return BridgeCaptureStatus(
-            endpoint: capture.isAttached ? bridge.inUse.map { site[$0].name } : nil, paused: capture.isPaused,
-            gtid: capture.captured.description, transactions: capture.intake.transactions, bytes: capture.intake.bytes,
-            errant: capture.errantCount)
-    }
-
-    private func endpointHealth(_ endpoint: MonitoredGaleraNode) -> GaleraNodeHealthSummary {
-        let reason = endpoint.tracker.assessment.reason
-        return GaleraNodeHealthSummary(
-            endpoint: endpoint.name, healthy: endpoint.verdict.isSynced, inUse: bridge.inUse == endpoint.id,
-            reason: reason.isEmpty ? nil : reason)
     }
 }

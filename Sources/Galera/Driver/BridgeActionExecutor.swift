@@ -62,6 +62,7 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
         if case .following(.running) = site.state {
             continuity.watchStandby(hasStrayWrites: strayWrites.strayWrite != nil)
         }
+        strayWrites.rejoinIfHarmless { [weak self] in self?.retry() }
         continuity.saveIfChanged()
         if cluster.isLeader, site.state.awaitsComparison { promoteIfNoOtherSiteCan() }
         unshipped.update()
@@ -133,7 +134,9 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
         case .exportOrphans(let id):
             exporter.latest = nil
             exporter.latest = try await exporter.exportOrphans(from: site[id])
-        case .clearChannels: try await channel.clear()
+        case .clearChannels:
+            if case .promoting = site.state { try await leadership.fencing.fenceFormerPrimary() }
+            try await channel.clear()
         case .startChannel(let id): return try await channel.start(at: site[id])
         case .awaitApplied(let id, let lsn): try await channel.awaitApplied(at: site[id], through: lsn)
         case .startCapture(let id, _):
@@ -202,6 +205,7 @@ extension BridgeActionExecutor: GaleraSiteDelegate {
         }
         channel.check(at: endpoint, seen)
         monitor.bootstrap.record(endpoint, seen)
+        monitor.stalls.didProbe(endpoint, seen)
     }
 
     /// Translates the chosen node's GTID position to an LSN in the background, and then checks for stray writes.

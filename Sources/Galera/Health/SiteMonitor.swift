@@ -19,6 +19,7 @@ final class SiteMonitor: GaleraSiteComponent {
     private var problemTimer = StallTimer()
     private var stallTimer = StallTimer()
     let bootstrap: BootstrapCandidateTracker
+    let stalls: GaleraStallMonitor
 
     /// A problem is reported only once it has lasted this long.
     private static let transientMax = Duration.seconds(1)
@@ -30,6 +31,7 @@ final class SiteMonitor: GaleraSiteComponent {
         self.capture = capture
         self.channel = channel
         bootstrap = BootstrapCandidateTracker(capture.site)
+        stalls = GaleraStallMonitor(capture.site)
     }
 
     var site: GaleraSite { capture.site }
@@ -76,8 +78,14 @@ final class SiteMonitor: GaleraSiteComponent {
             isLoginRefused: site.endpoints.contains(where: \.tracker.assessment.refusesLogin),
             unprepared: unprepared.map(\.name),
             bootstrapCandidate: bootstrap.candidate,
-            isWritable: isWritable, stall: stall(now),
-            other: other?.id ?? "the other site", hasWitness: membership.members.contains { $0.role == .witness },
+            isWritable: isWritable, mayTakeUnseenWrites: site.mayTakeUnseenWrites, stall: stall(now),
+            clusterStall: stalls.stall,
+            outOfService: site.endpoints.filter { $0.isReachable && site.isOutOfService($0) }.map(\.name),
+            isLeftReadOnly: site.endpoints.contains(where: site.isLeftReadOnly),
+            other: other?.id ?? "the other site",
+            canOtherTakeOver: other.flatMap { cluster.recentReport(of: $0.number) }.map { $0.database != .provisioning }
+                == true,
+            hasWitness: membership.members.contains { $0.role == .witness },
             awaitedLease: site.lease.awaited, lastFailure: lastFailure, otherCluster: otherCluster,
             quarantined: site.nodesWithLostBinlog.map(\.name), inconsistent: site.inconsistentNodes.map(\.name),
             filters: filters, unshipped: unshipped,

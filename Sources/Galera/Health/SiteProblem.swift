@@ -10,7 +10,7 @@ extension Problem {
             .contains(code)
     }
     /// The problem may end soon, as with a long statement. Load balancers keep using the site meanwhile.
-    var isBrief: Bool { code == .applierSlow }
+    var isBrief: Bool { [.applierSlow, .nodeStalled, .commitsStalled].contains(code) }
 }
 
 extension GaleraNodeAssessment {
@@ -38,10 +38,18 @@ enum SiteProblem {
         var bootstrapCandidate: BootstrapCandidate?
         /// Whether some node takes writes.
         var isWritable = true
+        var mayTakeUnseenWrites: Bool = false
         /// The stage of replication that makes no progress although it has work.
         var stall: ReplicationStall?
+        var clusterStall: GaleraStall?
+        /// Running nodes that an administrator has taken out of service.
+        var outOfService: [String] = []
+        /// Whether an administrator has made a node read-only during a pause.
+        var isLeftReadOnly: Bool = false
         /// The `node.id` of the other site's agent.
         var other: String
+        /// Whether the other site's agent answers, and its site has the data.
+        var canOtherTakeOver: Bool = true
         /// Whether the bridge has a witness, which makes failover automatic.
         var hasWitness = false
         var awaitedLease: (site: String, seconds: Int)?
@@ -93,15 +101,32 @@ enum SiteProblem {
         }
         if view.noNodeReason != nil, !view.unprepared.isEmpty { return lostSettings(view) }
         if let noNodeReason = view.noNodeReason { return lostDatabases(noNodeReason, view) }
+        // No repair or change of role can finish while a node is stalled.
+        if let stall = view.clusterStall, !view.state.isRunning { return stall.problem(atPrimarySite: view.isSource) }
         switch view.state {
         case .sourcing(.running, _):
+            if let stall = view.clusterStall, stall.blocksWrites { return stall.problem(atPrimarySite: true) }
             if let stall = view.stall { return stalled(stall, view) }
+            if !view.isWritable, view.isLeftReadOnly {
+                return Problem(
+                    .siteReadOnly, reason: "all Galera nodes of this site are read-only, and repairs are paused",
+                    advice: "run `wolfscale resume` when applications may write again")
+            }
             return view.isWritable
-                ? alarm(view)
+                ? alarm(view) ?? view.clusterStall?.problem(atPrimarySite: true)
                 : Problem(
                     .siteReadOnly, reason: "all Galera nodes of this site are read-only", action: "making them writable"
                 )
-        case .following(.running): return view.stall.flatMap { stalled($0, view) } ?? alarm(view)
+        case .following(.running):
+            guard var problem = view.stall.map({ stalled($0, view) }) else {
+                return alarm(view) ?? view.clusterStall?.problem(atPrimarySite: false)
+            }
+            if [.applierSlow, .applierStalled].contains(problem.code),
+                let cause = view.clusterStall?.problem(atPrimarySite: false)
+            {
+                (problem.reason, problem.advice) = ("\(problem.reason): \(cause.reason)", cause.advice)
+            }
+            return problem
         case .sourcing(.searching(let reason), _):
             return Problem(
                 .captureInterrupted, reason: "what is written at this site does not reach \(view.other): \(reason)",
@@ -119,7 +144,7 @@ enum SiteProblem {
             return Problem(
                 .siteFenced, reason: "this site takes no writes, because nobody is known to lead: \(reason)",
                 action: "waiting for a leader",
-                advice: "start the agent \(view.other); if its site is lost, run `wolfscale switchover --force` here")
+                advice: "start the agent \(view.other), or restore the link to it")
         case .diverged(let reason) where view.hasCorrections:
             return Problem(
                 .diverged, reason: reason,
@@ -129,6 +154,12 @@ enum SiteProblem {
                 .diverged, reason: reason,
                 advice:
                     "run `wolfscale orphans show` there, then `wolfscale orphans apply` or `wolfscale orphans discard`"
+            )
+        case .needsCopy(let reason) where view.isSource:
+            return Problem(
+                .needsCopy, reason: reason,
+                advice:
+                    "check this site's stopped nodes first. If all nodes run, run `wolfscale switchover --to \(view.other)` there"
             )
         case .needsCopy(let reason):
             return Problem(
@@ -246,7 +277,9 @@ enum SiteProblem {
     private static func lostDatabases(_ noNodeReason: String, _ view: HealthFacts) -> Problem {
         let noNodeReason = view.quarantined.isEmpty ? noNodeReason : "\(noNodeReason); \(quarantineReason(view))"
         let repair =
-            if !view.inconsistent.isEmpty {
+            if let node = view.outOfService.first, view.hasPrimaryComponent {
+                "run `wolfscale bridge enable \(node)` there, to put that node back in service"
+            } else if !view.inconsistent.isEmpty {
                 "stop \(view.inconsistent.joined(separator: ", ")), and bootstrap the other node with the highest "
                     + "seqno. Delete grastate.dat on the stopped node before you start it. If all other nodes are lost, make "
                     + "the remaining one the primary component. Once the other site is the primary, run "
@@ -272,8 +305,19 @@ enum SiteProblem {
                 reason: "nothing arrives at this site, because no Galera node can be used: \(noNodeReason)",
                 advice: repair)
         }
+        if view.mayTakeUnseenWrites, !view.hasNonPrimaryNode {
+            let force: String = "stop the applications there, and run `wolfscale switchover --force` on \(view.other)"
+            return Problem(
+                .noUsableNode,
+                reason:
+                    "the Galera nodes of the primary site may still take writes, but none is shipped: \(noNodeReason)",
+                action: view.hasWitness && view.canOtherTakeOver ? "handing over to \(view.other)" : nil,
+                advice: "check the nodes' hosts, and the network between them and their agent"
+                    + (view.hasWitness || !view.canOtherTakeOver ? "" : ". If the nodes are lost, \(force)"))
+        }
         let reason =
             "applications cannot write, because no Galera node of the primary site can be used: \(noNodeReason)"
+        guard view.canOtherTakeOver else { return Problem(.noUsableNode, reason: reason, advice: repair) }
         if view.hasWitness {
             return Problem(.noUsableNode, reason: reason, action: "handing over to \(view.other)", advice: repair)
         }

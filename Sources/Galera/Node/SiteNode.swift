@@ -43,6 +43,9 @@ package protocol NodeObserving: AnyObject, Sendable {
     ///
     /// - Parameter inSync: First waits until the node has applied everything that its cluster has certified.
     func observe(inSync: Bool, deadline: Duration) async throws(SQLError) -> GaleraObservation
+    /// Returns when the node has committed everything that its cluster has certified. It delays no other call.
+    func awaitCertified() async throws(SQLError)
+    func stallCause() async throws(SQLError) -> NodeStallCause?
     func contents(withSizes: Bool) async throws(SQLError) -> SiteContents
     /// Whether the rows that binlog transactions change are as at that moment; nil if they cannot be compared.
     func hasRows(_ moment: RowMoment, _ transactions: [ByteBuffer]) async throws(SQLError) -> Bool?
@@ -63,6 +66,12 @@ package protocol NodeObserving: AnyObject, Sendable {
 package protocol NodeFencing: AnyObject, Sendable {
     /// Sets `read_only`, and stops scheduled events, whose definers may be exempt from it.
     func fence() async throws(SQLError)
+    /// Makes a read-only node undo any attempt to make it writable, also without the agent, until the next
+    /// ``makeWritable(runsEvents:requiresLease:)`` or restart. A node that ``fence()`` or a lease timer has fenced does
+    /// so already.
+    ///
+    /// - Returns: Whether the node has undone such an attempt since the last call.
+    func guardFence() async throws(SQLError) -> Bool
     /// - Parameter requiresLease: Fails unless a lease timer is running to fence the node again, however late the
     ///   request arrives.
     func makeWritable(runsEvents: Bool, requiresLease: Bool) async throws(SQLError)

@@ -20,6 +20,19 @@ package struct LeaseTimer: Sendable, Equatable {
     }
 }
 
+/// The oldest thread of a node that can keep it from committing.
+package struct NodeStallCause: Sendable, Equatable {
+    package enum Kind: Sendable, Equatable {
+        /// Only the statement's first word is kept, because the rest may hold secrets.
+        case ddl(verb: String, thread: String)
+        /// An applier waits for a lock. The state is the server's text.
+        case lock(state: String)
+    }
+
+    var kind: Kind
+    var seconds: Int
+}
+
 /// Where a replica channel fetches its transactions.
 package struct ChannelSource: Sendable {
     package enum Encryption: Sendable {

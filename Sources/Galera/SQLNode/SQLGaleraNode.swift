@@ -10,6 +10,7 @@ import Platform
 import Probes
 import Reconciler
 import Replication
+import Synchronization
 import WANLink
 
 /// The ``SiteNode`` of a real Galera node: translates each request into SQL, or into a replication connection.
@@ -17,15 +18,24 @@ import WANLink
 package final class SQLGaleraNode: SiteNode {
     private let address: PeerAddress
     private let site: SQLSiteConnector
+    private let login: SQLConfiguration
     /// The session for probes. Its deadline is short, so that a hung node is noticed quickly.
     private let probes: SQLRunner
     /// The session for everything that must happen in order.
     private let control: SQLRunner
     /// The session that samples the binlog, which must delay neither a probe nor a fence.
     private let samples: SQLRunner
-    private let timers: SQLLeaseTimers
+    /// The session that waits for the node to commit, which can take any time.
+    private let progress: SQLRunner
+    private let fences: SQLFenceKeeper
+    private let reserve: ConnectionReserve
     private let history: BinlogHistoryReader = BinlogHistoryReader()
+    /// How many probes in a row have logged in and then got no answer, and when the last one gave up.
+    private var hungProbes: Int = 0
+    private var probeHungAt: ClusterCore.Instant = .zero
 
+    private static let hungProbesMax: Int = 3
+    private static let hungProbeWait: Duration = .seconds(30)
     private static let fenceDeadline: Duration = .seconds(8)
     private static let channelDeadline: Duration = .seconds(30)
     private static let writeDeadline: Duration = .seconds(60)
@@ -38,28 +48,37 @@ package final class SQLGaleraNode: SiteNode {
     init(at address: PeerAddress, of site: SQLSiteConnector) {
         self.address = address
         self.site = site
+        reserve = ConnectionReserve(at: address.description, clock: site.clock, logger: site.logger)
+        var login: SQLConfiguration = site.login.configuration(at: address)
+        login.fullServerHandler = reserve.handler
+        fences = SQLFenceKeeper(login, at: address, clock: site.clock, logger: site.logger)
+        // The reserve's compound statement would not parse with sql_mode = ORACLE.
+        login.initStatements.append(
+            "SET SESSION sql_mode = IF(@@sql_mode LIKE '%ORACLE%', 'STRICT_TRANS_TABLES', @@sql_mode)")
+        control = SQLRunner(login, deadline: .seconds(5), name: "control-\(address)")
+        samples = SQLRunner(login, deadline: .seconds(5), name: "sample-\(address)")
+        progress = SQLRunner(login, deadline: Self.writeDeadline, name: "progress-\(address)")
+        self.login = login
+        login.initStatements = GaleraProbe.initStatements + login.initStatements
         probes = SQLRunner(
-            site.login.configuration(at: address, initStatements: GaleraProbe.initStatements),
-            deadline: .milliseconds(max(400, site.configuration.galera.probeIntervalMs * 3 / 2)),
+            login, deadline: .milliseconds(max(400, site.configuration.galera.probeIntervalMs * 3 / 2)),
             name: "probe-\(address)")
-        control = SQLRunner(site.login.configuration(at: address), deadline: .seconds(5), name: "control-\(address)")
-        samples = SQLRunner(site.login.configuration(at: address), deadline: .seconds(5), name: "sample-\(address)")
-        timers = SQLLeaseTimers(site.login, at: address, clock: site.clock, logger: site.logger)
+        reserve.use([samples, progress, fences.runner, control, probes])
     }
 
     package var runner: SQLRunner? { control }
     package func reconnect() { control.abandon() }
 
     package func close() {
-        timers.close()
-        for runner in [probes, control, samples] { runner.close() }
+        fences.close()
+        for runner in [probes, control, samples, progress] { runner.close() }
     }
 
     /// Runs `body` in a session of its own. A long statement in the control session would delay a fence.
     private func withNewSession<Value: Sendable>(
         deadline: Duration, _ body: @escaping @Sendable (SQLSession) throws(SQLError) -> Value
     ) async throws(SQLError) -> Value {
-        let runner = SQLRunner(site.login.configuration(at: address), deadline: deadline, name: "node-\(address)")
+        let runner = SQLRunner(login, deadline: deadline, name: "node-\(address)")
         defer { runner.close() }
         return try await runner.run(body)
     }
@@ -67,11 +86,27 @@ package final class SQLGaleraNode: SiteNode {
     private func withProbeSession<Value: Sendable>(
         _ body: @escaping @Sendable (SQLSession) throws(SQLError) -> Value
     ) async throws(SQLError) -> Value {
-        do { return try await probes.run(body) } catch {
-            probes.abandon()
+        let start: ProbeStart = ProbeStart()
+        do {
+            let value: Value = try await probes.run { session throws(SQLError) in
+                start.hasSession.store(true, ordering: .relaxed)
+                return try body(session)
+            }
+            hungProbes = 0
+            return value
+        } catch {
+            if error.kind == .timeout, start.hasSession.load(ordering: .relaxed) {
+                (hungProbes, probeHungAt) = (hungProbes + 1, site.clock.now)
+            }
+            // On a node whose disk hangs, each abandoned probe keeps a connection, until none is left.
+            let keepsWaiting: Bool =
+                hungProbes >= Self.hungProbesMax && site.clock.now < probeHungAt + Self.hungProbeWait
+            if !keepsWaiting { probes.abandon() }
             throw error
         }
     }
+
+    private final class ProbeStart: Sendable { let hasSession: Atomic<Bool> = Atomic(false) }
 
     // MARK: Observing
 
@@ -96,6 +131,17 @@ package final class SQLGaleraNode: SiteNode {
         var seen = try GaleraProbe.observe(session, channel: ChannelSource.bridgeChannel)
         seen.restarts = try history.restarts(of: seen, session)
         return seen
+    }
+
+    package func awaitCertified() async throws(SQLError) {
+        do { try await progress.run(GaleraProbe.awaitCertified) } catch {
+            progress.abandon()
+            throw error
+        }
+    }
+
+    package func stallCause() async throws(SQLError) -> NodeStallCause? {
+        try await withNewSession(deadline: Self.fenceDeadline, NodeStallCause.read)
     }
 
     package func hasRows(_ moment: RowMoment, _ transactions: [ByteBuffer]) async throws(SQLError) -> Bool? {
@@ -166,18 +212,19 @@ package final class SQLGaleraNode: SiteNode {
             try session.query("SET SESSION lock_wait_timeout=6")
             try session.query("SET GLOBAL read_only = ON")
         }
+        try fences.startGuard()
     }
+
+    package func guardFence() async throws(SQLError) -> Bool { try await fences.checkGuard() }
 
     package func makeWritable(runsEvents: Bool, requiresLease: Bool) async throws(SQLError) {
         try await control.run(deadline: Self.fenceDeadline) { session throws(SQLError) in
-            if requiresLease { return try SQLLeaseTimers.makeWritable(runsEvents: runsEvents, session) }
-            if runsEvents { try EventSchedulerControl.switchEvents(on: true, session) }
-            try session.query("SET GLOBAL read_only = OFF")
+            try SQLFenceKeeper.makeWritable(runsEvents: runsEvents, requiresLease: requiresLease, session)
         }
     }
 
-    package func readClock() async throws(SQLError) -> Duration { try await timers.readClock() }
-    package func start(_ timer: LeaseTimer) async throws(SQLError) { try await timers.start(timer) }
+    package func readClock() async throws(SQLError) -> Duration { try await fences.readClock() }
+    package func start(_ timer: LeaseTimer) async throws(SQLError) { try await fences.start(timer) }
 
     // MARK: Replica channels
 
@@ -292,7 +339,15 @@ package final class SQLGaleraNode: SiteNode {
     package func streamBinlog(after start: GTIDPosition, to receiver: BinlogDumpReceiver) async throws
         -> any BinlogStream
     {
-        try await receiver.connect(binlogSource(after: start))
+        for _ in 0..<FullServerHandler.retriesMax {
+            do { return try await receiver.connect(binlogSource(after: start)) } catch let error as BinlogClientError
+                where error.server.map({ UInt32($0.code) }) == FullServerHandler.errno
+            {
+                login.fullServerHandler?.makeRoom()
+                try await site.clock.sleep(for: FullServerHandler.retryPause)
+            }
+        }
+        return try await receiver.connect(binlogSource(after: start))
     }
 
     package func exportBinlog(after start: GTIDPosition, skipping skipped: GTIDPosition, to directory: String)

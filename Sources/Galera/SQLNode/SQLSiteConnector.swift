@@ -32,7 +32,8 @@ package struct SQLSiteConnector: SiteConnector {
     package func checkSettings(at addresses: [PeerAddress], of cluster: GaleraClusterIdentity?) async throws
         -> [DiagnosticCheck]
     {
-        let checks = GaleraSettingChecks(configuration, ofRunningAgentAt: addresses, correcting: cluster)
+        let checks = GaleraSettingChecks(
+            configuration, ofRunningAgentAt: addresses, correcting: cluster, logger: logger)
         return try await threads.runIfActive { checks.run().filter { $0.result != .ok } }
     }
 }

@@ -1,6 +1,7 @@
 import ClusterCore
 import Config
 import Foundation
+import Logging
 import MariaDBClient
 import Platform
 import Probes
@@ -14,6 +15,8 @@ package struct GaleraSettingChecks {
     private let isRunningAgent: Bool
     /// The cluster whose settings are corrected first, as far as possible.
     private var corrected: GaleraClusterIdentity?
+    /// Reports each correction.
+    private var logger: Logger?
 
     /// Creates the read-only checks of `wolfscale validate`.
     package init(_ configuration: Configuration) {
@@ -24,12 +27,12 @@ package struct GaleraSettingChecks {
 
     init(
         _ configuration: Configuration, ofRunningAgentAt addresses: [PeerAddress],
-        correcting cluster: GaleraClusterIdentity?
+        correcting cluster: GaleraClusterIdentity?, logger: Logger? = nil
     ) {
         self.configuration = configuration
         self.addresses = addresses
         isRunningAgent = true
-        corrected = cluster
+        (corrected, self.logger) = (cluster, logger)
     }
 
     package func run() -> [DiagnosticCheck] {
@@ -39,7 +42,7 @@ package struct GaleraSettingChecks {
         var survey = GaleraSurvey(from: addresses, login: login)
         defer { survey.close() }
         var checks = programs()
-        if let corrected, let failures = RequiredGaleraSetting.correct(survey, of: corrected) {
+        if let corrected, let failures = RequiredGaleraSetting.correct(survey, of: corrected, logger: logger) {
             checks += failures.map { DiagnosticCheck("galera", .warning, $0) }
             survey.close()
             survey = GaleraSurvey(from: addresses, login: login)

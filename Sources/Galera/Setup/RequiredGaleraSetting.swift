@@ -1,4 +1,5 @@
 import ClusterCore
+import Logging
 import MariaDBClient
 import Probes
 
@@ -71,7 +72,7 @@ struct RequiredGaleraSetting {
     /// restart resets these, because the nodes share one option file.
     ///
     /// - Returns: The corrections that failed, with the reasons; nil if none was needed.
-    static func correct(_ survey: GaleraSurvey, of cluster: GaleraClusterIdentity) -> [String]? {
+    static func correct(_ survey: GaleraSurvey, of cluster: GaleraClusterIdentity, logger: Logger?) -> [String]? {
         let nodes = survey.nodes.filter { $0.seen.stateID == cluster.stateID }
         let domains = localDomainChanges(nodes, cluster: cluster.domain)
         var wasNeeded = false
@@ -83,7 +84,12 @@ struct RequiredGaleraSetting {
                 node.settings[trust] == "OFF" ? "\(word: trust) = ON" : nil,
             ]
             for case let assignment? in assignments {
-                do { try survey[node].session.query("SET GLOBAL \(assignment)") } catch {
+                do {
+                    try survey[node].session.query("SET GLOBAL \(assignment)")
+                    logger?.notice(
+                        "\(node.name) had a setting that the bridge cannot work with; the agent has set \(assignment.text)"
+                    )
+                } catch {
                     failures.append("\(node.name): the agent cannot correct a setting: \(error)")
                 }
                 wasNeeded = true

@@ -93,7 +93,7 @@ final class GaleraAPIAccount: NodeComponent {
             login.initStatements.append(DataCopySessionSettings.statement)
             // A session that has turned wsrep off must not be reused.
             let runner = SQLRunner(login, deadline: MonitoredGaleraNode.controlDeadline, name: "api-account")
-            defer { runner.close() }
+            defer { runner.close(interrupting: failure != nil) }
             do throws(SQLError) {
                 let isReady: Bool = try await check(runner, isWritable: isWritable, for: purpose)
                 (lastCheck, failure) = (isReady ? (node.login.address, clock.now) : nil, nil)

@@ -14,6 +14,8 @@ final class GaleraFencingWatchdog {
     var failure: String? { renewal.failure }
     /// The expiry of the newest timer that the node has confirmed.
     private var confirmedExpiry = ClusterCore.Instant.zero
+    /// When the agent last saw that a timer had expired before the next one was confirmed.
+    private var lapseSeenAt: ClusterCore.Instant?
     private let node: any NodeFencing
     private let renewal: Job
     private let clock: any NodeClock
@@ -26,6 +28,13 @@ final class GaleraFencingWatchdog {
         renewal = environment.jobs.makeJob("renewing the lease of \(address)")
         clock = environment.clock
     }
+
+    /// Whether a timer may have fenced the node since shortly before `time`.
+    func mayHaveFenced(since time: ClusterCore.Instant) -> Bool {
+        hasLapsed || lapseSeenAt.map { time < $0 + SiteWriteLease.fencingTime } == true
+    }
+
+    private var hasLapsed: Bool { expiry != .zero && clock.now >= confirmedExpiry }
 
     /// Stops renewing. The timers keep running on the node.
     func close() { renewal.cancel() }
@@ -69,6 +78,7 @@ final class GaleraFencingWatchdog {
         guard timer.duration >= .milliseconds(1) else { throw ServerControlError.wrongState("the lease has expired") }
         if fences { expiry = max(expiry, newExpiry) }
         try await node.start(timer)
+        if hasLapsed, confirmedExpiry != .zero { lapseSeenAt = clock.now }
         // The newest timer overrides older ones, also those with a later expiry.
         (expiry, confirmedExpiry) = (newExpiry, newExpiry)
     }

@@ -11,6 +11,8 @@ import Replication
 
 /// Keeps `read_only` on each node in line with the site's policy and lease.
 extension GaleraSite {
+    private static let guardCheckInterval: Duration = .seconds(1)
+
     /// The nodes that have answered before, without servers that have another site's GTID domain.
     var ownNodes: [MonitoredGaleraNode] {
         managedNodes.filter { $0.observation.map { $0.domain == expected?.domain } == true }
@@ -24,6 +26,12 @@ extension GaleraSite {
             && endpoints.contains(where: \.isWritable)
     }
 
+    /// Whether the primary site may be committing although its agent can use no node, as when only the network between
+    /// them has failed.
+    var mayTakeUnseenWrites: Bool {
+        isSource && chosen == nil && ownNodes.contains { $0.hasTimedOut && $0.observation?.isReadOnly == false }
+    }
+
     /// Whether another agent votes although there is no lease, as during a handover. It would be elected if this one
     /// stalled, and the writes of this site would become orphans. (B5)
     var sharesVotesWithoutLease: Bool {
@@ -33,7 +41,7 @@ extension GaleraSite {
     /// The required value of `read_only` on a node; nil to leave it unchanged.
     private func wantsReadOnly(_ endpoint: MonitoredGaleraNode) -> Bool? {
         guard let seen = endpoint.observation, !isForeign(seen), !awaitsAdoption else { return nil }
-        if isQuarantined(endpoint) { return true }
+        if isQuarantined(endpoint) || isDrained(endpoint) { return true }
         switch policy {
         case .untouched, .asFound: return nil
         case .closed: return true
@@ -42,6 +50,7 @@ extension GaleraSite {
             case .heldBy: return true
             case .missing: return nil
             case .held, .notRequired:
+                if isLeftReadOnly(endpoint) || isOutOfService(endpoint) { return nil }
                 return isInCapturedCluster(endpoint) && !sharesVotesWithoutLease && !continuity.isBusy ? false : nil
             }
         }
@@ -57,7 +66,9 @@ extension GaleraSite {
 
     /// Corrects a node's `read_only` and GTID domain, and removes a leftover replica channel, as a node may need on its return.
     func repair(_ endpoint: MonitoredGaleraNode, _ seen: GaleraObservation) {
+        noticeOutsideChanges(endpoint, seen)
         let wanted = wantsReadOnly(endpoint)
+        if wanted == true, seen.isReadOnly { guardFence(endpoint) }
         let isStrayChannel = seen.channel != nil && delegate?.channelHolder != endpoint.id && !isForeign(seen)
         let isWrong = wanted.map { $0 != seen.isReadOnly || $0 && seen.runsEvents } ?? false
         let hasLostDomain = seen.hasLostGTIDDomain && seen.domain == expected?.domain && !isForeign(seen)
@@ -68,7 +79,10 @@ extension GaleraSite {
                 logger.notice(
                     "\(endpoint.name) lost its GTID domain in a crash recovery; it logs in \(seen.domain) again")
             }
-            if isStrayChannel { try await removeChannel(at: endpoint) }
+            if isStrayChannel {
+                try await removeChannel(at: endpoint)
+                logger.info("removed a leftover replica channel from \(endpoint.label)")
+            }
             guard let wanted, wantsReadOnly(endpoint) == wanted else { return }
             if wanted { try await endpoint.fence() } else { try await makeWritable(endpoint) }
         } onFailure: { [logger] in
@@ -78,6 +92,36 @@ extension GaleraSite {
                 "cannot set read_only or replication at \(endpoint.name); check the grants of the agent's account",
                 metadata: ["error": "\($0)"])
             endpoint.connection.reconnect()
+        }
+    }
+
+    /// Reports a setting that someone else has changed. During a pause, a node that was made read-only stays so.
+    private func noticeOutsideChanges(_ endpoint: MonitoredGaleraNode, _ seen: GaleraObservation) {
+        if !seen.isReadOnly || !cluster.isPaused || policy == .closed { memory.leftReadOnly?.remove(endpoint.name) }
+        let required: Bool? = wantsReadOnly(endpoint)
+        // At a fenced node, running events count as writes.
+        let isReadOnly: Bool = seen.isReadOnly && !(required == true && seen.runsEvents)
+        guard endpoint.drift.observe(isReadOnly: isReadOnly, required: required, probedAt: endpoint.observedAt) else {
+            return
+        }
+        if required == true {
+            return reportReversal(of: seen.isReadOnly ? "event_scheduler = ON" : "read_only = OFF", at: endpoint)
+        }
+        if endpoint.watchdog.mayHaveFenced(since: endpoint.observedAt) { return }
+        guard cluster.isPaused else { return reportReversal(of: "read_only = ON", at: endpoint) }
+        memory.leftReadOnly = (memory.leftReadOnly ?? []).union([endpoint.name])
+        let text: String =
+            "another client has set read_only = ON on \(endpoint.label); it stays so until the pause ends"
+        logger.notice("\(text)")
+        history.record("galera.setting", text)
+    }
+
+    private func guardFence(_ endpoint: MonitoredGaleraNode) {
+        endpoint.guarding.startIfDue { [self] in
+            endpoint.guarding.postpone(by: Self.guardCheckInterval)
+            if try await endpoint.connection.guardFence() { reportReversal(of: "read_only = OFF", at: endpoint) }
+        } onFailure: { [logger] in
+            logger.debug("cannot check the fence of \(endpoint.name)", metadata: ["error": "\($0)"])
         }
     }
 
@@ -111,7 +155,9 @@ extension GaleraSite {
         }
         // The site may have been fenced while the node's watchdog was being armed.
         guard policy == .open else { return }
+        endpoint.drift.forget()
         try await endpoint.connection.makeWritable(runsEvents: runsEvents, requiresLease: isLeased)
+        endpoint.drift.settle(isReadOnly: false, at: clock.now)
         endpoint.observation?.isReadOnly = false
         if runsEvents { endpoint.observation?.runsEvents = true }
     }

@@ -20,6 +20,10 @@ struct PersistedSiteState: Codable, Sendable, Equatable {
     var partialTransaction: String?
     /// `host:port` of the nodes whose binary log turned itself off.
     var quarantined: Set<String>?
+    /// `host:port` of the nodes that an administrator has taken out of service.
+    var outOfService: Set<String>?
+    /// `host:port` of the primary site's nodes that an administrator has made read-only during a pause.
+    var leftReadOnly: Set<String>?
     var nodeConsistency: InconsistentNodeDetector?
     /// `host:port` of the node that was chosen last.
     var lastChosen: String?
@@ -122,6 +126,7 @@ extension GaleraSite {
             let isMember = members.contains { $0.id == endpoint.observation?.nodeID }
             if isMember || addresses.contains(endpoint.address) { endpoint.listedAt = clock.now }
             let absence = clock.now.duration(since: endpoint.listedAt)
+            if isOutOfService(endpoint) { continue }
             if isDuplicate(endpoint)
                 || absence > (endpoint.origin == .candidate ? Self.candidateAbsenceMax : Self.absenceMax)
             {

@@ -149,6 +149,7 @@ final class GaleraSite: NodeComponent {
             if startedReadOnly == true { memory.startedWritable.remove(endpoint.name) }
             if startedReadOnly == false { memory.startedWritable.insert(endpoint.name) }
             if hasRestarted { (endpoint.defect, endpoint.hasStayedFenced) = (nil, startedReadOnly == true) }
+            if hasRestarted { endpoint.drift.forget() }
             if !seen.isReadOnly { endpoint.hasStayedFenced = false }
             // The node must be checked before it is made writable, also at an unproven site, which has no capture.
             if hasRestarted, case .sourcing(.running(endpoint.id), _) = state {
@@ -157,7 +158,7 @@ final class GaleraSite: NodeComponent {
             endpoint.isIdle =
                 !hasRestarted && seen.lastCommitted == endpoint.observation?.lastCommitted
                 && seen.counter == endpoint.observation?.counter
-            (endpoint.observation, endpoint.observedAt) = (seen, begun)
+            (endpoint.observation, endpoint.observedAt, endpoint.hasTimedOut) = (seen, begun, false)
             endpoint.roundTripMS = (clock.now - begun) / .milliseconds(1)
             continuity.noteUUID(of: seen)
             continuity.followMarkedRun(of: endpoint, seen)
@@ -168,9 +169,10 @@ final class GaleraSite: NodeComponent {
             if assessment.verdict.isUsable, let reason = quarantineReason(of: endpoint) {
                 assessment = GaleraNodeAssessment(.rejecting, reason)
             }
-            sample = .seen(assessment)
+            sample = .seen(applyingService(to: assessment, of: endpoint))
         } catch {
             (sample, endpoint.isIdle) = (Self.sample(error), false)
+            endpoint.hasTimedOut = error.kind == .timeout || error.kind == .busy
         }
         if Task.isCancelled { return }
         let before = endpoint.verdict

@@ -34,7 +34,11 @@ final class MonitoredGaleraNode {
     /// Corrects the node's `read_only`, and removes a leftover replica channel.
     let repairing: Job
 
+    /// Checks that a fenced node guards its fence.
+    let guarding: Job
     var tracker: GaleraHealthDebouncer
+    var drift: ReadOnlyDriftTracker = ReadOnlyDriftTracker()
+    private let clock: any NodeClock
     /// Whether the node is known to have been read-only ever since it started.
     var hasStayedFenced: Bool = false
     /// The result of the last successful probe. It is kept while the node is unreachable.
@@ -44,6 +48,8 @@ final class MonitoredGaleraNode {
     /// When the last finished probe began; nil before the first.
     var probedAt: ClusterCore.Instant?
     var roundTripMS: Double?
+    /// Whether the last probe got no answer at all. A host whose server is stopped refuses it instead.
+    var hasTimedOut: Bool = false
     /// Whether the node committed nothing between its last two probes.
     var isIdle: Bool = false
     /// When the node last got a ``BinlogMark``, or was realigned.
@@ -63,11 +69,15 @@ final class MonitoredGaleraNode {
         watchdog = GaleraFencingWatchdog(connection, at: address, site.environment)
         polling = site.jobs.makeJob("polling \(address)")
         repairing = site.jobs.makeJob("repairing \(address)")
+        guarding = site.jobs.makeJob("guarding the fence of \(address)", backoff: .fixed(.seconds(1)))
+        clock = site.clock
         listedAt = site.clock.now
         tracker = GaleraHealthDebouncer(now: listedAt)
     }
 
     nonisolated var name: String { address.description }
+    /// The node's name for people, such as `a1 (10.0.0.1:3306)`.
+    var label: String { observation.flatMap { $0.nodeName.isEmpty ? nil : "\($0.nodeName) (\(name))" } ?? name }
     var verdict: GaleraNodeVerdict { tracker.assessment.verdict }
     var isReachable: Bool { verdict != .unreachable }
     /// The last observation, unless the node's mark is based on a newer one.
@@ -94,7 +104,9 @@ final class MonitoredGaleraNode {
     }
 
     func fence() async throws(SQLError) {
+        drift.forget()
         try await connection.fence()
+        drift.settle(isReadOnly: true, at: clock.now)
         observation?.isReadOnly = true
         observation?.runsEvents = false
     }
@@ -121,6 +133,7 @@ final class MonitoredGaleraNode {
         polling.cancel()
         watchdog.close()
         repairing.cancel()
+        guarding.cancel()
         connection.close()
     }
 }

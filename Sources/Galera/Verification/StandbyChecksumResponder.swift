@@ -153,7 +153,8 @@ final class StandbyChecksumResponder: UsesBridgeActionExecutor {
     private func readDefinitions(_ request: SiteComparisonRequest, at node: MonitoredGaleraNode?) async throws
         -> [ChecksumResult]
     {
-        guard let holder = bridge.channel.holder else {
+        // A standby site asks the primary too, to prove that a statement has changed nothing.
+        guard let holder = bridge.inUse else {
             throw ServerControlError.wrongState("the site is \(site.state.name)")
         }
         _ = try await node?.observe(inSync: true)

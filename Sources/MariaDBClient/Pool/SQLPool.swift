@@ -34,6 +34,8 @@ public final class SQLPool: Sendable {
     /// The sessions that are executing work, including those whose callers have timed out.
     public var busyCount: Int { threads.busyCount }
 
+    fileprivate var hasIdleSession: Bool { threads.hasIdleSession }
+
     /// Runs `body` with a session on its thread. A transaction that `body` leaves open is rolled back; a session that was
     /// lost is replaced at the next call. Nothing is tried twice.
     @discardableResult
@@ -155,6 +157,12 @@ public final class SQLRunner: Sendable {
     @discardableResult
     public func query(_ sql: SQL, deadline: Duration? = nil) async throws(SQLError) -> SQLResult {
         try await run(deadline: deadline) { session throws(SQLError) in try session.query(sql) }
+    }
+
+    /// Starts a statement if the session is open and idle, and returns whether it did. The outcome is not reported.
+    public func startIfIdle(_ sql: SQL) -> Bool {
+        let pool: SQLPool = pool.withLock { $0 }
+        return pool.hasIdleSession && (try? pool.enqueue { _ = try? $0.get().query(sql) }) != nil
     }
 
     /// Replaces the session and its thread, even if they are stuck. A call in flight fails with `.lost`, and its

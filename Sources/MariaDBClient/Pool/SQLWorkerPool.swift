@@ -34,6 +34,8 @@ final class SQLWorkerPool: @unchecked Sendable {
 
     var busyCount: Int { condition.withLock { threads - idle } }
 
+    var hasIdleSession: Bool { condition.withLock { idle == threads && queue.isEmpty && !sessions.isEmpty } }
+
     func submit(_ work: WorkItem) throws(SQLError) {
         let refusal: SQLError? = condition.withLock {
             if isClosed { return SQLError(kind: .closed, message: "\(name) is closed") }

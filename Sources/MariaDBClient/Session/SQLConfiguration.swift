@@ -42,6 +42,8 @@ public struct SQLConfiguration: Sendable, Hashable {
     public var characterSet: String?
     /// Statements that run in order after each login, before the session is used.
     public var initStatements: [SQL]
+    /// If set, a login that finds the server at `max_connections` is repeated for a moment.
+    public var fullServerHandler: FullServerHandler?
 
     public init(
         address: Address, user: String, password: String? = nil, database: String? = nil, tls: TLS? = nil,
@@ -84,4 +86,19 @@ extension Duration {
         let (seconds, attoseconds) = components
         return UInt32(clamping: max(1, seconds + (attoseconds > 0 ? 1 : 0)))
     }
+}
+
+/// Makes room on a server that refuses logins with "Too many connections".
+public final class FullServerHandler: Sendable, Hashable {
+    public static let errno: UInt32 = 1040
+    public static let retriesMax: Int = 10
+    public static let retryPause: Duration = .milliseconds(40)
+
+    /// Called on any thread before each retry. It must return at once.
+    public let makeRoom: @Sendable () -> Void
+
+    public init(makeRoom: @escaping @Sendable () -> Void) { self.makeRoom = makeRoom }
+
+    public static func == (a: FullServerHandler, b: FullServerHandler) -> Bool { a === b }
+    public func hash(into hasher: inout Hasher) { hasher.combine(ObjectIdentifier(self)) }
 }

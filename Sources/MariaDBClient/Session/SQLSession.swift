@@ -1,4 +1,5 @@
 import CMariaDB
+import Foundation
 import Glibc
 import Synchronization
 
@@ -20,7 +21,7 @@ public final class SQLSession: @unchecked Sendable {
     public init(_ configuration: SQLConfiguration) throws(SQLError) {
         try LibmariadbInitializer.prepareThread()
         self.configuration = configuration
-        let handle = try SQLSession.connect(configuration)
+        let handle = try SQLSession.connectWhenThereIsRoom(configuration)
         self.handle = handle
         socket = SQLSocketInterrupter(duplicating: Int32(mysql_get_socket(handle)))
         // With skip-character-set-client-handshake, a server ignores the character set of the login.
@@ -39,6 +40,20 @@ public final class SQLSession: @unchecked Sendable {
     }
 
     deinit { close() }
+
+    private static func connectWhenThereIsRoom(_ configuration: SQLConfiguration) throws(SQLError)
+        -> UnsafeMutablePointer<MYSQL>
+    {
+        guard let handler = configuration.fullServerHandler else { return try connect(configuration) }
+        for _ in 0..<FullServerHandler.retriesMax {
+            do { return try connect(configuration) } catch {
+                guard error.errno == FullServerHandler.errno else { throw error }
+                handler.makeRoom()
+                Thread.sleep(forTimeInterval: FullServerHandler.retryPause / .seconds(1))
+            }
+        }
+        return try connect(configuration)
+    }
 
     /// The connection ID, as in SHOW PROCESSLIST; 0 once the session is closed.
     public var threadID: UInt { handle.map { mysql_thread_id($0) } ?? 0 }

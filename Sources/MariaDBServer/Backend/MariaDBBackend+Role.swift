@@ -43,7 +43,9 @@ extension MariaDBBackend: RoleActionExecutor {
             return .inspected(inspection)
         case .exportOrphans: try await driver.exporter.exportAfterBackoff()
         case .follow: try await transitions.follow()
-        case .awaitApplied(let lsn): try await transitions.awaitApplied(through: lsn)
+        case .awaitApplied(let lsn):
+            try await transitions.awaitApplied(through: lsn)
+            try await leadership.fencing.fenceFormerPrimary()
         case .unfollow(let lsn): try await transitions.unfollow(through: lsn)
         case .holdCommits: try await transitions.holdCommits()
         case .attachCapture: try await transitions.attachCapture()

@@ -126,6 +126,32 @@ package enum ChildProcess {
         return text
     }
 
+    /// Runs a program without a shell, with `input` on its standard input. After `limit`, it is killed together with
+    /// its children. Blocks.
+    package static func run(_ arguments: [String], input: [UInt8], within limit: Duration) throws(ServerControlError) {
+        // Files in memory neither block like a pipe that the program ignores, nor need a disk that works.
+        let (source, output): (BlockingFileDescriptor, BlockingFileDescriptor) = (
+            BlockingFileDescriptor(wolfscale_memory_file()), BlockingFileDescriptor(wolfscale_memory_file())
+        )
+        defer { for file in [source, output] { file.close() } }
+        guard output.number >= 0, pwrite(source.number, input, input.count, 0) == input.count else {
+            throw .cannotStart("\(arguments[0]): \(String(cString: strerror(errno)))")
+        }
+        let pid: pid_t = try spawn(arguments, log: "/dev/null", input: source, errors: output)
+        let status: Int32? = wait(for: pid, within: limit)
+        guard let status else {
+            kill(-pid, SIGKILL)
+            _ = wait(for: pid, within: .seconds(5))
+            throw .commandFailed("\(arguments[0]) was killed after \(limit.components.seconds) s")
+        }
+        guard status != 0 else { return }
+        var tail: [UInt8] = Array(repeating: 0, count: 300)
+        let count: Int = pread(output.number, &tail, tail.count, max(0, lseek(output.number, 0, SEEK_END) - tail.count))
+        let text: String = String(decoding: tail.prefix(max(0, count)), as: UTF8.self)
+            .split(whereSeparator: \.isNewline).joined(separator: " ")
+        throw .commandFailed("\(arguments[0]) exited with \(status)" + (text.isEmpty ? "" : ": \(text)"))
+    }
+
     package static func killAndReap(_ child: pid_t) {
         kill(child, SIGKILL)
         _ = wait(for: child)

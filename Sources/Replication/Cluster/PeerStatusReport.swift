@@ -57,6 +57,10 @@ package struct PeerStatusReport: Codable, Sendable {
     package var copiedAt: String?
     /// Why the sender is unhealthy; nil if it is not.
     package var condition: MemberHealthProblem?
+    /// The sender's first warning, which does not make it unhealthy.
+    package var warning: Problem?
+    /// Sent by a bridge's primary site: the age of the oldest write that no other member has on disk.
+    package var atRiskSeconds: Double?
     package var pause: AutoRepairPause?
     /// The plugin libraries that the sender's database has loaded.
     package var plugins: [String]?

@@ -21,11 +21,17 @@ package struct SeedLink: Sendable {
     let address: PeerAddress
     private let id: String
     private let network: PeerNetwork.Configuration
+    /// Accepts the agent's connections if this host cannot dial it.
+    private let listener: PeerNetwork?
 
     /// - Parameters:
     ///   - token: Obtains a certificate for this command alone, which is kept in `directory`.
     ///   - configuration: That of this site's agent, whose certificate is used if there is no token.
-    package init(to address: PeerAddress, token: JoinToken?, configuration: Configuration?, directory: String)
+    ///   - listenAddress: Where the agent connects to this host, which its `link.invite` lists.
+    package init(
+        to address: PeerAddress, token: JoinToken?, configuration: Configuration?, directory: String,
+        listenAddress: PeerAddress? = nil
+    )
         async throws
     {
         let logger: Logger = Logger(label: "wolfscale")
@@ -40,15 +46,25 @@ package struct SeedLink: Sendable {
         }
         var network: PeerNetwork.Configuration = own.peerNetwork(logger: logger)
         if own.usesTLS { network.security = try PeerTLSContexts(TLSLoader.load(own.tlsFiles, node: own.node.id)) }
+        if let listenAddress {
+            (network.bindHost, network.bindPort) = (listenAddress.host, listenAddress.port)
+            listener = try await PeerNetwork.start(
+                network, identity: nil, on: MultiThreadedEventLoopGroup.singleton.next()
+            ).get()
+        } else {
+            listener = nil
+        }
         (self.address, id, self.network) = (address, own.node.id, network)
     }
 
     /// Sends a request on a new connection, which the caller closes. Throws a `CLIError` if the agent refuses. Blocks.
     func ask(_ request: SeedRequest) throws -> (answer: Answer, reader: BlockingChannelReader, channel: any Channel) {
         let reader: BlockingChannelReader = BlockingChannelReader()
-        let channel: any Channel = try network.openSeedTunnel(
-            to: address, as: id, handler: reader, on: MultiThreadedEventLoopGroup.singleton.next()
-        ).wait()
+        let opening: EventLoopFuture<any Channel> =
+            listener?.openSeedTunnel(invitedBy: address, as: id, handler: reader)
+            ?? network.openSeedTunnel(
+                to: address, as: id, handler: reader, on: MultiThreadedEventLoopGroup.singleton.next())
+        let channel: any Channel = try opening.wait()
         channel.writeAndFlush(ByteBuffer(bytes: try JSONLine.encode(request)), promise: nil)
         let reply: SeedReply? = try JSONLine.read(from: reader, bytesMax: SeedRequest.bytesMax)
         if case .accepted(let bridge, let settings, let position)? = reply {

@@ -63,6 +63,10 @@ final class FakeCluster: APIClusterStateProvider {
     }
 
     func health() async -> NodeRoleHealth { state.withLock { $0.health } }
+    func health(for query: RoleHealthQuery) async -> NodeRoleHealth? {
+        let replica = DatabaseAvailability(takesWrites: false, isPrimary: false, isReplica: true)
+        return query.endpoint == "unknown" ? nil : query.health(of: replica, lagSeconds: 7)
+    }
     func readiness() async -> NodeRoleHealth { state.withLock { $0.readiness } }
     func events(limit: Int) async -> [ClusterEventRecord] {
         (0..<min(limit, 3)).map { ClusterEventRecord(time: "2026-01-02T03:04:05Z", kind: "k\($0)", message: "m") }

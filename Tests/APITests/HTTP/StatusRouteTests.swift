@@ -67,6 +67,22 @@ import Testing
         }
     }
 
+    @Test(
+        "The routes by role answer for a replica that is 7 s behind",
+        arguments: [
+            ("writable", 503), ("readable", 200), ("replica", 200), ("readable?max_lag=7", 200),
+            ("readable?max_lag=6.5", 503), ("replica?max_lag=0", 503), ("readable?endpoint=unknown", 404),
+            ("readable?max_lag=10s", 400), ("readable?max_lag=-1", 400), ("readable?max_lag=nan", 400),
+            ("readable?lag=5", 400), ("writable?max_lag=5", 400),
+        ])
+    func roles(route: String, status: Int) async throws {
+        try await withAPI(cluster: FakeCluster()) { client in
+            let read = try await client.execute(uri: "/health/" + route, method: .get)
+            let probed = try await client.execute(uri: "/health/" + route, method: .head)
+            #expect(read.status.code == status && probed.status.code == status)
+        }
+    }
+
     @Test("GET /health/galera answers for one endpoint or for all")
     func galera() async throws {
         let cluster = FakeCluster()

@@ -54,7 +54,8 @@ import Testing
             let node: TestNode = cluster.nodes[0]
             let backend: TroubledBackend = TroubledBackend(node.environment)
             let health: NodeHealthCheck = NodeHealthCheck(
-                node.environment, backend: backend, flow: CommitFlowControl(node.consensus))
+                node.environment, backend: backend, flow: CommitFlowControl(node.consensus),
+                fencing: node.leadership.fencing)
             backend.problem = Problem(.unshippedWrites, reason: "through 7-1-1")
             let onset: String = try #require(health.condition?.since)
             await cluster.clock.run(for: .seconds(5))

@@ -60,13 +60,13 @@ import Testing
             log: .init(first: LSN(1), last: LSN(9), durable: LSN(9), committed: LSN(8), applied: LSN(7)),
             database: .init(mode: "managed", state: "replica", endpoint: nil, gtid: "0-1-9", writable: false),
             lag: .init(entries: 1, seconds: 0.25), version: "9", problems: [Problem(.diskFull, reason: "look here")])
-        let text = NodeStatusFormatter.render(status)
+        let text = NodeStatusFormatter.render(status, isVerbose: true)
         #expect(text.contains("node      db1 (member 1, voter, site fra), version 9"))
         #expect(text.contains("raft      follower, term 3, no leader known"))
         #expect(text.contains("lag       unknown"))
         var following = status
         following.raft.leaderID = "db2"
-        #expect(NodeStatusFormatter.render(following).contains("lag       1 entry, 0.3 s"))
+        #expect(NodeStatusFormatter.render(following, isVerbose: true).contains("lag       1 entry, 0.3 s"))
         #expect(text.contains("warning   look here"))
     }
 

@@ -31,6 +31,9 @@ package class ModelAgent {
     package var isRunning: Bool { orphanService != nil }
     package var isResponsive: Bool { isRunning && !node.process.isFrozen }
 
+    /// What `wolfscale status` is rendered from at this agent.
+    package var status: ClusterStatus { ClusterStatusReporter(node.environment).status }
+
     func makeBackend() throws -> any DatabaseBackend { WitnessBackend(node.consensus) }
 
     package func start() throws {
@@ -44,6 +47,10 @@ package class ModelAgent {
         let (purger, notices) = (LogPurger(node.consensus), RaftNoticeLogger(node.environment))
         orphanService = orphans
         node.onAbandonedLog = { orphans.exportAbandonedLog(from: $0) }
+        node.onReport = { [fencing = node.leadership.fencing] report in
+            report.condition = (fencing.problem ?? backend.problem).map { MemberHealthProblem($0, since: "") }
+            report.warning = backend.warnings.mostUrgentWarning
+        }
         node.onReconcile = {
             orphans.runPeriodicTasks()
             purger.checkpoint(applied: backend.storedLSN, mayLeaveBehind: false)

@@ -82,6 +82,25 @@ package final class ModelSiteNode: SiteNode {
         return try await run(deadline: deadline) { self.observation(of: $0) }
     }
 
+    package func awaitCertified() async throws(SQLError) {
+        _ = try await awaitServer(for: .seconds(30)) { !self.node.isDiskHung }
+    }
+
+    package func stallCause() -> NodeStallCause? { nil }
+
+    /// Waits like a session, but draws no random numbers, so that periodic checks do not change what a seed replays.
+    private func awaitServer(for limit: Duration, until isReady: @NodeLoop () -> Bool) async throws(SQLError)
+        -> ModelServer
+    {
+        let hasAnswered: Bool? = try? await agent.wait(upTo: limit, pollingEvery: .milliseconds(200)) {
+            node.server == nil || !node.isCutOffFromAgent && node.isResponsive && isReady()
+        }
+        guard hasAnswered == true, let server = node.server else {
+            throw SQLError(kind: .timeout, message: "\(node.name) has not answered")
+        }
+        return server
+    }
+
     private func observation(of server: ModelServer) -> GaleraObservation {
         let (cluster, engine, binlog) = (node.cluster, node.disk.engine, node.disk.binlog)
         var seen = GaleraObservation(syncedIn: engine.stateID, domain: server.lacksGTIDSettings ? 0 : cluster.domain)
@@ -98,6 +117,7 @@ package final class ModelSiteNode: SiteNode {
         (seen.slavePosition, seen.binlogPosition) = (engine.replicaPosition, binlog.position)
         (seen.binlog, seen.binlogState, seen.binlogStart) = (server.binlog, binlog.state, binlog.start.position)
         (seen.isReadOnly, seen.runsEvents, seen.serverID) = (server.isReadOnly, server.runsEvents, server.serverID)
+        if node.isMember, cluster.isStalled { seen.flowControlPausedNs = agent.now.nanoseconds }
         seen.writeSetBytesMax = UInt64(Int32.max)
         seen.channel = channel(ChannelSource.bridgeChannel).map { ReplicaStatusRow($0.status) }
         seen.native.channels = node.channels.filter { $0.name != ChannelSource.bridgeChannel }.map {
@@ -153,13 +173,19 @@ package final class ModelSiteNode: SiteNode {
 
     package func fence() async throws(SQLError) { try await run { $0.fence() } }
 
+    package func guardFence() async throws(SQLError) -> Bool {
+        let server: ModelServer = try await awaitServer(for: Self.timerDeadline) { true }
+        if server.isReadOnly { server.isGuarded = true }
+        return exchange(&server.hasRestoredFence, with: false)
+    }
+
     package func makeWritable(runsEvents: Bool, requiresLease: Bool) async throws(SQLError) {
         try await run { server throws(SQLError) in
             if requiresLease, server.runningTimers.isEmpty {
                 server.fence()
                 throw .server(1644, "the lease has expired")
             }
-            server.isReadOnly = false
+            (server.isReadOnly, server.isGuarded) = (false, false)
             if runsEvents { server.runsEvents = true }
         }
     }

@@ -22,6 +22,9 @@ package final class ModelServer {
     /// Whether the server was writable when it was evicted from its cluster, and no statement has set `read_only` since.
     package internal(set) var wasEvictedWritable: Bool = false
     package var runsEvents: Bool = false
+    /// Whether a statement runs that restores the fence.
+    var isGuarded: Bool = false
+    var hasRestoredFence: Bool = false
     package var serverID: UInt32
     package var binlog: GaleraObservation.BinlogStatus = .open
     /// How long running writes hold up the fence of an expired lease timer.
@@ -57,7 +60,15 @@ package final class ModelServer {
 
     package func killBinlogReaders() { for reader in exchange(&binlogReaders, with: []) { reader.disconnect() } }
 
-    func fence() { (isReadOnly, runsEvents) = (true, false) }
+    func fence() { (isReadOnly, runsEvents, isGuarded) = (true, false, true) }
+
+    /// Runs `SET GLOBAL read_only = OFF` as another program would.
+    package func liftFence() {
+        isReadOnly = false
+        process.schedule(after: .milliseconds(50)) { [self] in
+            if isGuarded, !isReadOnly { (isReadOnly, hasRestoredFence) = (true, true) }
+        }
+    }
 
     // MARK: Lease timers
 

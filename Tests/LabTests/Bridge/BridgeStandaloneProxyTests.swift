@@ -57,6 +57,13 @@ struct BridgeStandaloneProxyTests {
             try requireProgress("at first")
             #expect(try proxies[0].readAddresses().isEmpty)
             try Lab.eventually("site b reads locally") { try proxies[2].readAddresses() == [lab.b.nodes[0].address] }
+            for (proxy, route, status) in [
+                (0, "writable", 200), (0, "readable?max_lag=0", 200), (0, "replica", 503), (2, "writable", 200),
+                (2, "writable?endpoint=\(lab.b.nodes[0].address)", 503), (2, "replica?max_lag=60", 200),
+                (2, "readable?max_lag=0", 503),
+            ] {
+                #expect(try proxies[proxy].http("/health/" + route).status == status, "\(route) at proxy \(proxy)")
+            }
             let stateful = try proxies[0].client()
             try stateful.query("SET @kept = 42")
 

@@ -115,7 +115,7 @@ def test(page, url, token, old, processes):
     new = wait("a new leader", lambda: (now := leader()) != old and now)
     wait("the page shows it", lambda: shows(new))
     wait("the page names the lost host", lambda: old in page.text("#problems"))
-    wait("and says what to do", lambda: "systemctl status wolfscale" in page.text("#problems"))
+    wait("and says what to do", lambda: "systemctl status wolfscale" in page.text("#overview"))
     wait("and shows the code", lambda: "agent_offline" in page.text("#problems"))
 
     button = '[data-action="switchover"]'

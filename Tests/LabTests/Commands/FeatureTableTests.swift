@@ -133,6 +133,12 @@ private struct FeatureTour {
             try column.route("GET /" + path)
         }
         for path in ["live", "ready"] { try column.route("GET /health/" + path) }
+        try column.route("GET /health/writable", at: primary)
+        try column.route("GET /health/readable")
+        // A single Galera cluster has no replica, but knows the route.
+        let query = members.count > 1 ? "" : "?max_lag=x"
+        try column.route(
+            "GET /health/replica", query: query, at: members.first { $0 !== primary }, unless: "max_lag must be")
         try column.command("health")
         try column.command("sql", "--local")
         try column.route("GET /console/{file}", parameter: "console.js")
@@ -251,6 +257,10 @@ private struct FeatureTour {
         try column.route("POST /bridge/reload", #"{"dry_run": true}"#)
         for name in ["GET /bridge/reload", "GET /health/galera", "POST /bridge/retry"] { try column.route(name) }
         try column.command("bridge retry")
+        for action in ["disable", "enable"] {
+            try column.command("bridge " + action, "none", unless: "names no single node")
+        }
+        try column.route("POST /bridge/nodes", #"{"node": "none", "in_service": true}"#, unless: "names no single node")
         try FileManager.default.createDirectory(atPath: node.folder + "/seed", withIntermediateDirectories: true)
         try column.command(
             "bridge seed", "\(node.address) --datadir \(node.folder)/seed", unless: "Ask the primary site")

@@ -8,8 +8,8 @@ import Platform
 import Reconciler
 import Replication
 
-/// Runs a ``ModelBridge`` through rounds of overlapping faults. After each round, an administrator does what the status
-/// advises. Then the bridge must be healthy, with the same rows on all nodes and every confirmed row accounted for.
+/// Runs a ``ModelBridge`` through rounds of overlapping faults. After each round, an administrator takes the next steps
+/// that status names. Then the bridge must be healthy, with the same rows on all nodes and every confirmed row accounted for.
 @NodeLoop
 final class BridgeSimulation {
     struct Counts: Equatable {
@@ -25,7 +25,10 @@ final class BridgeSimulation {
 
     private let bridge: ModelBridge
     private let clients: BridgeClients
+    private let administrator: BridgeAdministrator
     private let powerCutWeights: [Int]
+    /// Picks the faults that last. It is separate, so that they do not change the other faults of a seed.
+    private var lastingChance: SplitMix64
     private var counts: Counts = Counts()
 
     private static let faultsPerRoundMax: UInt64 = 12
@@ -42,13 +45,15 @@ final class BridgeSimulation {
         return try await ModelBridge.simulate(layout, seed: chance.next(), isTracing: isTracing) { configuration in
             configuration.galera.batchApply = batches
         } _: { bridge in
-            try await BridgeSimulation(bridge, powerCutWeights).run(rounds: rounds)
+            try await BridgeSimulation(bridge, powerCutWeights, seed: seed).run(rounds: rounds)
         }
     }
 
-    private init(_ bridge: ModelBridge, _ powerCutWeights: [Int]) {
+    private init(_ bridge: ModelBridge, _ powerCutWeights: [Int], seed: UInt64) {
         (self.bridge, self.powerCutWeights) = (bridge, powerCutWeights)
         clients = BridgeClients(bridge)
+        administrator = BridgeAdministrator(bridge, clients)
+        lastingChance = SplitMix64(seed: ~seed)
     }
 
     private var world: ModelWorld { bridge.world }
@@ -69,6 +74,7 @@ final class BridgeSimulation {
                 node.server?.fenceDelay = world.duration(upTo: .milliseconds(1_800))
             }
             if world.happens(percent: 8) { try await restoreSite() } else { try await injectFaults() }
+            try await injectLastingFault()
             try await recover()
             try clients.checkRows()
             if bridge.primary !== before { counts.moves += 1 }
@@ -132,6 +138,30 @@ final class BridgeSimulation {
         counts.faults += faults.count
     }
 
+    /// Ends some rounds with a fault that only the administrator's next step can remove.
+    private func injectLastingFault() async throws {
+        let agent = bridge.agents[Int(lastingChance.below(UInt64(bridge.agents.count)))]
+        let site = bridge.sites[Int(lastingChance.below(UInt64(bridge.sites.count)))]
+        let node = site.nodes[Int(lastingChance.below(UInt64(site.nodes.count)))]
+        let fault: String
+        switch lastingChance.below(12) {
+        case 0:
+            agent.kill()
+            fault = "\(agent.id) stays stopped"
+        case 1 where site.nodes.count > 1 && site.nodes.allSatisfy(\.canCommit):
+            node.isDiskHung = true
+            fault = "the disk of \(node.name) hangs for good"
+        case 2 where site.nodes.count > 1 && site.nodes.allSatisfy(\.canCommit):
+            node.shutDown()
+            fault = "\(node.name) stays stopped"
+        default: return
+        }
+        if bridge.witness != nil { clients.expectsFailover = true }
+        world.transcript.record("FAULT", fault)
+        counts.faults += 1
+        try await advance(by: .seconds(8))
+    }
+
     /// Sets a site back to a backup that is a few seconds old.
     private func restoreSite() async throws {
         let site = world.pick(bridge.sites)
@@ -146,92 +176,26 @@ final class BridgeSimulation {
 
     // MARK: Recovery
 
+    private var isHealthy: Bool {
+        bridge.isHealthy && bridge.agents.allSatisfy { $0.status.summary.hasPrefix("Healthy") }
+    }
+
     private func recover() async throws {
         defer { clients.isPaused = false }
         let limit = bridge.clock.now + Self.recoveryTimeMax
         // The bridge counts as recovered only when a write that it took while healthy has reached every node.
-        while !(clients.isPaused && bridge.isHealthy && bridge.hasEqualRows) {
+        while !(clients.isPaused && isHealthy && bridge.hasEqualRows) {
             guard bridge.clock.now < limit else {
                 throw Violation(
                     (bridge.isHealthy
                         ? "I18: the rows differ in a healthy bridge: " : "I21: the bridge does not recover: ")
-                        + bridge.summary)
+                        + bridge.summary + ". " + administrator.lastStatus)
             }
             if bridge.isHealthy, !clients.isPaused { clients.write() }
             clients.isPaused = bridge.isHealthy
-            for site in bridge.sites {
-                do { try await followAdvice(at: site) } catch let violation as Violation { throw violation } catch {
-                    world.transcript.record("ADMIN", "the command at \(site.id) fails: \(error)")
-                }
-            }
+            try await administrator.takeNextStep()
             try await advance(by: .seconds(1))
         }
     }
 
-    private func followAdvice(at site: ModelSite) async throws {
-        func note(_ command: String) { world.transcript.record("ADMIN", "\(command) at \(site.id)") }
-        guard site.galera.hasQuorum else {
-            note("galera_new_cluster")
-            return site.galera.bootstrap()
-        }
-        guard let problem = site.backend.problem, site.backend.reloadStatus.state != .running else { return }
-        switch site.state {
-        case _ where problem.code == .needsResync && problem.advice == nil: break
-        case _ where problem.code == .clusterUUIDChanged:
-            note("bridge retry")
-            do { _ = try await site.backend.retryBridge(acceptingOrphans: false) } catch {
-                if site.cluster.isLeader, "\(error)".contains("must not be the primary site") {
-                    return try await forceTakeover(from: site)
-                }
-                guard "\(error)".contains("wolfscale bridge resync") else { throw error }
-                if site.cluster.isLeader {
-                    note("bridge retry --accept-orphans")
-                    _ = try await site.backend.retryBridge(acceptingOrphans: true)
-                } else {
-                    note("bridge resync")
-                    _ = try await site.backend.resyncSite(SiteReloadRequest())
-                }
-            }
-        case .diverged where problem.advice?.contains("orphans discard") == true:
-            note("orphans discard")
-            try await site.discardOrphans()
-        case .diverged, .provisioning:
-            note(site.cluster.isLeader ? "switchover" : "bridge resync")
-            if site.cluster.isLeader {
-                // Status first advises starting the nodes, which may be enough.
-                try await advance(by: .seconds(3))
-                guard site.backend.problem == problem, site.nodes.allSatisfy(\.canCommit) else { return }
-                // Without those binlogs, a crashed site looks like a restored one, and its unshipped writes are exported.
-                if !site.nodes.contains(where: \.hasBinlogOfBootstrap) { clients.expectsFailover = true }
-                do { try await bridge.switchOver(SwitchoverRequest(), at: site) } catch {
-                    guard "\(error)".contains("may differ from the others") else { throw error }
-                    try await forceTakeover(from: site)
-                }
-            } else {
-                _ = try await site.backend.resyncSite(SiteReloadRequest())
-            }
-        case .faulted: throw Violation("I10: the applier of \(site.id) has stopped: \(problem.reason)")
-        case .replica where problem.code == .standbyWrite:
-            note("bridge retry")
-            _ = try await site.backend.retryBridge(acceptingOrphans: false)
-        case .primary, .promoting:
-            guard problem.reason.contains("bridge resync` at the other") else { return }
-            note("bridge resync")
-            _ = try await bridge.sites.first { $0 !== site }?.backend.resyncSite(SiteReloadRequest())
-        default: break
-        }
-    }
-
-    /// Gives up a primary site that cannot be repaired, as its refusal advises. Its unshipped writes become orphans.
-    private func forceTakeover(from site: ModelSite) async throws {
-        guard let other = bridge.sites.first(where: { $0 !== site }) else { return }
-        world.transcript.record("ADMIN", "stops \(site.id), and runs switchover --force at \(other.id)")
-        clients.expectsFailover = true
-        site.kill()
-        try await advance(by: .seconds(15))
-        do { try await bridge.switchOver(SwitchoverRequest(force: true), at: other) } catch {
-            world.transcript.record("ADMIN", "the command at \(other.id) fails: \(error)")
-        }
-        try site.start()
-    }
 }

@@ -17,6 +17,15 @@ public final class BridgeLab: @unchecked Sendable {
     public var clusters: [GaleraCluster] { [a, b] + moreSites.map(\.cluster) }
     private var moreSites: [(agent: LabNode, cluster: GaleraCluster)] = []
     private let scenario: InstallationScenario?
+    /// The agent that nobody can dial, and the address that it advertises.
+    private var firewall: (agent: LabNode, port: DroppingPort)?
+
+    /// The site whose firewall drops incoming connections. `WOLFSCALE_LAB_FIREWALL=a` or `b` sets it for all labs.
+    public enum Firewall: String, CaseIterable, Sendable {
+        case a, b
+
+        public static let standard = ProcessInfo.processInfo.environment["WOLFSCALE_LAB_FIREWALL"].flatMap(Self.init)
+    }
 
     /// - Parameters:
     ///   - settings: for the agents' configuration, section → lines.
@@ -29,6 +38,7 @@ public final class BridgeLab: @unchecked Sendable {
         name: String, nodes: Int = 3, witness wantsWitness: Bool = false, settings: [String: [String]] = [:],
         serverOptions: [String] = [], timeouts: String = GaleraCluster.quick, wan line: Line? = nil,
         peerPorts: (a: Int, b: Int)? = nil, program: String = Lab.agent, scenario: InstallationScenario? = nil,
+        firewall closed: Firewall? = .standard,
         place: (Int) -> GaleraNode.Place = { _ in .loopback }
     ) throws {
         folder = try Lab.makeFolder(name)
@@ -48,6 +58,7 @@ public final class BridgeLab: @unchecked Sendable {
                 lines.append(try TCPRelay(to: ("127.0.0.1", agent.peerPort), line: line))
             }
         }
+        firewall = try closed.map { ($0 == .a ? agentA : agentB, try DroppingPort()) }
         try configure(agentA, "voter", a, settings)
         try configure(agentB, wantsWitness ? "voter" : "learner", b, settings)
         if let witness { try configure(witness, "witness", nil, settings) }
@@ -58,13 +69,18 @@ public final class BridgeLab: @unchecked Sendable {
     ) throws {
         var node = ["site = \"\(cluster?.name ?? "w")\""]
         if scenario?.configuresRoles != false || cluster == nil { node.insert("role = \"\(role)\"", at: 0) }
-        if let line = [agentA, agentB].firstIndex(where: { $0 === agent }).flatMap({
+        var link: [String] = []
+        if let firewall, firewall.agent === agent {
+            node.append("advertise_address = \"\(firewall.port.address)\"")
+            let joiners = [lines.last.map { "127.0.0.1:\($0.port)" } ?? agentB.address, witness?.address]
+            if agent === agentA { link = ["invite = \(joiners.compactMap(\.self))"] }
+        } else if let line = [agentA, agentB].firstIndex(where: { $0 === agent }).flatMap({
             $0 < lines.count ? lines[$0] : nil
         }) {
             node.append("advertise_address = \"127.0.0.1:\(line.port)\"")
         }
         let base: [String: [String]] = [
-            "node": node,
+            "node": node, "link": link,
             "replication": ["mode = \"async\""],
             "database": [
                 "user = \"\(GaleraTemplate.user)\"", "password = \"\(GaleraTemplate.password)\"", "managed = false",
@@ -146,7 +162,10 @@ public final class BridgeLab: @unchecked Sendable {
         }
     }
 
-    public var joinAddress: String { lines.first.map { "127.0.0.1:\($0.port)" } ?? agentA.address }
+    public var joinAddress: String {
+        if let firewall, firewall.agent === agentA { return firewall.port.address }
+        return lines.first.map { "127.0.0.1:\($0.port)" } ?? agentA.address
+    }
 
     public func waitUntil(_ agent: LabNode, is state: String, within limit: Duration = .seconds(120)) throws {
         try Lab.eventually("\(agent.id) is \(state)", within: limit) {

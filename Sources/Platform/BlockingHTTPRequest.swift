@@ -2,55 +2,62 @@ import CCurl
 import Foundation
 
 /// A blocking HTTP request, made with libcurl.
-struct BlockingHTTPRequest {
-    let method: String
-    let url: String
-    let body: [UInt8]?
-    var headers: [String: String] = [:]
-    var connectSeconds = 10
+package struct BlockingHTTPRequest {
+    package let method: String
+    package let url: String
+    package let body: [UInt8]?
+    package var headers: [String: String] = [:]
+    package var connectSeconds = 10
+    /// The limit for the whole request; 0 for none.
+    package var timeoutSeconds: Int = 0
+    /// Whether the body of the response is dropped, so that it cannot fill the memory.
+    package var discardsResponse: Bool = false
 
     /// How long a request may stall before it is aborted.
     private static let stallSeconds = 30
 
-    init(_ method: String, _ url: String, body: [UInt8]? = nil) {
+    package init(_ method: String, _ url: String, body: [UInt8]? = nil) {
         (self.method, self.url, self.body) = (method, url, body)
     }
 
-    struct Response {
+    package struct Response {
         /// The HTTP status; 0 if no response arrived.
-        var status = 0
-        var body: [UInt8] = []
+        package var status = 0
+        package var body: [UInt8] = []
         /// The transport error, if no response arrived.
-        var failure: String?
+        package var failure: String?
 
-        var isSuccess: Bool { (200..<300).contains(status) }
+        package var isSuccess: Bool { (200..<300).contains(status) }
         /// The beginning of the body, enough for any error.
-        var text: String { String(decoding: body.prefix(2_000), as: UTF8.self) }
-        var xml: XMLTree? { XMLTree(body) }
+        package var text: String { String(decoding: body.prefix(2_000), as: UTF8.self) }
     }
 
     /// Percent-encodes everything but the unreserved characters of RFC 3986.
-    static func encode(_ text: String) -> String {
+    package static func encode(_ text: String) -> String {
         text.addingPercentEncoding(withAllowedCharacters: unreserved) ?? text
     }
 
     /// A query string or form, sorted by name.
-    static func encode(_ parameters: [String: String]) -> String {
+    package static func encode(_ parameters: [String: String]) -> String {
         parameters.sorted { $0.key < $1.key }.map { "\($0.key)=\(encode($0.value))" }.joined(separator: "&")
     }
 
     private static let unreserved = CharacterSet(
         charactersIn: "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._~")
 
-    private final class ResponseBuffer { var bytes: [UInt8] = [] }
+    private final class ResponseBuffer {
+        var bytes: [UInt8] = []
+        var discards: Bool = false
+    }
 
-    func run() -> Response {
+    package func run() -> Response {
         guard let curl = curl_easy_init() else { return Response(failure: "libcurl cannot be used") }
         defer { curl_easy_cleanup(curl) }
         wolfscale_curl_text(curl, CURLOPT_URL, url)
         wolfscale_curl_text(curl, CURLOPT_CUSTOMREQUEST, method)
         wolfscale_curl_number(curl, CURLOPT_NOSIGNAL, 1)
         wolfscale_curl_number(curl, CURLOPT_CONNECTTIMEOUT, connectSeconds)
+        wolfscale_curl_number(curl, CURLOPT_TIMEOUT, timeoutSeconds)
         // Some servers never send `100 Continue`, so the wait for it is short.
         wolfscale_curl_number(curl, CURLOPT_EXPECT_100_TIMEOUT_MS, 200)
         wolfscale_curl_number(curl, CURLOPT_LOW_SPEED_LIMIT, 1)
@@ -60,12 +67,13 @@ struct BlockingHTTPRequest {
         defer { curl_slist_free_all(list) }
         wolfscale_curl_pointer(curl, CURLOPT_HTTPHEADER, list)
         let sink = ResponseBuffer()
+        sink.discards = discardsResponse
         wolfscale_curl_receive(
             curl,
             { bytes, size, count, context in
                 guard let bytes, let context else { return 0 }
                 let sink = Unmanaged<ResponseBuffer>.fromOpaque(context).takeUnretainedValue()
-                sink.bytes += UnsafeRawBufferPointer(start: bytes, count: size * count)
+                if !sink.discards { sink.bytes += UnsafeRawBufferPointer(start: bytes, count: size * count) }
                 return size * count
             }, Unmanaged.passUnretained(sink).toOpaque())
         let code = (body ?? []).withUnsafeBytes { bytes in

@@ -55,6 +55,35 @@ struct CrossSiteSchemaComparison: Sendable {
             keptAtStandby: Set(kept.standby.map(\.item.exact)))
     }
 
+    /// Compares only accounts, roles and the list of databases. A standby site runs this, in the place of ``primary``.
+    func accessDifferences() async throws -> [SchemaAndGrantDefinitions.Difference] {
+        let agents = try await both(.agentUser)
+        var listed: FetchedDefinitions = FetchedDefinitions()
+        for scope: SchemaChecksumScope in [
+            .accounts(except: (agents.primary + agents.standby).map(\.item)), .databases,
+        ] {
+            try await list(scope, into: &listed)
+        }
+        let kept = try await both(.keptAccounts)
+        let findings: Findings = Self.classify(
+            listed.differences, keptAtPrimary: Set(kept.primary.map(\.item.exact)),
+            keptAtStandby: Set(kept.standby.map(\.item.exact)))
+        return findings.differences
+            + listed.differences.filter { difference in
+                GaleraAccountName(object: difference.object).map { findings.serviceAccounts.contains($0.description) }
+                    == true
+                    && Self.concernsBothSites(difference)
+            }
+    }
+
+    /// A service account has its own password and global privileges at each site. But a statement from the other site
+    /// fails if the account is missing here, and a privilege on an application's schema is no part of its service.
+    private static func concernsBothSites(_ difference: SchemaAndGrantDefinitions.Difference) -> Bool {
+        if difference.name == difference.object { return difference.leader == nil }
+        guard let schema = difference.name.cut(at: ": rights on ")?.after.cut(at: ".")?.before else { return false }
+        return schema != "*" && !SystemSchemasAndAccounts.isDatabase(schema)
+    }
+
     /// Drops differences in built-in objects, and separates service accounts and those that a reload has preserved.
     static func classify(
         _ differences: [SchemaAndGrantDefinitions.Difference], keptAtPrimary: Set<ExactText>,

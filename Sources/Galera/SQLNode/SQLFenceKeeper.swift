@@ -6,12 +6,13 @@ import Platform
 import Probes
 import WANLink
 
-/// Runs each ``LeaseTimer`` as a statement that sleeps on the node. The statements outlive their connections.
+/// Runs the statements by which a node fences itself without its agent: each ``LeaseTimer``, and the guard of a fence.
+/// They sleep on the node, and outlive their connections.
 @NodeLoop
-final class SQLLeaseTimers {
-    /// One session for each lease statement that is still sleeping.
+final class SQLFenceKeeper {
+    /// One session for each statement that is still sleeping.
     private let sleepers: SQLPool
-    private let runner: SQLRunner
+    let runner: SQLRunner
     private let address: PeerAddress
     private let clock: any NodeClock
     private let logger: Logger
@@ -20,18 +21,21 @@ final class SQLLeaseTimers {
     /// Counts how often the agent has dropped the sessions itself, which makes their statements report an error.
     private var generation: Int = 0
     private var nextWarning: ClusterCore.Instant = .zero
+    /// The guard's connection id and digit at the last check.
+    private var lastGuard: [String?]?
 
     private static let deadline: Duration = .seconds(2)
     private static let pollInterval: Duration = .milliseconds(10)
     private static let warningInterval: Duration = .seconds(60)
 
-    init(_ login: SQLLogin, at address: PeerAddress, clock: any NodeClock, logger: Logger) {
+    init(_ login: SQLConfiguration, at address: PeerAddress, clock: any NodeClock, logger: Logger) {
         // Without wsrep, the statements also run outside the primary component, and while queries are rejected.
         let settings: SQL = """
             SET SESSION wsrep_on = OFF, sql_mode = 0, time_zone = '+00:00', max_statement_time = 0, \
             lock_wait_timeout = 1
             """
-        let configuration = login.configuration(at: address, initStatements: [settings])
+        var configuration: SQLConfiguration = login
+        configuration.initStatements.append(settings)
         sleepers = SQLPool(configuration, size: LeaseTimer.renewalsPerLease + 2, name: "lease-\(address)")
         runner = SQLRunner(configuration, deadline: Self.deadline, name: "lease-\(address)")
         self.address = address
@@ -59,10 +63,13 @@ final class SQLLeaseTimers {
     func start(_ timer: LeaseTimer) async throws(SQLError) {
         starting = (timer, nil)
         defer { starting = nil }
+        let expiry: ClusterCore.Instant = clock.now + timer.duration
         do throws(SQLError) {
             try sleepers.enqueue { [weak self, generation] session in
                 do throws(SQLError) { try session.get().query(Self.statement(for: timer)) } catch {
-                    NodeLoop.enqueue { [self] in if self?.generation == generation { self?.failed(timer, error) } }
+                    NodeLoop.enqueue { [self] in
+                        if self?.generation == generation { self?.failed(timer, error, before: expiry) }
+                    }
                 }
             }
             try await awaitStatement(of: timer)
@@ -87,10 +94,10 @@ final class SQLLeaseTimers {
         } while try await runner.query(search).scalar == nil
     }
 
-    private func failed(_ timer: LeaseTimer, _ error: SQLError) {
+    private func failed(_ timer: LeaseTimer, _ error: SQLError, before expiry: ClusterCore.Instant) {
         if starting?.timer == timer {
             starting?.failure = error
-        } else if clock.now >= nextWarning {
+        } else if clock.now >= nextWarning, clock.now < expiry {
             nextWarning = clock.now + Self.warningInterval
             logger.warning(
                 """
@@ -100,10 +107,36 @@ final class SQLLeaseTimers {
         }
     }
 
+    /// Starts a guard, unless the node is writable.
+    func startGuard() throws(SQLError) {
+        // However the guard ends, the next check starts another.
+        try sleepers.enqueue { _ = try? $0.get().query(FenceGuardStatements.start) }
+    }
+
+    /// Starts a guard if none runs, and returns whether the running one has restored the fence since the last call.
+    func checkGuard() async throws(SQLError) -> Bool {
+        do throws(SQLError) {
+            guard let current = try await runner.query(FenceGuardStatements.status).rows.first else {
+                // A session of an earlier guard may still wait for a host that has lost power.
+                reconnectSleepers()
+                try startGuard()
+                return false
+            }
+            return exchange(&lastGuard, with: current) != current && current[1] != "0"
+        } catch {
+            runner.abandon()
+            throw error
+        }
+    }
+
     /// Drops all sessions after a failure: the node may have restarted, or its connections may hang.
     private func reconnect() {
-        generation += 1
         runner.abandon()
+        reconnectSleepers()
+    }
+
+    private func reconnectSleepers() {
+        generation += 1
         sleepers.reset(interrupting: true)
     }
 
@@ -122,6 +155,8 @@ final class SQLLeaseTimers {
     }
 
     /// `SET GLOBAL read_only` waits for running writes and table locks. After a second, their connections are killed.
+    ///
+    /// A timer looks for its successor three times per lease, and ends when it finds one, which frees its connection.
     private nonisolated static func statement(for timer: LeaseTimer) -> SQL {
         let (nodeTime, milliseconds) = (unixTime(timer.issuedAt), Int(timer.duration / .milliseconds(1)))
         let left: SQL = "\(setting: nodeTime) + \(milliseconds) / 1000 - UNIX_TIMESTAMP(SYSDATE(6))"
@@ -129,11 +164,12 @@ final class SQLLeaseTimers {
             BEGIN NOT ATOMIC
               DECLARE rejects TEXT;
               DECLARE superseded BOOL DEFAULT FALSE;
+              \(FenceGuardStatements.declaration)
               DECLARE CONTINUE HANDLER FOR SQLEXCEPTION BEGIN END;
-              WHILE \(left) > 0 DO
-                DO \(literal: "wolfscale lease " + nodeTime), SLEEP(GREATEST(0, \(left)));
-              END WHILE;
-              SET superseded = EXISTS (SELECT 1 \(running) AND \(issueTime) > \(value: nodeTime));
+              REPEAT
+                DO \(literal: "wolfscale lease " + nodeTime), SLEEP(GREATEST(0, LEAST(\(milliseconds / 3 + 1) / 1000, \(left))));
+                SET superseded = EXISTS (SELECT 1 \(running) AND \(issueTime) > \(value: nodeTime));
+              UNTIL superseded IS TRUE OR \(left) <= 0 END REPEAT;
               IF \(timer.fences ? "TRUE" : "FALSE") AND superseded IS NOT TRUE THEN
                 SET GLOBAL read_only = ON;
                 IF NOT \(SQLSession.isReadOnly) THEN
@@ -143,13 +179,20 @@ final class SQLLeaseTimers {
                   SET GLOBAL wsrep_reject_queries = rejects;
                 END IF;
                 SET GLOBAL event_scheduler = OFF;
+                \(FenceGuardStatements.loop)
               END IF;
             END
             """
     }
 
-    /// Makes the node writable only while a lease statement is running to fence it again, however late this arrives.
-    nonisolated static func makeWritable(runsEvents: Bool, _ session: SQLSession) throws(SQLError) {
+    /// Ends the guards, and makes the node writable.
+    ///
+    /// - Parameter requiresLease: Does so only while a lease statement is running to fence the node again, however
+    ///   late this arrives.
+    nonisolated static func makeWritable(runsEvents: Bool, requiresLease: Bool, _ session: SQLSession)
+        throws(SQLError)
+    {
+        let isAllowed: SQL = requiresLease ? "EXISTS (SELECT 1 \(running))" : "TRUE"
         try session.query("SET SESSION sql_mode = 0")
         defer { _ = try? session.query("SET SESSION sql_mode = DEFAULT") }
         try session.query(
@@ -157,11 +200,12 @@ final class SQLLeaseTimers {
             BEGIN NOT ATOMIC
               -- The event scheduler may be disabled in the option file.
               DECLARE CONTINUE HANDLER FOR 1290 BEGIN END;
-              IF EXISTS (SELECT 1 \(running)) THEN
+              IF \(isAllowed) THEN
+                \(FenceGuardStatements.release)
                 SET GLOBAL read_only = OFF;
                 \(runsEvents ? "SET GLOBAL event_scheduler = ON;" : "")
               END IF;
-              IF NOT EXISTS (SELECT 1 \(running)) THEN
+              IF NOT \(isAllowed) THEN
                 SET GLOBAL read_only = ON;
                 SET GLOBAL event_scheduler = OFF;
                 SIGNAL SQLSTATE '45000' SET MESSAGE_TEXT = 'the lease has expired';

@@ -9,23 +9,51 @@ import WANLink
 
 /// Builds the answer of `/cluster` from the membership and the members' reports.
 @NodeLoop
-final class ClusterStatusReporter: NodeComponent {
-    let environment: NodeEnvironment
-    private let health: NodeHealthCheck
-    private let locator: MemberLocator
+package final class ClusterStatusReporter: NodeComponent {
+    package let environment: NodeEnvironment
+    /// Whether this node's address has changed, and the other members do not know that yet.
+    private let hasMoved: @NodeLoop () -> Bool
+    private let backup: @NodeLoop () -> BackupStatus?
 
-    init(_ environment: NodeEnvironment, health: NodeHealthCheck, locator: MemberLocator) {
-        self.environment = environment
-        self.health = health
-        self.locator = locator
+    package init(
+        _ environment: NodeEnvironment, hasMoved: @escaping @NodeLoop () -> Bool = { false },
+        backup: @escaping @NodeLoop () -> BackupStatus? = { nil }
+    ) {
+        (self.environment, self.hasMoved, self.backup) = (environment, hasMoved, backup)
     }
 
-    var status: ClusterStatus {
-        ClusterStatus(
+    package var members: [MemberStatus] { cluster.membership.members.map(memberStatus) }
+
+    package var status: ClusterStatus {
+        var status: ClusterStatus = ClusterStatus(
             leaderID: cluster.leader.flatMap { cluster.membership[$0]?.id }, term: cluster.term,
-            members: cluster.membership.members.map(memberStatus), bridge: cluster.membership.isBridge ? true : nil,
+            members: members, bridge: cluster.membership.isBridge ? true : nil,
             primaryID: cluster.capabilities.outlivesAgent ? primaryMember?.id : nil,
             arbiter: cluster.membership.arbiter.flatMap { cluster.membership[$0]?.id })
+        var details: [String: ClusterOverview.MemberDetails] = [:]
+        for member in cluster.membership.members {
+            details[member.id] = report(of: member).map {
+                ClusterOverview.MemberDetails(
+                    site: $0.site, lagSeconds: $0.lagSeconds, atRiskSeconds: $0.atRiskSeconds, warning: $0.warning,
+                    hasOrphans: $0.orphans != nil)
+            }
+        }
+        status.overview = ClusterOverview(status, details: details, backup: backup(), failoverTime: failoverTime)
+        return status
+    }
+
+    /// The longest time from the loss of the primary's host until its successor may take writes.
+    private var failoverTime: Duration {
+        let election: Duration = .milliseconds(configuration.cluster.electionTimeoutMaxMs)
+        guard cluster.membership.isBridge else { return election }
+        let lease: SiteWriteLease = SiteWriteLease(
+            electionTimeout: .milliseconds(configuration.cluster.electionTimeoutMinMs))
+        return election + lease.duration + SiteWriteLease.fencingTime
+    }
+
+    /// The member's latest report, however old.
+    private func report(of member: Member) -> PeerStatusReport? {
+        member.number == identity.number ? cluster.report(of: member.number) : cluster.reports[member.number]?.content
     }
 
     /// The member of a bridge whose site is the primary. A site that holds the lease stays so, whoever leads meanwhile.
@@ -34,10 +62,13 @@ final class ClusterStatusReporter: NodeComponent {
             ?? cluster.membership.members.first { $0.number == cluster.leader && $0.role.hasDatabase }
     }
 
-    func memberStatus(_ member: Member) -> MemberStatus {
+    package func memberStatus(_ member: Member) -> MemberStatus {
+        let report: PeerStatusReport? = report(of: member)
         var status: MemberStatus
         if member.number == identity.number {
-            status = MemberStatus(member, state: health.ownState, matchLSN: cluster.durable, lastContactMS: 0)
+            let state: MemberHealthState = cluster.ownState(
+                database: report?.database ?? .down, applied: report?.applied ?? .zero)
+            status = MemberStatus(member, state: state, matchLSN: cluster.durable, lastContactMS: 0)
         } else {
             let progress = cluster.progress(of: member.number)
             let contact = cluster.timeSinceContact(with: member.number)
@@ -45,14 +76,11 @@ final class ClusterStatusReporter: NodeComponent {
                 member, state: state(of: member, progress, cluster.reports[member.number], contact),
                 matchLSN: progress?.match, lastContactMS: contact.map { UInt64($0 / .milliseconds(1)) })
         }
-        let report =
-            member.number == identity.number
-            ? cluster.report(of: member.number) : cluster.reports[member.number]?.content
         (status.appliedLSN, status.copiedAt, status.software) = (report?.applied, report?.copiedAt, report?.software)
         guard status.state != .offline else {
             let since = clock.date.addingTimeInterval(-Double(status.lastContactMS ?? 0) / 1_000).formatted(.iso8601)
             var condition: MemberHealthProblem = MemberHealthProblem(offlineProblem(of: member), since: since)
-            if locator.warning != nil, let advice = condition.advice {
+            if hasMoved(), let advice = condition.advice {
                 condition.advice =
                     "add its new address to cluster.peers here and restart this agent, if it has moved too; "
                     + "otherwise, \(advice)"
@@ -62,7 +90,7 @@ final class ClusterStatusReporter: NodeComponent {
         }
         (status.condition, status.rebuild) = (report?.condition, report?.rebuild)
         status.lagSeconds = report.flatMap(secondsBehind)
-        status.writable = report?.site?.writable
+        (status.writable, status.mayBeWritable) = (report?.site?.writable, report?.site?.mayBeWritable)
         if !cluster.capabilities.holdsCommits, status.condition != nil,
             status.state == .active || status.state == .lagging
         {
@@ -120,21 +148,64 @@ final class ClusterStatusReporter: NodeComponent {
             + "if the host is lost for good, install a new one with the same name"
     }
 
-    /// The condition that is shown for an offline member of a bridge.
+    /// The condition that is shown for an offline member of a bridge. From here, a stopped agent and a closed firewall
+    /// look alike.
     private func offlineSiteProblem(of member: Member) -> Problem {
         let leads = primaryMember.map { $0.number == member.number } ?? (member.role == .voter)
         var condition: Problem = Problem(
             .agentOffline, reason: "its agent does not answer",
-            advice: "run `systemctl start wolfscale` there if its host is up")
+            advice: "run `systemctl start wolfscale` there if that agent is stopped. If it runs, restore the link: a "
+                + "firewall must allow connections to \(member.address), or from there to this agent")
         guard member.role.hasDatabase else { return condition }
         condition.reason += leads ? ", so nothing new comes from its site" : ", so its site receives nothing"
         // Automatic failover needs a majority.
         let voters = Set(cluster.membership.voters.map(\.number))
         let failsOver = voters.intersection(cluster.answeringMembers).count >= cluster.membership.quorum
-        if leads, !failsOver, configuration.node.role.hasDatabase, let next = cluster.membership[identity.number] {
-            condition.advice? += ", or let a new host join as \(member.id)"
-            condition.advice? += "; if the whole site is lost, run `wolfscale switchover --force` on \(next.id)"
+        if !failsOver, primaryMember?.number == identity.number {
+            // The other site may be reading its own status, and must not be matched by a second forced takeover.
+            condition.advice? +=
+                ". If all other members are lost for good, see /usr/share/doc/wolfscale/docs/bridge/failover.md"
         }
+        guard leads, !failsOver, let next = forcedSuccessor else { return condition }
+        condition.advice? += ". If only that host is lost, let a new one join as \(member.id)"
+        condition.advice? += ". If the whole site is lost, run `wolfscale switchover --force` on \(next.id)"
         return condition
+    }
+
+    /// The answering site that has the most of the log; nil if none has data. All agents that reach it name the same one.
+    private var forcedSuccessor: Member? {
+        let baseline: GTIDPosition = cluster.membership.galeraBaseline.position
+        let sites: [(member: Member, last: LSN)] = cluster.membership.members.compactMap { member in
+            guard member.galera != nil, let report = cluster.report(of: member.number),
+                report.database != .provisioning, report.applied > .zero,
+                report.site?.nodes.contains(where: { GTIDPosition($0.gtid)?.covers(baseline) == true }) == true
+            else { return nil }
+            return (member, report.last)
+        }
+        return sites.max { $0.last < $1.last }?.member
+    }
+}
+
+extension ClusterView {
+    /// The state of this member, whose database is in the given state.
+    package func ownState(database: DatabaseServingState, applied: LSN) -> MemberHealthState {
+        if isLeftBehind, database != .rebuilding { return .needsProvision }
+        return MemberHealthState(database: database, behind: committed - applied)
+    }
+}
+
+extension MemberHealthState {
+    init(database: DatabaseServingState, behind: UInt64) {
+        self =
+            switch database {
+            case .diverged, .faulted: .diverged
+            case .provisioning: .needsProvision
+            case .rebuilding: .rebuilding
+            case .stalled: .stalled
+            case .repairing: .repairing
+            case .primary, .absent: .active
+            case .replica: behind > 1_000 ? .lagging : .active
+            case .promoting, .draining, .recovering, .starting, .fencing, .down: .syncing
+            }
     }
 }

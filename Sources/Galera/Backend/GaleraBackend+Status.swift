@@ -1,0 +1,143 @@
+import APIModel
+import ClusterCore
+import Config
+import Jobs
+import MariaDBClient
+import MariaDBWire
+import Orphans
+import Platform
+import Probes
+import Reconciler
+import ReplicatedLog
+import Replication
+import Verification
+import WANLink
+
+/// The site's part of `/status` and `/health`.
+extension GaleraBackend {
+    package var state: DatabaseServingState { site.state.serving }
+    package var lagSeconds: Double? { bridge.channel.lagSeconds }
+
+    package var status: NodeStatus.Database {
+        NodeStatus.Database(
+            mode: "galera", state: site.state.name, endpoint: (bridge.inUse ?? site.choice.id).map { site[$0].name },
+            gtid: site.chosen?.observation?.position.description, writable: bridge.monitor.isWritable)
+    }
+
+    package var health: NodeRoleHealth {
+        let isStalled: Bool = site.isSource && bridge.monitor.stalls.stall?.isFailure == true
+        if let problem = bridge.monitor.problem, isStalled || !problem.isAlarm && !problem.isBrief {
+            return .failing(reason: problem.reason)
+        }
+        if let trouble = site.state.trouble { return .failing(reason: site.named(trouble)) }
+        return site.state.isRunning ? .ok : .failing(reason: "the site is \(site.state.name)")
+    }
+
+    package var warnings: [Problem] {
+        var warnings: [Problem] = []
+        warnings += site.unreachableMembers.map {
+            Problem(
+                .nodeUnreachable, reason: $0,
+                advice:
+                    "check that node's disk and load if it answers slowly, and else its address, the network and the agent's account"
+            )
+        }
+        warnings += site.serviceWarnings
+        warnings.add(.fencingIncomplete, bridge.monitor.fencingWarnings)
+        warnings.add(.nodeLocalWrites, bridge.monitor.errantWarnings)
+        warnings.add(.gtidsShifted, bridge.auditor.warnings)
+        warnings.add(.siteTopology, bridge.monitor.topologyWarnings)
+        warnings.add(.scheduledEvents, bridge.events.warnings)
+        warnings.add(.nodeSetting, site.settingFindings.map(\.message))
+        warnings.add(.apiPrivileges, apiAccount.warning)
+        warnings.add(.siteReload, reload.warning)
+        warnings.add(.siteReload, rebuiltSite.warning)
+        warnings.add(.agentReplacement, bridge.replacement.warning)
+        return warnings
+    }
+
+    package var problem: Problem? {
+        if let problem = environment.logProblem(leads: false) { return problem }
+        // A reload or a resynchronisation would wait for a stalled node without end.
+        if let problem = bridge.monitor.problem, [.nodeStalled, .commitsStalled].contains(problem.code) {
+            return problem
+        }
+        if let problem = resync.problem { return problem }
+        guard let problem = bridge.monitor.problem else { return nil }
+        if reload.status.state == .running {
+            return Problem(problem.code, reason: problem.reason, action: "loading the other site's data")
+        }
+        if let reason = reload.automaticLoadObstacle, !adoption.isRunning { return Problem(.needsCopy, reason: reason) }
+        return adoption.problem ?? problem
+    }
+
+    package var details: BackendSpecificStatus {
+        var details = BackendSpecificStatus()
+        let otherSites = cluster.others.compactMap { cluster.reports[$0.number]?.content.site }
+        details.bridge = BridgeStatus(sites: [siteStatus] + otherSites, links: cluster.others.map(linkStatus))
+        details.endpoints = site.endpoints.map(endpointHealth)
+        return details
+    }
+
+    private func linkStatus(_ member: Member) -> BridgeLinkStatus {
+        let link = peers.linkState(of: member.number)
+        return BridgeLinkStatus(
+            member: member.id, connected: link?.controlConnected ?? false,
+            roundTripMS: link?.roundTrip.map { $0 / .milliseconds(1) },
+            behind: cluster.progress(of: member.number).map {
+                cluster.last - min($0.match, cluster.last)
+            },
+            lastContactMS: cluster.timeSinceContact(with: member.number).map { UInt64($0 / .milliseconds(1)) })
+    }
+
+    var siteStatus: BridgeSiteStatus {
+        let candidates = site.endpoints.map { $0.candidate(for: bridge.neededBinlogs) }
+        return BridgeSiteStatus(
+            member: cluster.membership[identity.number]?.id ?? "", site: configuration.node.site,
+            state: site.state.name,
+            trouble: (resync.problem ?? bridge.monitor.problem)?.reason ?? site.state.trouble.map(site.named),
+            domain: site.ownDomain,
+            clusterID: site.galeraIdentity?.stateID, nodes: site.endpoints.map(nodeStatus), channel: channelStatus,
+            capture: captureStatus, choice: bridge.inUse.map { GaleraNodeChoice.explain($0, among: candidates) },
+            writable: bridge.monitor.isWritable, mayBeWritable: site.mayTakeUnseenWrites ? true : nil)
+    }
+
+    func nodeStatus(_ endpoint: MonitoredGaleraNode) -> GaleraNodeStatus {
+        let seen = endpoint.observation
+        let assessment = endpoint.tracker.assessment
+        let reason =
+            assessment.reason.isEmpty ? endpoint.candidate(for: bridge.neededBinlogs).missing : assessment.reason
+        return GaleraNodeStatus(
+            endpoint: endpoint.name, name: seen?.nodeName ?? "", verdict: assessment.verdict.rawValue,
+            reason: reason, inUse: bridge.inUse == endpoint.id,
+            wsrepState: endpoint.isReachable ? seen?.localStateComment ?? "" : "", readOnly: seen?.isReadOnly ?? false,
+            receiveQueue: seen?.receiveQueue ?? 0, flowControlPausedNs: seen?.flowControlPausedNs ?? 0,
+            gtid: seen?.position.description ?? "", roundTripMS: endpoint.isReachable ? endpoint.roundTripMS : nil)
+    }
+
+    private var channelStatus: BridgeReplicaChannelStatus? {
+        guard let holder = bridge.channel.holder else { return nil }
+        let channel = bridge.channel.status
+        let failure = channel?.sqlFailure ?? channel?.ioFailure
+        return BridgeReplicaChannelStatus(
+            endpoint: site[holder].name, running: channel?.isRunning ?? false,
+            secondsBehind: UInt64(bridge.channel.lagSeconds),
+            error: failure.map { "error \($0.errno): \($0.message)" })
+    }
+
+    private var captureStatus: BridgeCaptureStatus? {
+        guard site.isSource else { return nil }
+        let capture = bridge.capture
+        return BridgeCaptureStatus(
+            endpoint: capture.isAttached ? bridge.inUse.map { site[$0].name } : nil, paused: capture.isPaused,
+            gtid: capture.captured.description, transactions: capture.intake.transactions, bytes: capture.intake.bytes,
+            errant: capture.errantCount)
+    }
+
+    private func endpointHealth(_ endpoint: MonitoredGaleraNode) -> GaleraNodeHealthSummary {
+        let reason = endpoint.tracker.assessment.reason
+        return GaleraNodeHealthSummary(
+            endpoint: endpoint.name, healthy: endpoint.verdict.isSynced, inUse: bridge.inUse == endpoint.id,
+            reason: reason.isEmpty ? nil : reason)
+    }
+}

@@ -1,0 +1,59 @@
+import MariaDBClient
+
+/// The statement that keeps a fenced node read-only without its agent, by undoing each `SET GLOBAL read_only = OFF`.
+/// It outlives its connection, and runs until it is killed or the server stops. (Decision 62)
+enum FenceGuardStatements {
+    /// The variable of ``loop``, which the enclosing compound statement must declare.
+    static let declaration: SQL = "DECLARE restores INT DEFAULT 0;"
+
+    /// The process list shows only the text of the innermost statement. So its digit tells the agent of restores: 0
+    /// before the first, and then 1 and 2 in turn.
+    static let loop: SQL = """
+        SET SESSION lock_wait_timeout = 60;
+        LOOP
+          CASE restores
+            WHEN 0 THEN DO 'wolfscale fence 0', SLEEP(0.05);
+            WHEN 1 THEN DO 'wolfscale fence 1', SLEEP(0.05);
+            ELSE DO 'wolfscale fence 2', SLEEP(0.05);
+          END CASE;
+          IF NOT \(SQLSession.isReadOnly) THEN
+            SET GLOBAL read_only = ON;
+            SET restores = restores % 2 + 1;
+          END IF;
+        END LOOP;
+        """
+
+    /// Ends all guards, also those that a replaced agent has started under another account. The list is read twice,
+    /// because it misses a guard that is between two of its statements.
+    static let release: SQL = """
+        FOR pass IN 1..2 DO
+          FOR guard IN (SELECT ID \(running)) DO
+            BEGIN
+              DECLARE CONTINUE HANDLER FOR 1094 BEGIN END;
+              KILL guard.ID;
+            END;
+          END FOR;
+        END FOR;
+        """
+
+    /// Replaces any guard by a new one. A statement that arrives late leaves a writable node alone.
+    static let start: SQL = """
+        BEGIN NOT ATOMIC
+          \(declaration)
+          DECLARE CONTINUE HANDLER FOR SQLEXCEPTION BEGIN END;
+          IF \(SQLSession.isReadOnly) THEN
+            \(release)
+            \(loop)
+          END IF;
+        END
+        """
+
+    /// Selects the connection id and the digit of this account's guard.
+    static let status: SQL = """
+        SELECT ID, SUBSTRING(INFO, 21, 1) \(running) AND USER = SUBSTRING_INDEX(USER(), '@', 1) ORDER BY ID LIMIT 1
+        """
+
+    private static let running: SQL = """
+        FROM information_schema.PROCESSLIST WHERE COMMAND = 'Query' AND INFO LIKE 'DO ''wolfscale fence %'
+        """
+}

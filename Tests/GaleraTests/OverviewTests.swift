@@ -1,0 +1,97 @@
+import APIModel
+import ClusterCore
+import ControlPlaneSupport
+import GaleraModel
+import Platform
+import Replication
+import Testing
+
+@testable import Galera
+
+/// The four answers and the next step, as each agent of a bridge gives them.
+@NodeLoop @Suite struct OverviewTests {
+    private static func overview(at agent: ModelAgent) throws -> ClusterOverview { try #require(agent.status.overview) }
+
+    @Test func allAgentsOfAHealthyBridgeGiveTheSameAnswers() async throws {
+        try await ModelBridge.with(ModelBridge.Layout(sizes: [1, 1], hasWitness: true)) { bridge, primary, _ in
+            let overview = try Self.overview(at: primary)
+            #expect(overview.writes == "At site a, on a1.")
+            #expect(overview.atRisk.hasPrefix("At most the last second of writes"))
+            #expect(overview.takeover.hasPrefix("Automatic, to site b"))
+            #expect(overview.restorable.contains("no member makes backups") && overview.cause == nil)
+            for agent in bridge.agents { #expect(try Self.overview(at: agent) == overview, "\(agent.id)") }
+        }
+    }
+
+    @Test func aCutLinkPutsTheWritesSinceAtRiskAndForceIsOfferedAtOneSiteOnly() async throws {
+        try await ModelBridge.with { bridge, primary, standby in
+            try await bridge.lose(standby)
+            try await bridge.commit(1, at: primary)
+            try await bridge.clock.sleep(for: .seconds(30))
+            let (here, there) = (try Self.overview(at: primary), try Self.overview(at: standby))
+            #expect(here.writes.hasPrefix("At site a") && here.atRisk.hasPrefix("The last 3"), "\(here)")
+            #expect(here.cause?.member == standby.id && here.cause?.nextStep.contains("--force") == false)
+            #expect(there.writes.hasPrefix("Unknown") && there.takeover.hasPrefix("Manual"), "\(there)")
+            #expect(there.cause?.nextStep.contains("firewall") == true)
+            #expect(there.cause?.nextStep.hasSuffix("`wolfscale switchover --force` on db2.") == true)
+        }
+    }
+
+    @Test func anAgentThatHasLostItsNodesDoesNotClaimThatWritesHaveStopped() async throws {
+        try await ModelBridge.with { bridge, primary, standby in
+            for node in primary.nodes { node.isCutOffFromAgent = true }
+            try await bridge.clock.sleep(for: .seconds(10))
+            let overview = try Self.overview(at: standby)
+            #expect(standby.status.summary.hasPrefix("No contact with the Galera nodes"))
+            #expect(overview.writes.hasPrefix("Unknown") && overview.atRisk.hasPrefix("All that site a"), "\(overview)")
+            #expect(overview.cause?.nextStep.contains("network") == true)
+            #expect(try #require(primary.node.ownReport.atRiskSeconds) > 5)
+            for node in primary.nodes {
+                node.isCutOffFromAgent = false
+                node.kill()
+            }
+            try await bridge.wait("the nodes are known to be down") { standby.status.summary.hasPrefix("No writes") }
+        }
+    }
+
+    @Test func aSiteThatHasLostItsLeaseSaysThatWritesFailAndAdvisesNoForce() async throws {
+        try await ModelBridge.with(ModelBridge.Layout(hasWitness: true)) { bridge, primary, standby in
+            for agent in bridge.agents { bridge.isolate(agent) }
+            try await bridge.clock.sleep(for: .seconds(30))
+            #expect(try Self.overview(at: primary).writes.hasPrefix("Not at site a"))
+            #expect(try Self.overview(at: primary).cause?.code == .agentOffline)
+            let advice = bridge.agents.flatMap { $0.status.members.compactMap { $0.condition?.advice } }
+            #expect(advice.filter { $0.contains("--force") }.map { $0.hasSuffix("on " + standby.id) } == [true])
+        }
+    }
+
+    @Test func aSiteThatHasNeverReceivedDataIsNotOfferedForce() async throws {
+        try await ModelBridge.simulate(ModelBridge.Layout()) { bridge in
+            bridge.isolate(bridge.sites[1])
+            for agent in bridge.agents { try agent.start() }
+            try await bridge.clock.sleep(for: .seconds(20))
+            let step = try #require(try Self.overview(at: bridge.sites[1]).cause?.nextStep)
+            #expect(step.contains("firewall") && !step.contains("--force"), "\(step)")
+        }
+    }
+
+    @Test func aNodeWhoseDiskHangsIsNamedBeforeAndAfterFlowControlSetsIn() async throws {
+        try await ModelBridge.with { bridge, primary, standby in
+            let hung = try #require(primary.nodes.last { $0 !== primary.nodeInUse })
+            hung.isDiskHung = true
+            try await bridge.commit(1, at: primary)
+            try await bridge.wait("status changes", within: .seconds(10)) {
+                standby.status.summary.hasPrefix("Degraded")
+            }
+            #expect(try Self.overview(at: standby).cause?.reason.contains(hung.name) == true)
+            #expect(primary.backend.health == .ok)
+            var id = 2
+            while (try? primary.insert(id)) != nil { id += 1 }
+            try await bridge.wait("/health fails", within: .seconds(30)) { primary.backend.health != .ok }
+            #expect(standby.status.summary.hasPrefix("No writes"))
+            #expect(try Self.overview(at: standby) == Self.overview(at: primary))
+            hung.isDiskHung = false
+            try await bridge.settle()
+        }
+    }
+}
