@@ -181,7 +181,9 @@ extension LabTests {
                 #expect(ddl.status == 200, "\(String(decoding: ddl.body, as: UTF8.self))")
                 let read = try follower.http("POST", "/query", body: #"{"sql": "SELECT 7", "consistency": "leader"}"#)
                 #expect(read.status == 200, "\(String(decoding: read.body, as: UTF8.self))")
-                #expect(try cluster.command(follower, ["status"]).contains("(https://127.0.0.1:\(leader.apiPort))"))
+                #expect(
+                    try cluster.command(follower, ["status", "--verbose"]).contains(
+                        "(https://127.0.0.1:\(leader.apiPort))"))
                 try Lab.eventually("\(follower.id) leads", every: .milliseconds(200)) {
                     if try cluster.leader() !== follower {
                         try cluster.command(follower, ["switchover", "--to", follower.id])

@@ -62,7 +62,7 @@ import Testing
 
     private static func goBack(_ lab: InstallationLab, primary: GaleraCluster, standby: GaleraCluster) throws {
         let scripts: [String] = try blocks(of: "sql", under: "Go back to native replication")
-        try #require(scripts.count == 2)
+        try #require(scripts.count == 3)
         for agent in lab.bridge.agents { agent.endAgent() }
         // The standby site is behind when its native channel starts.
         try lab.load.waitForWrites()
@@ -72,6 +72,7 @@ import Testing
                 + gtids("gtid_slave_pos", at: standby).filter { $0.hasPrefix(domain) }
         }
         try run(scripts[1], on: primary, from: standby, in: lab) { try gtids("gtid_binlog_pos", at: standby) }
+        for node in standby.nodes { try lab.dba.run(sql: String(scripts[2].prefix { $0 != ";" }), on: node) }
     }
 
     /// Runs the statements one by one, with the lab's values in place of the page's examples.
