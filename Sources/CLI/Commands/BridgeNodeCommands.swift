@@ -33,7 +33,7 @@ extension CLIRequestOptions {
                 node.verdict == "unreachable" ? "does not answer" : node.readOnly ? "is read-only" : "is writable"
             guard inService || node.readOnly || node.verdict == "unreachable" else {
                 return
-                    "\(name) is out of service, but still writable: a lock or a running write is in the way. The agent keeps trying."
+                    "\(name) is out of service, but still writable. Look for a table lock or a long write with SHOW PROCESSLIST there. The agent keeps trying to set read_only."
             }
             return inService
                 ? "\(name) is back in service, and \(state)."

@@ -29,7 +29,7 @@ struct BridgeSeedCommand: AsyncParsableCommand {
     var token: String?
     @Option(
         help: ArgumentHelp(
-            "If this host cannot connect to the agent: where the agent connects to this host. List it in that agent's link.invite.",
+            "Wait at this address for the agent to connect, if a firewall blocks the other direction. List this host in that agent's link.invite.",
             valueName: "host:port"))
     var listen: String?
     @Option(
@@ -53,11 +53,11 @@ struct BridgeSeedCommand: AsyncParsableCommand {
             throw ValidationError("--to and --to-gtid need --from-backup")
         }
         if let listen, !PeerAddressArgument.isValid(listen) {
-            throw ValidationError("\(listen) is not HOST:PORT, as 0.0.0.0:7655")
+            throw ValidationError("--listen must be HOST:PORT, such as 0.0.0.0:7654, not \(listen)")
         }
         guard listen == nil || token == nil && !fromBackup else {
             throw ValidationError(
-                "--listen needs the agent's address, and the certificate in this host's configuration instead of --token"
+                "--listen cannot be combined with --token or --from-backup. Give the agent's address, and use a configuration with a certificate from `wolfscale cert issue`"
             )
         }
         if let agent, !PeerAddressArgument.isValid(agent) {

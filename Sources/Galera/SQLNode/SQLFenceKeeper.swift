@@ -26,6 +26,8 @@ final class SQLFenceKeeper {
 
     private static let deadline: Duration = .seconds(2)
     private static let pollInterval: Duration = .milliseconds(10)
+    /// The errors for a shutdown, an interrupted query and a killed connection.
+    private static let killErrors: Set<UInt32> = [1053, 1317, 1927]
     private static let warningInterval: Duration = .seconds(60)
 
     init(_ login: SQLConfiguration, at address: PeerAddress, clock: any NodeClock, logger: Logger) {
@@ -109,8 +111,23 @@ final class SQLFenceKeeper {
 
     /// Starts a guard, unless the node is writable.
     func startGuard() throws(SQLError) {
-        // However the guard ends, the next check starts another.
-        try sleepers.enqueue { _ = try? $0.get().query(FenceGuardStatements.start) }
+        try sleepers.enqueue { [weak self] session in
+            do throws(SQLError) { try session.get().query(FenceGuardStatements.start) } catch {
+                NodeLoop.enqueue { [self] in self?.guardEnded(error) }
+            }
+        }
+    }
+
+    /// A guard normally ends by a kill or a shutdown. However it ends, the next check starts another.
+    private func guardEnded(_ error: SQLError) {
+        let isRefused: Bool = error.kind == .connect || error.kind == .server && !Self.killErrors.contains(error.errno)
+        guard isRefused, clock.now >= nextWarning else { return }
+        nextWarning = clock.now + Self.warningInterval
+        logger.warning(
+            """
+            cannot start the fence's guard on \(address): \(error). The agent keeps trying. Until then, that node \
+            does not restore read_only without the agent
+            """)
     }
 
     /// Starts a guard if none runs, and returns whether the running one has restored the fence since the last call.
