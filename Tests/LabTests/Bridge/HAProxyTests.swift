@@ -69,6 +69,8 @@ import Testing
         text.replace("bind :3306", with: "bind 127.0.0.1:\(writes)")
         text.replace("bind :3307", with: "bind 127.0.0.1:\(reads)")
         try #require(!text.contains("10.0."), "an address of the example is left")
+        // A second send fails only if a full node closes the connection first, which this test would rarely see.
+        #expect(text.ranges(of: "tcp-check send").count == 1)
         try text.write(toFile: lab.folder + "/haproxy.cfg", atomically: true, encoding: .utf8)
         return lab.folder + "/haproxy.cfg"
     }
