@@ -121,7 +121,10 @@ let package = Package(
         .target(name: "Jobs", dependencies: ["ClusterCore", "Platform"], swiftSettings: strict),
         .target(
             name: "DataTransfer",
-            dependencies: ["CLinux", "CZstd", "ClusterCore", "MariaDBClient", "MariaDBWire", "Platform", "Statements"],
+            dependencies: [
+                "CLinux", "CZstd", "ClusterCore", "Cryptography", "MariaDBClient", "MariaDBWire", "Platform",
+                "Statements",
+            ],
             swiftSettings: strict),
 
         // The commit path, and the view of the cluster. No module above it sees Raft.
@@ -130,6 +133,14 @@ let package = Package(
             dependencies: [
                 "APIModel", "CSQLite", "ClusterCore", "Config", "DataTransfer", "Jobs", "MariaDBClient", "MariaDBWire",
                 "Platform", "Probes", "ReplicatedLog", "WANLink", deques,
+            ], swiftSettings: strict),
+
+        // Reads the pages that a replica is about to change.
+        .target(
+            name: "Prefetch",
+            dependencies: [
+                "ClusterCore", "Config", "DataTransfer", "Jobs", "MariaDBClient", "MariaDBWire", "Platform", "Probes",
+                "ReplicatedLog", "Replication", deques,
             ], swiftSettings: strict),
 
         // The control plane that both backends share.
@@ -209,8 +220,9 @@ let package = Package(
             name: "Agent",
             dependencies: [
                 "API", "APIModel", "AccessControl", "Backups", "Channels", "ClusterCore", "Config", "Galera",
-                "Importer", "Jobs", "MariaDBClient", "MariaDBServer", "MariaDBWire", "Orphans", "Platform", "Probes",
-                "Proxy", "Reconciler", "ReplicatedLog", "Replication", "StandaloneProxy", "Verification", "WANLink",
+                "Importer", "Jobs", "MariaDBClient", "MariaDBServer", "MariaDBWire", "Orphans", "Platform", "Prefetch",
+                "Probes", "Proxy", "Reconciler", "ReplicatedLog", "Replication", "StandaloneProxy", "Verification",
+                "WANLink",
                 .product(name: "ServiceLifecycle", package: "swift-service-lifecycle"),
                 .product(name: "UnixSignals", package: "swift-service-lifecycle"),
                 .product(name: "NIOHTTP1", package: "swift-nio"),
@@ -322,6 +334,11 @@ let package = Package(
             dependencies: [
                 "API", "APIModel", "Agent", "ClusterCore", "MariaDBWire", "Platform", "ReplicatedLog", "Replication",
                 "WANLink",
+            ], swiftSettings: strict),
+        .testTarget(
+            name: "PrefetchTests",
+            dependencies: [
+                "ClusterCore", "LabSupport", "MariaDBClient", "MariaDBWire", "Prefetch", "ReplicatedLog", nioCore, logging,
             ], swiftSettings: strict),
         .testTarget(
             name: "OrphansTests",

@@ -8,6 +8,9 @@
 #   scripts/bench.sh proxy    [--json] [--seconds S] [--rounds N] [--threads 1,16,64] [--works a,b] [--idle N] [--tunnel]
 #   scripts/bench.sh bridge   [--json] [--seconds S] [--rounds N] [--threads N] [--round-trip MS] [--moves N] [--switchovers N]
 #                             [--parts backlog delay memory primary] [--nodes N] [--rate N] [--gigabytes N]; all but primary need root
+#                             [--cold] [--workloads single_row write_only order_entry many_indexes wide_rows cascades]
+#                             --cold: tables larger than memory, for the parts backlog and reads
+#   scripts/bench.sh follower [--json] [--seconds S] [--rounds N]   a follower and a restore, with tables larger than memory
 #   scripts/bench.sh copy     [--json] [--gigabytes N] [--clients N]
 #   scripts/bench.sh site-copy [--json] [--gigabytes N] [--nodes N] [--megabits N] [--cuts N] [--row-bytes N] [--resync ROWS]
 #   scripts/bench.sh large-copy [--json] [--parts sql physical restore] [--rows N] [--gigabytes N]
@@ -21,14 +24,14 @@ set -euo pipefail
 . "$(dirname "$0")/lib/setup.sh"
 
 case "${1:-}" in
-commit | copy | failover | proxy | wan | bridge | site-copy | large-copy | site-backup | restore | sites) bench=bench-$1 ;;
+commit | copy | failover | proxy | wan | bridge | follower | site-copy | large-copy | site-backup | restore | sites) bench=bench-$1 ;;
 log | link)
     need_build_packages
     # These need the modules' internals, so they are in the test bundle. Its release build must not replace the product's.
     WAL_BENCHMARK=${WAL_BENCHMARK:-1} LINK_BENCHMARK=1 exec swift test --package-path "$root" -c release \
         --scratch-path "$root/.build-benchmarks" --no-parallel --filter "${1^}(Bytes)?Benchmarks"
     ;;
-*) die "which measurement: scripts/bench.sh commit | copy | failover | proxy | wan | bridge | site-copy | large-copy | site-backup | restore | sites | log | link" ;;
+*) die "which measurement: scripts/bench.sh commit | copy | failover | proxy | wan | bridge | follower | site-copy | large-copy | site-backup | restore | sites | log | link" ;;
 esac
 [ "$1" != large-copy ] || need_packages galera-arbitrator-4 mydumper zstd >&2
 [ "$1" != proxy ] || need_packages haproxy >&2

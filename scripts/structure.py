@@ -21,6 +21,7 @@ BACKENDS = ["Galera", "MariaDBServer"]
 # A module, and the modules on which it must not depend, directly or through others.
 INDEPENDENT = {
     "Platform": ["Probes", "ReplicatedLog", "WANLink"],
+    "Prefetch": BACKENDS,
     "Backups": BACKENDS,
     "Importer": BACKENDS,
     "Galera": BACKENDS,

@@ -1,5 +1,6 @@
 import APIModel
 import ClusterCore
+import DataTransfer
 import MariaDBClient
 import MariaDBWire
 import NIOCore

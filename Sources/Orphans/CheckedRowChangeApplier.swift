@@ -1,9 +1,11 @@
 import APIModel
 import ClusterCore
+import DataTransfer
 import Foundation
 import MariaDBClient
 import MariaDBWire
 import NIOCore
+import Platform
 
 /// Writes row changes to a server, each only if the row still equals its before-image. The caller owns the transaction.
 ///

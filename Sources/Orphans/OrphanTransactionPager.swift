@@ -1,9 +1,11 @@
 import APIModel
 import ClusterCore
+import DataTransfer
 import Foundation
 import MariaDBClient
 import MariaDBWire
 import NIOCore
+import Platform
 
 /// Displays the transactions of an export, a page at a time.
 package enum OrphanTransactionPager {

@@ -1,4 +1,5 @@
 import ClusterCore
+import DataTransfer
 import MariaDBClient
 import MariaDBWire
 
@@ -115,14 +116,7 @@ package struct TableDefinitionCache {
             ).rows
         }
         guard let head = try rows("TABLE_TYPE, ENGINE", "TABLES").first else { return nil }
-        let columns = try rows(
-            "COLUMN_NAME, DATA_TYPE, COLUMN_TYPE, CHARACTER_SET_NAME, CHARACTER_OCTET_LENGTH, EXTRA", "COLUMNS",
-            "ORDER BY ORDINAL_POSITION"
-        ).map { row in
-            TableColumnDefinition(
-                name: row[0] ?? "", dataType: row[1] ?? "", columnType: row[2] ?? "", characterSet: row[3],
-                octets: row[4].flatMap { Int($0) } ?? 0, isGenerated: row[5]?.contains(" GENERATED") == true)
-        }
+        let columns: [TableColumnDefinition] = try TableColumnDefinition.read(of: name, session)
         var keys: [[Int]] = []
         let order: SQL = "AND NON_UNIQUE = 0 ORDER BY INDEX_NAME <> 'PRIMARY', INDEX_NAME, SEQ_IN_INDEX"
         for row in try rows("SEQ_IN_INDEX, COLUMN_NAME", "STATISTICS", order) {

@@ -19,6 +19,16 @@ extension String {
             isControl(scalar) ? "\\u" + String(scalar.value | 0x10000, radix: 16).dropFirst() : String(scalar)
         }.joined()
     }
+
+    /// At most `count` Unicode scalars, with control characters escaped, so that a terminal does not interpret them.
+    package func shortened(to count: Int) -> String {
+        var text = ""
+        for scalar in unicodeScalars.prefix(count) {
+            let isControl = scalar.properties.generalCategory == .control
+            text += isControl ? scalar.escaped(asASCII: true) : String(scalar)
+        }
+        return unicodeScalars.dropFirst(count).isEmpty ? text : text + "…"
+    }
 }
 
 extension FileHandle {

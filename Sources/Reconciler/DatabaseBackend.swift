@@ -100,6 +100,8 @@ package protocol PeerRequestBackend: AnyObject, Sendable {
 package protocol DatabaseLoginSource: NodeComponent {
     /// The agent's own login; nil while no server is usable.
     var administration: SQLConfiguration? { get }
+    /// The agent's login at each server that applies the log at the moment.
+    var applyingServers: [SQLConfiguration] { get }
     /// The login for statements of the HTTP API's clients; nil if that is `database.user` at `database.host`.
     func apiLogin(mayCreateAccount: Bool) async throws -> SQLConfiguration?
 }
@@ -161,6 +163,7 @@ extension DatabaseBackend {
     package var tunnelTarget: TunnelTarget { .refused("\(identity.nodeID) has no database of its own") }
 
     package var administration: SQLConfiguration? { nil }
+    package var applyingServers: [SQLConfiguration] { [] }
     package func apiLogin(mayCreateAccount: Bool) async throws -> SQLConfiguration? { nil }
     package var writableAddress: BackendAddress? { nil }
     package var readableAddress: (address: BackendAddress, secondsBehind: Int)? { nil }

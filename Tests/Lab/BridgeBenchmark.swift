@@ -10,10 +10,15 @@ struct BridgeBenchmark: ParsableCommand {
             "Two Galera clusters over an emulated WAN: what the bridge costs the primary, how late it is, how quickly it moves."
     )
 
-    enum Part: String, CaseIterable, ExpressibleByArgument { case backlog, delay, memory, primary }
+    enum Part: String, CaseIterable, ExpressibleByArgument { case backlog, delay, memory, reads, primary }
 
-    @Option(parsing: .upToNextOption, help: "What to measure. primary: its throughput, lost nodes and switchovers.")
-    var parts = Part.allCases
+    @Option(
+        parsing: .upToNextOption,
+        help: "What to measure. reads: after a switchover. primary: its throughput, lost nodes and switchovers.")
+    var parts: [Part] = []
+    @Flag(help: "Tables of eight times the buffer pool, and 1 ms for each page read. Measures backlog and reads.")
+    var cold = false
+    @Option(parsing: .upToNextOption, help: "The backlogs to apply.") var workloads: [ApplyWorkload] = []
     @Option(help: "Nodes of each cluster, 1 ms apart, for backlog, delay and memory.") var nodes = 2
     @Option(help: "Size of the backlog for memory. The run needs eight times that on the disk.") var gigabytes = 5.0
     @Option(help: "Transactions a second of the steady load for delay.") var rate = 1_000
@@ -30,21 +35,27 @@ struct BridgeBenchmark: ParsableCommand {
     }
 
     func run() throws {
-        if parts != [.primary] { try measureStandby() }
+        let parts = parts.isEmpty ? cold ? [.backlog, .reads] : [.backlog, .delay, .memory, .primary] : parts
+        if parts != [.primary] { try measureStandby(parts) }
         if parts.contains(.primary) { try measurePrimary() }
     }
 
-    private func measureStandby() throws {
+    private func measureStandby(_ parts: [Part]) throws {
         if let obstacle = PacketWAN.obstacle {
             return progress("cannot measure backlog, delay and memory: \(obstacle)")
         }
-        let standby = try StandbyBenchmark(nodes: nodes, roundTrip: .milliseconds(roundTrip), seconds: seconds)
+        let standby = try StandbyBenchmark(
+            nodes: nodes, roundTrip: .milliseconds(roundTrip), seconds: seconds, isCold: cold)
         defer { standby.remove() }
         progress("starting two Galera clusters with 1 ms between their nodes")
         try standby.start()
-        if parts.contains(.backlog), rounds > 0 { try report(standby.backlog(rounds: rounds)) }
+        if parts.contains(.backlog), rounds > 0 {
+            let usual: [ApplyWorkload] = [.singleRow, .writeOnly] + (cold ? [.orderEntry] : [])
+            try report(BacklogBenchmark.run(standby, workloads.isEmpty ? usual : workloads, rounds: rounds))
+        }
         if parts.contains(.delay) { try report(standby.delay(rate: rate)) }
         if parts.contains(.memory) { try report(standby.memory(gigabytes: gigabytes)) }
+        if parts.contains(.reads) { try report(standby.readsAfterSwitchover()) }
     }
 
     private func measurePrimary() throws {
@@ -211,3 +222,5 @@ struct BridgeBenchmark: ParsableCommand {
         }
     }
 }
+
+extension ApplyWorkload: ExpressibleByArgument {}

@@ -21,6 +21,7 @@ struct BridgeChaos: ParsableCommand {
     @Option(help: "Makes backups, and restores so many random moments.") var restores = 0
     @Flag(help: "Adds a witness, so that failover is automatic.") var witness = false
     @Flag(inversion: .prefixedNo, help: "Keeps the standby site behind, so that faults hit batches.") var backlog = true
+    @Flag(help: "Adds order entry and DDL on tables that exceed the buffer pool, on a slow disk.") var cold = false
     @Flag(help: "Clients use only the proxies of both sites.") var throughProxy = false
     @Flag(help: "One JSON object a line.") var json = false
     @Flag(help: "Leave the folder of the run.") var keep = false
@@ -37,6 +38,10 @@ struct BridgeChaos: ParsableCommand {
         (scenario.a.nodes, scenario.b.nodes) = (nodes, nodes)
         // An ordinary replica does not survive the faults of its source node.
         (scenario.replicas, scenario.mistakes) = ([], [])
+        if cold {
+            scenario.a.moreOptions += ColdBridgeLoad.serverOptions
+            scenario.b.moreOptions += ColdBridgeLoad.serverOptions
+        }
         progress("\(scenario)")
         let installation: InstallationLab = try InstallationLab(
             name: "chaos-bridge", scenario: scenario, witness: witness, settings: settings,
@@ -50,10 +55,12 @@ struct BridgeChaos: ParsableCommand {
             installation.remove(keep: keep || failed)
             if let backups, !keep, !failed { try? FileManager.default.removeItem(atPath: backups) }
         }
+        if cold { try ColdData.slowDownDisks(in: lab.folder) }
         try installation.startBridge()
         try BridgeWorkload.prepare(lab.a)
         // An early failover would otherwise lose counters that the workload relies on.
         try lab.waitUntilEqualPositions(from: lab.a)
+        let coldLoad = cold ? try ColdBridgeLoad(lab: lab) : nil
         var injector = BridgeFaultInjector(lab: lab, seed: seed)
         let workload = BridgeWorkload(
             lab: lab, clients: clients ?? 2 * nodes + 2, restMicroseconds: rest,
@@ -80,6 +87,7 @@ struct BridgeChaos: ParsableCommand {
         for (index, fault) in plan.enumerated() where Workload.now < end {
             done += 1
             try standingBacklog?.waitForBatch()
+            coldLoad?.sample()
             // Some faults hit a backup in progress.
             if restores > 0, index % 3 == 1 { _ = try lab.agentA.http("POST", "/backup") }
             let mark = Workload.now
@@ -110,6 +118,7 @@ struct BridgeChaos: ParsableCommand {
         }
         truth.stop()
         workload.stop()
+        if let coldLoad { progress(try coldLoad.stop()) }
         if let samples = standingBacklog?.stop() { report(samples) }
         try lab.waitUntilEqualPositions(from: try lab.primary().cluster)
         let rows = try lab.requireEqual()

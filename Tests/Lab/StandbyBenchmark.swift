@@ -8,17 +8,21 @@ struct StandbyBenchmark {
     typealias Figures = [(String, Double)]
 
     private let zones: PacketWAN
-    private let lab: BridgeLab
+    let lab: BridgeLab
+    let isCold: Bool
+    let serverOptions: [String]
     private let seconds: Int
     private let link: Line
 
     private static let betweenZones = Line(delay: .microseconds(500))
-    private static let serverOptions = [
-        "innodb_buffer_pool_size=256M", "innodb_log_file_size=256M", "wsrep_slave_threads=4",
-    ]
 
-    init(nodes: Int, roundTrip: Duration, seconds: Int) throws {
-        self.seconds = seconds
+    init(nodes: Int, roundTrip: Duration, seconds: Int, isCold: Bool) throws {
+        (self.seconds, self.isCold) = (seconds, isCold)
+        serverOptions =
+            ["innodb_log_file_size=256M"]
+            + (isCold
+                ? ColdData.serverOptions() + ["wsrep_slave_threads=16"]
+                : ["innodb_buffer_pool_size=256M", "wsrep_slave_threads=4"])
         link = .wan(roundTrip: roundTrip, megabits: 100)
         let zones = try PacketWAN(Self.betweenZones, sites: nodes, mtu: 9_000)
         self.zones = zones
@@ -27,15 +31,17 @@ struct StandbyBenchmark {
             "relay": ["bind_address = \"\(zones.callerAddress):0\""],
         ]) { $1 }
         lab = try BridgeLab(
-            name: "bench-standby", nodes: nodes, settings: settings, serverOptions: Self.serverOptions,
+            name: "bench-standby", nodes: nodes, settings: settings, serverOptions: serverOptions,
             timeouts: GaleraCluster.patient, wan: link
         ) { GaleraNode.Place(host: zones.address($0 + 1), prefix: zones.prefix($0 + 1)) }
     }
 
     func start() throws {
+        if isCold { try ColdData.slowDownDisks(in: lab.folder) }
         try lab.start()
         try BridgeFlow.prepare(lab.a)
         try sysbench("oltp_write_only").prepare()
+        if isCold { try ColdData.spread(sysbench("oltp_write_only").tableNames, source.client()) }
         try lab.waitUntilEqualPositions(from: lab.a)
     }
 
@@ -44,86 +50,27 @@ struct StandbyBenchmark {
         zones.remove()
     }
 
-    // MARK: Backlog
-
-    /// 32 clients write during an outage. The bridge applies that backlog, and so does a third cluster's native channel.
-    func backlog(rounds: Int) throws -> Figures {
-        let native = try GaleraCluster(
-            name: "native", number: 3, folder: lab.folder, nodes: lab.a.nodes.count, options: Self.serverOptions,
-            timeouts: GaleraCluster.patient
-        ) { lab.a.nodes[$0].place }
-        defer { native.remove() }
-        try native.start()
-        let channel = try native.nodes[0].administrator(readTimeout: nil)
-        try channel.query(
-            "CHANGE MASTER TO MASTER_HOST='\(source.place.host)', MASTER_PORT=\(source.port), "
-                + "MASTER_USER='\(GaleraTemplate.user)', MASTER_PASSWORD='\(GaleraTemplate.password)', MASTER_USE_GTID=slave_pos"
-        )
-        var figures: Figures = []
-        for (name, work) in [("single_row", "oltp_update_non_index"), ("write_only", "oltp_write_only")] {
-            progress("a backlog of \(work)")
-            try catchUp(channel)
-            let runs = try (0..<rounds).map { _ in try applyBacklog(of: work) }
-            let nativeRates = try [0, 8].map { threads in
-                try channel.query("SET GLOBAL slave_parallel_threads = \(threads)")
-                let rate = try applyRate(of: native, secondsMax: 4) { try channel.query("START SLAVE") }
-                try channel.query("STOP SLAVE")
-                return rate
-            }
-            let applied = runs.map(\.applied).percentile(0.5)
-            let written = runs.map(\.written).percentile(0.5)
-            figures += [
-                ("written_tps", written.rounded()), ("applied_tps", applied.rounded()),
-                ("native_0_threads_tps", nativeRates[0].rounded()), ("native_8_threads_tps", nativeRates[1].rounded()),
-                ("ratio_native", (applied / max(nativeRates[0], nativeRates[1])).rounded(1)),
-                ("ratio_written", (applied / written).rounded(1)),
-                ("agent_cpu_share", runs.map(\.agentShare).percentile(0.5).rounded(2)),
-            ].map { ("\(name)_\($0.0)", $0.1) }
+    /// 32 clients write at the primary site.
+    ///
+    /// - Returns: Transactions a second.
+    func write(_ work: ApplyWorkload) throws -> Double {
+        if let script = work.sysbench {
+            return try sysbench(script).run(threads: 32, seconds: seconds).transactionsPerSecond
         }
-        try lab.requireEqual()
-        let paused = try Double(lab.b.nodes[0].wsrep("flow_control_paused_ns")) ?? .nan
-        return figures + [("standby_flow_control_ms", (paused / 1e6).rounded())]
+        let load = TransactionLoad(clients: 32, connect: { [source] in try source.client() }) { work.transaction() }
+        sleep(UInt32(seconds))
+        let count = load.count
+        load.stop()
+        return Double(count) / Double(seconds)
     }
 
-    /// - Returns: transactions a second, and the agent's share of the standby site's CPU time.
-    private func applyBacklog(of work: String) throws -> (written: Double, applied: Double, agentShare: Double) {
-        lab.setLink(isUp: false)
-        let written = try sysbench(work).run(threads: 32, seconds: seconds).transactionsPerSecond
-        let processes = ([lab.agentB.agentPID] + lab.b.nodes.map(\.pid)).compactMap { $0 }
-        let before = processes.map(ProcessUsage.cpuSeconds)
-        let applied = try applyRate(of: lab.b) { lab.setLink(isUp: true) }
-        let used = zip(processes, before).map { ProcessUsage.cpuSeconds($0) - $1 }
-        return (written, applied, used[0] / used.reduce(0, +))
-    }
-
-    private func catchUp(_ channel: SQLSession) throws {
+    func withoutDelayBetweenNodes(_ body: () throws -> Void) rethrows {
         zones.set(.ideal)
         defer { zones.set(Self.betweenZones) }
-        try channel.query("SET GLOBAL slave_parallel_threads = 0")
-        try channel.query("START SLAVE")
-        guard try channel.query("SELECT MASTER_GTID_WAIT('\(lab.a.position(source))', 600)").scalar == "0" else {
-            throw LabError("the native channel did not catch up")
-        }
-        try channel.query("STOP SLAVE")
+        try body()
     }
 
-    /// Transactions a second on the cluster's slowest node, from the first that arrives after `start` to the backlog's end.
-    private func applyRate(of cluster: GaleraCluster, secondsMax: Double = .infinity, after start: () throws -> Void)
-        throws -> Double
-    {
-        let sessions = try cluster.nodes.map { try $0.administrator() }
-        func applied() throws -> UInt64 { try sessions.map(sequence).min() ?? 0 }
-        let (before, end) = (try sequence(sessions[0]), try sequence(source.administrator()))
-        try start()
-        try Lab.eventually("\(cluster.name) applies", every: .milliseconds(5)) { try applied() > before }
-        let (first, begun) = (try applied(), Workload.now)
-        try Lab.eventually("\(cluster.name) has caught up", within: .seconds(3_600), every: .milliseconds(20)) {
-            try applied() >= end || Workload.now - begun > secondsMax
-        }
-        return Double(try applied() - first) / (Workload.now - begun)
-    }
-
-    private func sequence(_ session: SQLSession) throws -> UInt64 {
+    func sequence(_ session: SQLSession) throws -> UInt64 {
         let position = try session.query("SELECT @@gtid_binlog_pos").scalar.flatMap { GTIDPosition($0) }
         return position?[UInt32(lab.a.domain)]?.sequence ?? 0
     }
@@ -170,6 +117,36 @@ struct StandbyBenchmark {
         return Double(total() - before) / Double(transactions)
     }
 
+    // MARK: Reads after a switchover
+
+    /// Eight clients read rows that fill three quarters of the buffer pool, at the primary site and then at the new one.
+    func readsAfterSwitchover() throws -> Figures {
+        progress("the first minute of reads after a switchover")
+        func reads(at node: GaleraNode, seconds: Int) throws -> [Double] {
+            let load = TransactionLoad(clients: 8, connect: { try node.client() }) {
+                ["SELECT c FROM sbtest1 WHERE id = \(Int.random(in: 1...21_000))"]
+            }
+            defer { load.stop() }
+            var last = 0
+            return (0..<seconds).map { _ in
+                sleep(1)
+                let count = load.count
+                return Double(count - exchange(&last, with: count))
+            }
+        }
+        func mean(_ values: some Collection<Double>) -> Double { values.reduce(0, +) / Double(values.count) }
+        // Writes all over the tables displace whatever the standby site has in memory.
+        _ = try write(.singleRow)
+        try lab.waitUntilEqualPositions(from: lab.a)
+        let before = mean(try reads(at: source, seconds: 40).suffix(30))
+        try lab.switchOver(to: lab.agentB, at: lab.agentA)
+        let after = try reads(at: lab.b.nodes[0], seconds: 60)
+        return [
+            ("reads_before_per_s", before.rounded()), ("reads_ratio_first_second", (after[0] / before).rounded(2)),
+            ("reads_ratio_first_minute", (mean(after) / before).rounded(2)),
+        ]
+    }
+
     // MARK: Memory
 
     /// The agents' peak memory until a backlog of that many gigabytes of binlog is applied.
@@ -192,11 +169,12 @@ struct StandbyBenchmark {
         }
     }
 
-    private var source: GaleraNode { lab.a.nodes[0] }
+    var source: GaleraNode { lab.a.nodes[0] }
 
     private func sysbench(_ work: String) -> Sysbench {
         var bench = Sysbench(host: source.place.host, port: source.port)
         (bench.work, bench.generatesIDs) = (work, false)
+        if isCold { bench.rows = 50_000 }
         return bench
     }
 }

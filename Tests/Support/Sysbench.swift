@@ -32,6 +32,8 @@ public struct Sysbench: Sendable {
         ]
     }
 
+    public var tableNames: [String] { (1...tables).map { "sbtest\($0)" } }
+
     public func prepare() throws { try Lab.run("sysbench", common + ["prepare"]) }
 
     /// - Parameter rate: Transactions per second; nil: as many as there can be.

@@ -14,6 +14,7 @@ import MariaDBWire
 import NIOCore
 import Orphans
 import Platform
+import Prefetch
 import Reconciler
 import ReplicatedLog
 import Replication
@@ -43,6 +44,7 @@ final class Node: NodeComponent {
     private let raftLog: RaftNoticeLogger
     private let purger: LogPurger
     private let hooks: EventHooks
+    private let prefetch: PrefetchService
     private var timers: [ScheduledTimer] = []
 
     // MARK: Status
@@ -64,7 +66,8 @@ final class Node: NodeComponent {
         backup: { [backupCoordinator] in backupCoordinator.status ?? backupCoordinator.lastKnown })
     private(set) lazy var metrics: NodeMetrics = NodeMetrics(
         environment, backend: backend, health: health, ownStatus: ownStatus, clusterStatus: clusterStatus,
-        consensus: consensus, flow: flow, raftLog: raftLog, credentials: credentials, backups: backups)
+        consensus: consensus, flow: flow, raftLog: raftLog, credentials: credentials, backups: backups,
+        prefetch: prefetch)
 
     // MARK: Other members and clients
 
@@ -117,6 +120,7 @@ final class Node: NodeComponent {
         settings = SettingsDriftDetector(environment, backend: backend)
         raftLog = RaftNoticeLogger(environment)
         hooks = EventHooks(environment)
+        prefetch = PrefetchService(environment)
         backupCoordinator.own = backups
     }
 
@@ -161,6 +165,7 @@ final class Node: NodeComponent {
         flow.update()
         leadership.refresh()
         backend.reconcile()
+        prefetch.reconcile(servers: backend.applyingServers, applied: backend.appliedLSN)
         if configuration.node.role.hasDatabase { timeline.checkMembers() }
         importer?.run()
         orphanService.runPeriodicTasks()

@@ -5,6 +5,7 @@ import ClusterCore
 import Config
 import Foundation
 import Platform
+import Prefetch
 import Probes
 import Reconciler
 import ReplicatedLog
@@ -24,11 +25,13 @@ final class NodeMetrics: NodeComponent {
     private let raftLog: RaftNoticeLogger
     private let credentials: NodeCredentials
     private let backups: BackupService?
+    private let prefetch: PrefetchService
 
     init(
         _ environment: NodeEnvironment, backend: any BackendStatusSource, health: NodeHealthCheck,
         ownStatus: NodeStatusReporter, clusterStatus: ClusterStatusReporter, consensus: Consensus,
-        flow: CommitFlowControl, raftLog: RaftNoticeLogger, credentials: NodeCredentials, backups: BackupService?
+        flow: CommitFlowControl, raftLog: RaftNoticeLogger, credentials: NodeCredentials, backups: BackupService?,
+        prefetch: PrefetchService
     ) {
         self.environment = environment
         self.backend = backend
@@ -40,13 +43,14 @@ final class NodeMetrics: NodeComponent {
         self.raftLog = raftLog
         self.credentials = credentials
         self.backups = backups
+        self.prefetch = prefetch
     }
 
     var all: [MetricFamily] {
         let status: NodeStatus = ownStatus.status
         return identityMetrics(status) + raftMetrics(status) + memberMetrics + logMetrics(status)
             + databaseMetrics(status) + linkMetrics(status.links) + tlsMetrics + backend.metrics
-            + safetyMetrics(status)
+            + prefetch.metrics + safetyMetrics(status)
     }
 
     private func safetyMetrics(_ status: NodeStatus) -> [MetricFamily] {

@@ -118,6 +118,10 @@ extension SettingDefinition {
         .integer(
             "replication.max_apply_block_seconds", \.replication.maxApplyBlockSeconds, 0...86_400,
             "Sessions whose locks keep a follower from applying the log for this long are disconnected. 0: never."),
+        .integer(
+            "replication.prefetch_connections", \.replication.prefetchConnections, 0...128,
+            "The most sessions on each server that read pages ahead of an applier that waits for the disk. 0: no prefetching."
+        ),
     ]
 
     private static let wal: [SettingDefinition] = [

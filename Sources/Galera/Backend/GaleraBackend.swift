@@ -181,6 +181,11 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
     // MARK: Clients
 
     package var administration: SQLConfiguration? { site.chosen?.login }
+    /// Galera's flow control lets the channel apply only as fast as the slowest node does.
+    package var applyingServers: [SQLConfiguration] {
+        bridge.channel.holder == nil ? [] : site.usableNodes.filter(\.verdict.isSynced).map(\.login)
+    }
+
     package var remoteDomains: Set<UInt32>? { site.otherDomains }
 
     /// Until when this host's proxy may send commands to the primary site; nil if no other site can take over automatically.

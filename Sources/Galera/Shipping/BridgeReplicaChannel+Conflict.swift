@@ -4,6 +4,7 @@ import MariaDBClient
 import MariaDBWire
 import NIOCore
 import Orphans
+import Platform
 import Probes
 import Reconciler
 import ReplicatedLog

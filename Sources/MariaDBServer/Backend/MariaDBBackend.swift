@@ -182,6 +182,7 @@ package final class MariaDBBackend: DatabaseBackend, UsesLocalDatabase {
     // MARK: This host's proxy
 
     package var administration: SQLConfiguration? { login }
+    package var applyingServers: [SQLConfiguration] { [.replica, .promoting].contains(routingState) ? [login] : [] }
     package var routingState: DatabaseServingState { role.state.serving }
     package var writableAddress: BackendAddress? { isPrimary ? local : nil }
 

@@ -15,14 +15,29 @@ public struct BinlogChangeScanner: Sendable {
     private var gtid: GTID?
     private var tables: [UInt64: BinlogTableDefinition] = [:]
 
-    public init() {}
+    private let eventBytesMax: Int
+    /// How many bytes of an oversized event are still to come.
+    private var bytesToSkip: Int = 0
+
+    /// - Parameter eventBytesMax: A larger event is reported as undecodable, and is never held in memory.
+    public init(eventBytesMax: Int = .max) { self.eventBytesMax = eventBytesMax }
 
     /// Passes each change that `bytes` completes to `body`, with the GTID of its transaction.
     public mutating func scan(_ bytes: ByteBuffer, _ body: (Item, GTID?) throws -> Void) throws {
         pending.discardReadBytes()
         pending.writeImmutableBuffer(bytes)
-        while let event = pending.readEvent() {
-            for item in items(in: event) { try body(item, gtid) }
+        while true {
+            let skipped: Int = min(bytesToSkip, pending.readableBytes)
+            pending.moveReaderIndex(forwardBy: skipped)
+            bytesToSkip -= skipped
+            if let header = BinlogEventHeader(pending, at: pending.readerIndex), header.length > eventBytesMax {
+                bytesToSkip = Int(header.length)
+                try body(.undecodable(nil), gtid)
+            } else if let event = pending.readEvent() {
+                for item in items(in: event) { try body(item, gtid) }
+            } else {
+                break
+            }
         }
         if let header = BinlogEventHeader(pending, at: pending.readerIndex), header.length < BinlogEvent.bytesMin {
             throw BinlogDecodingError("the binary log is damaged: an event has the length \(header.length)")
@@ -40,9 +55,9 @@ public struct BinlogChangeScanner: Sendable {
         case let type where type.hasRows:
             // A table map that cannot be decoded was reported already.
             guard let table = TableMapEvent.id(in: event.bytes).flatMap({ tables[$0] }) else { break }
-            return (try? RowChange.decode(type, body: event.body, table: table))?.map(Item.row) ?? [
-                .undecodable(table.name)
-            ]
+            let changes: [RowChange]? = try? RowChange.decode(
+                type, body: event.body, table: table, inflatedBytesMax: eventBytesMax)
+            return changes?.map(Item.row) ?? [.undecodable(table.name)]
         case .query: return [QueryEvent(event.bytes).map { .statement($0.text) } ?? .undecodable(nil)]
         default: return [.undecodable(nil)]
         }

@@ -90,7 +90,7 @@ public struct RowChange: Sendable {
     /// Decodes a rows event: table id (6 bytes), flags (2), in version 2 extra data, the number of columns, a bitmap of
     /// columns for each image, and the rows.
     static func decode(
-        _ type: BinlogEventType, body: ByteBuffer, table: BinlogTableDefinition
+        _ type: BinlogEventType, body: ByteBuffer, table: BinlogTableDefinition, inflatedBytesMax: Int = .max
     ) throws(BinlogDecodingError) -> [RowChange] {
         let damaged = BinlogDecodingError("rows of \(table.name.schema).\(table.name.name) are damaged")
         let number = Int(type.rawValue)
@@ -109,7 +109,9 @@ public struct RowChange: Sendable {
             guard let bitmap = rows.readBytes(length: (table.columns.count + 7) / 8) else { throw damaged }
             layouts.append(table.columns.indices.filter { bitmap[$0 / 8] >> ($0 % 8) & 1 == 1 })
         }
-        guard layouts.contains(where: { !$0.isEmpty }), let plain = number >= 166 ? inflate(rows) : rows else {
+        guard layouts.contains(where: { !$0.isEmpty }),
+            let plain = number >= 166 ? inflate(rows, bytesMax: inflatedBytesMax) : rows
+        else {
             throw damaged
         }
         rows = plain
@@ -131,13 +133,13 @@ public struct RowChange: Sendable {
     }
 
     /// `log_bin_compress`: a byte with the size of the length, the length, and a zlib stream.
-    private static func inflate(_ compressed: ByteBuffer) -> ByteBuffer? {
+    private static func inflate(_ compressed: ByteBuffer, bytesMax: Int) -> ByteBuffer? {
         var rest = compressed
         guard let head = rest.readInteger(as: UInt8.self), (0x81...0x84).contains(head),
             let length = rest.readBytes(length: Int(head & 7))?.reduce(0, { $0 << 8 | Int($1) }),
             let source = rest.readBytes(length: rest.readableBytes),
             // Deflate expands by a factor of 1,032 at most.
-            length <= min(BinlogTransactionSplitter.transactionBytesMax, source.count * 1_032)
+            length <= min(bytesMax, BinlogTransactionSplitter.transactionBytesMax, source.count * 1_032)
         else { return nil }
         var (rows, count) = ([UInt8](repeating: 0, count: length), UInt(length))
         guard uncompress(&rows, &count, source, UInt(source.count)) == Z_OK, count == length else { return nil }

@@ -3,27 +3,47 @@ import Cryptography
 import Foundation
 import MariaDBClient
 import MariaDBWire
+import Platform
 
 /// A column as the server defines it. It adds what the binlog lacks: the name, the sign and the character set.
-struct TableColumnDefinition {
+package struct TableColumnDefinition: Sendable {
     package var name: String
     /// The column's `DATA_TYPE` in `information_schema`, such as `int`.
-    var dataType: String
+    package var dataType: String
     /// The column's `COLUMN_TYPE` in `information_schema`, such as `int(10) unsigned`.
-    var columnType = ""
+    package var columnType = ""
     var characterSet: String?
-    var octets = 0
+    package var octets = 0
     /// MariaDB 11.8 omits generated columns, virtual or stored, from the row images of updates and deletes.
-    var isGenerated = false
+    package var isGenerated = false
 
     /// Values longer than this are compared by their SHA-256 digest instead of as SQL literals.
     private static let literalBytesMax = 3_072
     private static let displayedCharactersMax = 200
 
-    var quotedName: SQL { SQL(identifier: name) }
+    package init(name: String, dataType: String) { (self.name, self.dataType) = (name, dataType) }
+
+    /// Reads a table's columns, in the order of its row images. Empty if the table does not exist. Blocks.
+    package static func read(of table: TableName, _ session: SQLSession) throws(SQLError) -> [TableColumnDefinition] {
+        try session.query(
+            """
+            SELECT COLUMN_NAME, DATA_TYPE, COLUMN_TYPE, CHARACTER_SET_NAME, CHARACTER_OCTET_LENGTH, EXTRA \
+            FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = \(value: table.schema) \
+            AND TABLE_NAME = \(value: table.name) ORDER BY ORDINAL_POSITION
+            """
+        ).rows.map { row in
+            var column: TableColumnDefinition = TableColumnDefinition(name: row[0] ?? "", dataType: row[1] ?? "")
+            (column.columnType, column.characterSet) = (row[2] ?? "", row[3])
+            column.octets = row[4].flatMap { Int($0) } ?? 0
+            column.isGenerated = row[5]?.contains(" GENERATED") == true
+            return column
+        }
+    }
+
+    package var quotedName: SQL { SQL(identifier: name) }
 
     /// How the binlog records this type; nil for a type that is not known here.
-    var loggedKind: TableMapColumn.Kind? {
+    package var loggedKind: TableMapColumn.Kind? {
         switch dataType {
         case "tinyint", "smallint", "mediumint", "int", "bigint": .integer
         case "float": .float
@@ -49,7 +69,7 @@ struct TableColumnDefinition {
 
     /// A condition that holds when the column equals `value` under its collation, as keys compare. It can use an index.
     /// The session's time zone must be UTC.
-    func equals(_ value: BinlogColumnValue) -> SQL {
+    package func equals(_ value: BinlogColumnValue) -> SQL {
         switch value {
         case .null, .omitted: "\(quotedName) IS NULL"
         case .integer, .decimal: "\(quotedName) = \(setting: display(value))"
@@ -65,7 +85,7 @@ struct TableColumnDefinition {
     }
 
     /// A condition that holds when the column has exactly `value`: case and trailing spaces count.
-    func isIdentical(to value: BinlogColumnValue) -> SQL {
+    package func isIdentical(to value: BinlogColumnValue) -> SQL {
         guard case .bytes(let logged) = value else { return equals(value) }
         let (column, bytes): (SQL, [UInt8]) = ("CAST(\(quotedName) AS BINARY)", padded(logged))
         return bytes.count <= Self.literalBytesMax
@@ -80,7 +100,7 @@ struct TableColumnDefinition {
 
     // MARK: Displaying
 
-    func display(_ value: BinlogColumnValue) -> String {
+    package func display(_ value: BinlogColumnValue) -> String {
         switch value {
         case .null: "NULL"
         case .omitted: "?"
@@ -100,12 +120,12 @@ struct TableColumnDefinition {
     }
 
     /// An expression for the column's value, whose result ``display(selected:)`` takes.
-    var selection: SQL {
+    package var selection: SQL {
         guard loggedKind == .string else { return loggedKind == .bit ? "CAST(\(quotedName) AS UNSIGNED)" : quotedName }
         return "LEFT(CAST(\(quotedName) AS BINARY), \(4 * Self.displayedCharactersMax + 4))"
     }
 
-    func display(selected bytes: [UInt8]?) -> String {
+    package func display(selected bytes: [UInt8]?) -> String {
         guard let bytes else { return "NULL" }
         let text = String(decoding: bytes, as: UTF8.self)
         switch loggedKind {
@@ -165,17 +185,5 @@ struct TableColumnDefinition {
     private static func display(text: String) -> String {
         let escaped: String = String(SQL(literal: text).text.unicodeScalars.dropFirst().dropLast())
         return "'\(escaped.shortened(to: displayedCharactersMax))'"
-    }
-}
-
-extension String {
-    /// At most `count` Unicode scalars, with control characters escaped, so that a terminal does not interpret them.
-    package func shortened(to count: Int) -> String {
-        var text = ""
-        for scalar in unicodeScalars.prefix(count) {
-            let isControl = scalar.properties.generalCategory == .control
-            text += isControl ? scalar.escaped(asASCII: true) : String(scalar)
-        }
-        return unicodeScalars.dropFirst(count).isEmpty ? text : text + "…"
     }
 }

@@ -1,0 +1,74 @@
+import Glibc
+import MariaDBClient
+
+/// One statement that reads the pages for several keys of one index.
+struct PrefetchStatement: Sendable {
+    let lookup: IndexLookup
+    private(set) var conditions: [SQL] = []
+    private(set) var pages: Int = 0
+    /// The number of the last row that needs these pages, as ``PrefetchWindow`` counts.
+    private(set) var lastRow: Int = 0
+
+    init(_ lookup: IndexLookup) { self.lookup = lookup }
+
+    mutating func append(_ condition: SQL, pages: Int, row: Int) {
+        conditions.append(condition)
+        self.pages += pages
+        lastRow = row
+    }
+
+    /// `ANALYZE` runs the query, and returns its cost in place of its rows. The limit ends a scan, should the optimizer
+    /// choose one.
+    var sql: SQL {
+        """
+        /* wolfscale prefetch */ ANALYZE FORMAT=JSON SELECT \(lookup.source) \
+        WHERE \(conditions.joined(separator: " OR ")) LIMIT ROWS EXAMINED \(conditions.count * lookup.rowsMax + 2)
+        """
+    }
+
+    /// Blocks. Throws only if the session is lost; an error of the statement is part of the outcome.
+    func run(_ session: SQLSession) throws(SQLError) -> PrefetchOutcome {
+        var outcome: PrefetchOutcome = PrefetchOutcome(lookup: lookup, lookups: conditions.count)
+        do throws(SQLError) { outcome.read(analysis: try session.query(sql).scalar ?? "") } catch {
+            guard error.kind == .server else { throw error }
+            // A table that is locked, or a statement that DDL has aborted, says nothing about the next lookup.
+            outcome.wasBlocked = error.isTransactionConflict
+            outcome.hasFailed = !outcome.wasBlocked
+        }
+        return outcome
+    }
+}
+
+/// What one ``PrefetchStatement`` has cost the server.
+struct PrefetchOutcome: Sendable {
+    let lookup: IndexLookup
+    let lookups: Int
+    var seconds: Double = 0
+    /// Servers before MariaDB 10.6.15 and 10.11.5 do not report this.
+    var pagesRead: Int = 0
+    var hasFailed: Bool = false
+    var wasBlocked: Bool = false
+
+    /// A lookup in memory takes about 0.01 ms, and a read from a local SSD 0.1 ms.
+    static let diskSecondsMin: Double = 0.000_05
+    /// What a statement costs apart from its lookups.
+    private static let overheadSeconds: Double = 0.000_1
+
+    var diskSeconds: Double { seconds >= Self.diskSecondsMin * Double(lookups) ? seconds : 0 }
+
+    /// Takes the times of the optimizer and of the query. Key values come later in the text, and have escaped quotes.
+    mutating func read(analysis: String) {
+        analysis.withCString { text in
+            func number(_ field: String, after section: String) -> Double {
+                let label: String = "\"\(field)\": "
+                guard let start = strstr(text, "\"\(section)\": "), let found = strstr(start, label) else { return 0 }
+                let number: Double = strtod(found + label.utf8.count, nil)
+                return (0...1e9).contains(number) ? number : 0
+            }
+            let time: String = "r_total_time_ms"
+            let milliseconds: Double = number(time, after: "query_optimization") + number(time, after: "query_block")
+            seconds = max(0, milliseconds / 1_000 - Self.overheadSeconds)
+            pagesRead = Int(number("pages_read_count", after: "r_engine_stats"))
+        }
+    }
+}

@@ -1,0 +1,69 @@
+import ClusterCore
+import DequeModule
+
+/// The stretch of the log between the applier and the prefetcher. Its rows are numbered in log order.
+struct PrefetchWindow {
+    /// What the applier has passed between two samples.
+    struct Progress: Equatable {
+        var isMoving: Bool = false
+        var pages: Int = 0
+    }
+
+    private(set) var position: GTIDPosition
+    /// How many rows have been taken from the log.
+    private(set) var plannedRows: Int = 0
+    /// How many rows the applier has changed. Inside a transaction this is an estimate, which can exceed
+    /// ``plannedRows``.
+    private(set) var appliedRows: Int
+    /// The pages of the lookups that the applier has not reached.
+    private(set) var pagesAhead: Int = 0
+    private var transactions: Deque<(gtid: GTID, lastRow: Int)> = []
+    private var lookups: Deque<(row: Int, pages: Int)> = []
+    private var committedRows: Int = 0
+    /// The server's count of changed rows when it reached ``position``.
+    private var changedRowsAtCommit: Int
+
+    /// Rows that need no lookup take no pages, so they have a limit of their own.
+    private static let rowsAheadMax: Int = 16_384
+
+    /// - Parameter rowsInFlight: How many rows of the next transaction the applier has changed already.
+    init(_ sample: ApplierSample, rowsInFlight: Int) {
+        (position, appliedRows) = (sample.position, rowsInFlight)
+        changedRowsAtCommit = sample.changedRows - rowsInFlight
+    }
+
+    func isFull(pagesMax: Int) -> Bool { pagesAhead >= pagesMax || plannedRows - appliedRows >= Self.rowsAheadMax }
+
+    /// Appends the next row of the log.
+    ///
+    /// - Returns: Whether the applier has yet to change it.
+    mutating func appendRow(of gtid: GTID) -> Bool {
+        plannedRows += 1
+        if transactions.last?.gtid == gtid { transactions.removeLast() }
+        transactions.append((gtid, plannedRows))
+        return plannedRows > appliedRows
+    }
+
+    /// Counts the pages that are read for the last row.
+    mutating func appendLookups(pages: Int) {
+        guard pages > 0 else { return }
+        lookups.append((plannedRows, pages))
+        pagesAhead += pages
+    }
+
+    /// Each commit corrects the estimate, so rows that other sessions change mislead it only briefly.
+    mutating func advance(to sample: ApplierSample) -> Progress {
+        var progress: Progress = Progress(isMoving: sample.position != position)
+        if progress.isMoving {
+            (position, changedRowsAtCommit) = (sample.position, sample.changedRows)
+            while let first = transactions.first, position.covers(first.gtid) {
+                committedRows = transactions.removeFirst().lastRow
+            }
+        }
+        let estimate: Int = committedRows + max(0, sample.changedRows - changedRowsAtCommit)
+        if estimate > exchange(&appliedRows, with: estimate) { progress.isMoving = true }
+        while let first = lookups.first, first.row <= appliedRows { progress.pages += lookups.removeFirst().pages }
+        pagesAhead -= progress.pages
+        return progress
+    }
+}

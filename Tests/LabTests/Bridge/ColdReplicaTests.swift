@@ -1,0 +1,85 @@
+import Foundation
+import LabSupport
+import MariaDBClient
+import Testing
+
+/// Replicas whose tables exceed the buffer pool, on a disk that takes 1 ms for each page.
+@Suite(.serialized) struct ColdReplicaTests {
+    private static let scale = 0.12
+
+    private func writeOrders(_ count: Int, _ connect: @escaping @Sendable () throws -> SQLSession) throws {
+        let load = TransactionLoad(clients: 8, connect: connect) { ApplyWorkload.orderEntry.transaction(scale: Self.scale) }
+        defer { load.stop() }
+        try Lab.eventually("\(count) orders are entered") { load.count >= count }
+    }
+
+    @Test func aStandbySitePrefetchesOnEveryNodeAndReplicatesWithoutItToo() throws {
+        let lab = try BridgeLab(
+            name: "cold-bridge", nodes: 2, settings: LabCluster.patientElections,
+            serverOptions: ColdData.serverOptions(poolMB: 16), timeouts: GaleraCluster.patient)
+        defer { unsetenv("LD_PRELOAD") }
+        try BridgeTests.run(lab) {
+            try ColdData.slowDownDisks(in: lab.folder)
+            try lab.start()
+            let (source, standby) = (lab.a.nodes[0], lab.agentB)
+            try ApplyWorkload.orderEntry.prepare(source.client(), scale: Self.scale)
+            try lab.waitUntilEqualPositions(from: lab.a)
+            func applyBacklog(of count: Int, environment: [String: String] = [:]) throws {
+                standby.endAgent()
+                try writeOrders(count / 2) { try source.client() }
+                try source.client().query("ALTER TABLE purchases ADD extra\(count) INT FIRST")
+                try writeOrders(count / 2) { try source.client() }
+                try standby.start(.again, environment: environment)
+                try lab.waitUntilEqualPositions(from: lab.a)
+            }
+
+            try applyBacklog(of: 1_200)
+            let pages = try standby.prefetchMetric("pages_read_total")
+            #expect(pages.count == 2 && pages.allSatisfy { $0 > 500 }, "\(pages)")
+            try Lab.eventually("the readers are closed") { try standby.prefetchMetric("readers") == [0, 0] }
+
+            // Nodes that have no connections to spare are left alone.
+            var applications: [SQLSession] = []
+            for node in lab.b.nodes {
+                try node.execute("SET GLOBAL max_connections = 24")
+                while let session = try? node.client() { applications.append(session) }
+            }
+            try writeOrders(400) { try source.client() }
+            try Lab.eventually("the standby has caught up") {
+                try lab.agentB.status().log.appliedLsn >= lab.agentA.status().log.committedLsn
+            }
+            #expect(try standby.prefetchMetric("readers") == [0, 0])
+            #expect(try standby.prefetchMetric("errors_total").allSatisfy { $0 > 0 })
+            for session in applications { session.close() }
+            for node in lab.b.nodes { try Lab.eventually("there is room") { try node.execute("SET GLOBAL max_connections = 200") } }
+
+            try applyBacklog(of: 200, environment: LabNode.withoutPrefetch)
+            #expect(try standby.prefetchMetric("lookups_total").isEmpty)
+            try lab.requireEqual()
+        }
+    }
+
+    @Test func aFollowerPrefetches() throws {
+        let settings = LabCluster.patientElections.merging([
+            "database": ["server_options = \(ColdData.serverOptions(poolMB: 16) + ["slave_parallel_threads=0"])"]
+        ]) { $1 }
+        let cluster = try LabCluster(name: "cold-follower", settings: settings)
+        defer {
+            unsetenv("LD_PRELOAD")
+            cluster.remove()
+        }
+        try LabTests.run(onFailure: cluster.printLogs) {
+            try ColdData.slowDownDisks(in: cluster.folder)
+            let (leader, follower) = (try cluster.addNode(), try cluster.addNode(more: ["node": [#"role = "learner""#]]))
+            try cluster.start(2)
+            try ApplyWorkload.orderEntry.prepare(leader.client(), scale: Self.scale)
+            try cluster.waitUntilApplied()
+            follower.endAgent()
+            try writeOrders(1_000) { try leader.client() }
+            try follower.start(.again)
+            try cluster.waitUntilApplied()
+            #expect(try follower.prefetchMetric("pages_read_total").reduce(0, +) > 500)
+            try cluster.requireEqual()
+        }
+    }
+}

@@ -1,0 +1,34 @@
+import MariaDBClient
+
+/// Servers whose tables exceed the buffer pool, on a disk that takes 1 ms for each page.
+public enum ColdData {
+    /// The pages are a tenth full, so that few rows fill many of them.
+    public static func serverOptions(poolMB: Int = 64) -> [String] {
+        [
+            "innodb_buffer_pool_size=\(poolMB)M", "innodb_fill_factor=10", "innodb_use_native_aio=0",
+            "innodb_doublewrite=0", "innodb_buffer_pool_load_at_startup=0", "innodb_lru_scan_depth=128",
+            "innodb_old_blocks_pct=80", "innodb_read_io_threads=16",
+        ]
+    }
+
+    /// Delays the page reads of all servers that the lab starts from now on.
+    public static func slowDownDisks(in folder: String) throws {
+        try PageReadDelay.install(microseconds: 1_000, in: folder)
+    }
+
+    /// Rebuilds tables, because only that applies `innodb_fill_factor`.
+    public static func spread(_ tables: [String], _ session: SQLSession) throws {
+        for table in tables { try session.query("ALTER TABLE \(table) FORCE") }
+    }
+}
+
+extension LabNode {
+    /// The environment of an agent that does not prefetch.
+    public static let withoutPrefetch = ["WOLFSCALE_REPLICATION_PREFETCH_CONNECTIONS": "0"]
+
+    /// The values of a prefetch metric, such as `pages_read_total`, for each server.
+    public func prefetchMetric(_ name: String) throws -> [Double] {
+        try PrometheusText.parse(String(decoding: http("GET", "/metrics").body, as: UTF8.self))
+            .samples("wolfscale_prefetch_" + name).map(\.value)
+    }
+}
