@@ -338,7 +338,8 @@ let package = Package(
         .testTarget(
             name: "PrefetchTests",
             dependencies: [
-                "ClusterCore", "LabSupport", "MariaDBClient", "MariaDBWire", "Prefetch", "ReplicatedLog", nioCore, logging,
+                "ClusterCore", "LabSupport", "MariaDBClient", "MariaDBWire", "Prefetch", "ReplicatedLog", nioCore,
+                logging,
             ], swiftSettings: strict),
         .testTarget(
             name: "OrphansTests",

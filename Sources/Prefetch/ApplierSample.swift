@@ -3,7 +3,11 @@ import MariaDBClient
 
 /// How far a server's applier has got, and what the server can spare.
 struct ApplierSample {
+    /// The last committed transactions, from `gtid_binlog_pos`.
     var position: GTIDPosition = GTIDPosition()
+    /// `gtid_slave_pos`, which is ahead after a copy. A Galera node's appliers also advance it before they commit, and
+    /// in any order.
+    var replicaPosition: GTIDPosition = GTIDPosition()
     /// How many rows the server has changed since it started. It shows the progress inside a transaction.
     var changedRows: Int = 0
     /// How many pages the server's threads have waited for since it started.
@@ -46,8 +50,8 @@ extension ApplierSample {
             }
         }
         guard let row = rows.first else { return }
-        // On a Galera node without the replica channel, only the binlog's position advances.
-        position = GTIDPosition(row[0...1].flatMap { GTIDPosition($0 ?? "")?.gtids ?? [] })
+        position = GTIDPosition(row[0] ?? "") ?? position
+        replicaPosition = GTIDPosition(row[1] ?? "") ?? replicaPosition
         (oldPages, accountConnectionsMax) = (number(row[2]), number(row[4]))
     }
 

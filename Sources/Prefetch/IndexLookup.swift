@@ -32,6 +32,7 @@ final class IndexLookup: Sendable {
     let rowsMax: Int
     /// The index's columns.
     private let columns: [TableColumnDefinition]
+    private let quotedNames: [SQL]
     /// Where the changed table's row has the value for each of ``columns``.
     let positions: [Int]
 
@@ -44,25 +45,30 @@ final class IndexLookup: Sendable {
         rowsMax: Int = 2
     ) {
         (self.name, self.columns, self.positions, self.rowsMax) = (name, columns, positions, rowsMax)
+        quotedNames = columns.map(\.quotedName)
         let counts: [SQL] = ["COUNT(*)"] + selected.map { "COUNT(\($0.quotedName))" }
         source = "\(counts.joined(separator: ", ")) FROM \(name.table.quoted) FORCE INDEX (\(identifier: name.index))"
     }
 
-    /// Nil if the row image lacks a value, as with `binlog_row_image = MINIMAL`.
-    func condition(for row: [BinlogColumnValue]) -> SQL? {
-        let isForeignKey: Bool = name.purpose == .parent || name.purpose == .children
-        var condition: SQL = ""
-        for (column, position) in zip(columns, positions) {
-            switch row[position] {
-            case .omitted: return nil
-            case .null where isForeignKey: return nil
-            case .bytes(let bytes) where bytes.count > Self.valueBytesMax: return nil
-            case let value:
-                if !condition.text.isEmpty { condition.append(" AND ") }
-                condition.append(column.equals(value))
-            }
+    /// One row's part of ``condition(for:)``. Nil if the row image lacks a value, as with `binlog_row_image = MINIMAL`.
+    func term(for row: [BinlogColumnValue]) -> SQL? {
+        // A foreign key ignores NULL, and a unique key has any number of them.
+        let needsValues: Bool = name.purpose == .parent || name.purpose == .children || columns.count == 1
+        var term: SQL = ""
+        for index in columns.indices {
+            let value: BinlogColumnValue = row[positions[index]]
+            if value == .omitted || value == .null && needsValues { return nil }
+            if case .bytes(let bytes) = value, bytes.count > Self.valueBytesMax { return nil }
+            guard columns.count > 1 else { return columns[index].literal(value) }
+            if index > 0 { term.append(" AND ") }
+            term.append(quotedNames[index])
+            term.append(columns[index].literal(value).map { " = \($0)" } ?? " IS NULL")
         }
-        return condition
+        return term
+    }
+
+    func condition(for terms: [SQL]) -> SQL {
+        columns.count == 1 ? "\(quotedNames[0]) IN (\(terms.joined(separator: ",")))" : terms.joined(separator: " OR ")
     }
 }
 
@@ -73,5 +79,5 @@ struct PrefetchKey {
     /// An estimate of the pages that the search reads.
     var pages: Int = 1
 
-    var condition: SQL? { lookup.condition(for: row) }
+    var term: SQL? { lookup.term(for: row) }
 }

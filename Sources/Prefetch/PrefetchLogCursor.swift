@@ -28,7 +28,15 @@ struct PrefetchLogCursor {
     /// A row that is larger than this is not prefetched.
     private static let eventBytesMax: Int = 1 << 20
 
-    init(_ log: Log, after applied: LSN) { (self.log, next) = (log, max(applied.next, log.first)) }
+    /// Starts after the last entry that the server has committed. A position can lack domains that were applied, so
+    /// the first entry that it does not cover may be far too early. Blocks.
+    init(_ log: Log, at sample: ApplierSample) throws {
+        self.log = log
+        func end(of position: GTIDPosition) throws -> LSN? { try position.gtids.compactMap(log.locate).max()?.next }
+        next =
+            try end(of: sample.position) ?? end(of: sample.replicaPosition)
+            ?? log.start(for: GTIDPosition(sample.position.gtids + sample.replicaPosition.gtids))
+    }
 
     /// Skips whatever `position` covers. Blocks.
     mutating func step(after position: GTIDPosition) throws -> Step {

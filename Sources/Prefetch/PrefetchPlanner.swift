@@ -44,11 +44,11 @@ struct PrefetchPlanner {
                 for change in changes where window.appendRow(of: gtid) {
                     var pages: Int = 0
                     for key in try catalog.keys(for: change, session) where isWorthReading(key.lookup) {
-                        guard let condition = key.condition else { continue }
+                        guard let term = key.term else { continue }
                         let id: ObjectIdentifier = ObjectIdentifier(key.lookup)
                         let index: Int = open[id] ?? statements.count
                         if index == statements.count { statements.append(PrefetchStatement(key.lookup)) }
-                        statements[index].append(condition, pages: key.pages, row: window.plannedRows)
+                        statements[index].append(term, pages: key.pages, row: window.plannedRows)
                         open[id] = statements[index].pages < Self.lookupsPerStatement ? index : nil
                         pages += key.pages
                     }

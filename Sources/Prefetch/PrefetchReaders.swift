@@ -4,15 +4,6 @@ import Synchronization
 
 /// The sessions that run one server's prefetch statements, in log order. They are opened when they are first needed.
 final class PrefetchReaders: Sendable {
-    /// What has happened since the last report.
-    struct Report {
-        var outcomes: [PrefetchOutcome]
-        /// Whether statements are waiting for a reader.
-        var hasQueue: Bool
-
-        var diskSeconds: Double { outcomes.reduce(0) { $0 + $1.diskSeconds } }
-    }
-
     private struct State {
         var queue: Deque<PrefetchStatement> = []
         var outcomes: [PrefetchOutcome] = []
@@ -36,7 +27,7 @@ final class PrefetchReaders: Sendable {
     /// Queues statements, drops those that the applier has passed, and opens or closes sessions as needed.
     func submit(_ statements: [PrefetchStatement], appliedRows: Int, sessionsMax: Int) {
         state.withLock { state in
-            let late: Int = state.queue.reduce(0) { $0 + ($1.lastRow <= appliedRows ? $1.conditions.count : 0) }
+            let late: Int = state.queue.reduce(0) { $0 + ($1.lastRow <= appliedRows ? $1.terms.count : 0) }
             if late > 0 {
                 state.queue.removeAll { $0.lastRow <= appliedRows }
                 statistics.update { $0.lateLookups += late }
@@ -55,10 +46,10 @@ final class PrefetchReaders: Sendable {
     }
 
     /// Throws if a session could not be opened, or was lost.
-    func takeReport() throws(SQLError) -> Report {
+    func takeReport() throws(SQLError) -> PrefetchReport {
         try state.withLock { state throws(SQLError) in
             if let failure = state.failure { throw failure }
-            return Report(outcomes: exchange(&state.outcomes, with: []), hasQueue: !state.queue.isEmpty)
+            return PrefetchReport(outcomes: exchange(&state.outcomes, with: []), hasQueue: !state.queue.isEmpty)
         }
     }
 
@@ -95,4 +86,11 @@ final class PrefetchReaders: Sendable {
             values.seconds += outcome.diskSeconds
         }
     }
+}
+
+/// What the readers have done since the last report.
+struct PrefetchReport {
+    var outcomes: [PrefetchOutcome]
+    /// Whether statements are waiting for a reader.
+    var hasQueue: Bool
 }

@@ -22,7 +22,6 @@ package final class PrefetchService: NodeComponent {
     /// The committed LSN at each of the last calls of ``reconcile(servers:applied:)``, the oldest first.
     private var recentlyCommitted: [LSN] = []
     private var neededUntil: ClusterCore.Instant = .zero
-    private let applied: AppliedLSNHint = AppliedLSNHint()
 
     /// A database has a backlog if it lacks this many entries, or any entry that was committed over a second ago.
     private static let backlogEntriesMin: Int = 256
@@ -34,13 +33,15 @@ package final class PrefetchService: NodeComponent {
     /// Starts and stops prefetchers. Called twice a second.
     package func reconcile(servers logins: [SQLConfiguration], applied: LSN) {
         guard configuration.replication.prefetchConnections > 0 else { return }
-        self.applied.lsn = applied
         recentlyCommitted = recentlyCommitted.suffix(3) + [cluster.committed]
         if applied < recentlyCommitted[0] || applied + Self.backlogEntriesMin <= cluster.committed {
             neededUntil = clock.now + Self.linger
         }
         let isNeeded: Bool = clock.now < neededUntil
-        for (address, server) in servers where !isNeeded || !logins.contains(where: { $0.address == address }) {
+        for (address, server) in servers {
+            // A Galera node can still be busy long after the node with the channel has caught up.
+            let isBusy: Bool = isNeeded || server.statistics.values.windowPages > 0
+            if isBusy, logins.contains(where: { $0.address == address }) { continue }
             server.job.cancel()
         }
         for login in logins {
@@ -68,7 +69,7 @@ package final class PrefetchService: NodeComponent {
 
     private func prefetch(at login: SQLConfiguration, statistics: PrefetchStatistics) async throws {
         let prefetcher: ServerPrefetcher = ServerPrefetcher(
-            login, log: cluster.log, applied: applied, readersMax: configuration.replication.prefetchConnections,
+            login, log: cluster.log, readersMax: configuration.replication.prefetchConnections,
             statistics: statistics)
         try await withTaskCancellationHandler {
             try await withCheckedThrowingContinuation { (continuation: CheckedContinuation<Void, any Error>) in

@@ -4,15 +4,15 @@ import MariaDBClient
 /// One statement that reads the pages for several keys of one index.
 struct PrefetchStatement: Sendable {
     let lookup: IndexLookup
-    private(set) var conditions: [SQL] = []
+    private(set) var terms: [SQL] = []
     private(set) var pages: Int = 0
     /// The number of the last row that needs these pages, as ``PrefetchWindow`` counts.
     private(set) var lastRow: Int = 0
 
     init(_ lookup: IndexLookup) { self.lookup = lookup }
 
-    mutating func append(_ condition: SQL, pages: Int, row: Int) {
-        conditions.append(condition)
+    mutating func append(_ term: SQL, pages: Int, row: Int) {
+        terms.append(term)
         self.pages += pages
         lastRow = row
     }
@@ -22,13 +22,13 @@ struct PrefetchStatement: Sendable {
     var sql: SQL {
         """
         /* wolfscale prefetch */ ANALYZE FORMAT=JSON SELECT \(lookup.source) \
-        WHERE \(conditions.joined(separator: " OR ")) LIMIT ROWS EXAMINED \(conditions.count * lookup.rowsMax + 2)
+        WHERE \(lookup.condition(for: terms)) LIMIT ROWS EXAMINED \(terms.count * lookup.rowsMax + 2)
         """
     }
 
     /// Blocks. Throws only if the session is lost; an error of the statement is part of the outcome.
     func run(_ session: SQLSession) throws(SQLError) -> PrefetchOutcome {
-        var outcome: PrefetchOutcome = PrefetchOutcome(lookup: lookup, lookups: conditions.count)
+        var outcome: PrefetchOutcome = PrefetchOutcome(lookup: lookup, lookups: terms.count, pages: pages)
         do throws(SQLError) { outcome.read(analysis: try session.query(sql).scalar ?? "") } catch {
             guard error.kind == .server else { throw error }
             // A table that is locked, or a statement that DDL has aborted, says nothing about the next lookup.
@@ -43,6 +43,8 @@ struct PrefetchStatement: Sendable {
 struct PrefetchOutcome: Sendable {
     let lookup: IndexLookup
     let lookups: Int
+    /// The estimate that the window has counted.
+    let pages: Int
     var seconds: Double = 0
     /// Servers before MariaDB 10.6.15 and 10.11.5 do not report this.
     var pagesRead: Int = 0

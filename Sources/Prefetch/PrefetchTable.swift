@@ -20,6 +20,7 @@ struct PrefetchTable {
 
     let name: TableName
     let columns: [TableColumnDefinition]
+    private let loggedKinds: [TableMapColumn.Kind?]
     /// The B-tree indexes that a query may use.
     private(set) var indexes: [Index] = []
     /// The primary key, or the unique key that InnoDB uses in its place.
@@ -42,6 +43,7 @@ struct PrefetchTable {
         guard try !rows("1", "TABLES", "AND ENGINE = 'InnoDB'").isEmpty else { return nil }
         self.name = name
         columns = try TableColumnDefinition.read(of: name, session)
+        loggedKinds = columns.map(\.loggedKind)
         // The server lists the indexes in its own order, which begins with the clustered one.
         let parts: [[String?]] = try rows(
             "INDEX_NAME, SEQ_IN_INDEX, COLUMN_NAME, NON_UNIQUE, NULLABLE = 'YES' OR SUB_PART IS NOT NULL", "STATISTICS",
@@ -73,7 +75,7 @@ struct PrefetchTable {
 
     /// Whether logged rows begin with this table's columns. Hidden columns follow them.
     func matches(_ logged: BinlogTableDefinition) -> Bool {
-        logged.columns.count >= columns.count && zip(columns, logged.columns).allSatisfy { $0.loggedKind == $1.kind }
+        logged.columns.count >= columns.count && zip(loggedKinds, logged.columns).allSatisfy { $0 == $1.kind }
     }
 
     /// The lookup of a row; nil if InnoDB orders the rows by a hidden id.

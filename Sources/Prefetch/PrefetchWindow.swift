@@ -20,8 +20,8 @@ struct PrefetchWindow {
     private var transactions: Deque<(gtid: GTID, lastRow: Int)> = []
     private var lookups: Deque<(row: Int, pages: Int)> = []
     private var committedRows: Int = 0
-    /// The server's count of changed rows when it reached ``position``.
-    private var changedRowsAtCommit: Int
+    /// The server's count of changed rows at the last sample.
+    private var changedRows: Int
 
     /// Rows that need no lookup take no pages, so they have a limit of their own.
     private static let rowsAheadMax: Int = 16_384
@@ -29,8 +29,10 @@ struct PrefetchWindow {
     /// - Parameter rowsInFlight: How many rows of the next transaction the applier has changed already.
     init(_ sample: ApplierSample, rowsInFlight: Int) {
         (position, appliedRows) = (sample.position, rowsInFlight)
-        changedRowsAtCommit = sample.changedRows - rowsInFlight
+        changedRows = sample.changedRows
     }
+
+    var isEmpty: Bool { transactions.isEmpty }
 
     func isFull(pagesMax: Int) -> Bool { pagesAhead >= pagesMax || plannedRows - appliedRows >= Self.rowsAheadMax }
 
@@ -53,15 +55,16 @@ struct PrefetchWindow {
 
     /// Each commit corrects the estimate, so rows that other sessions change mislead it only briefly.
     mutating func advance(to sample: ApplierSample) -> Progress {
-        var progress: Progress = Progress(isMoving: sample.position != position)
-        if progress.isMoving {
-            (position, changedRowsAtCommit) = (sample.position, sample.changedRows)
+        let changed: Int = max(0, sample.changedRows - exchange(&changedRows, with: sample.changedRows))
+        var progress: Progress = Progress(isMoving: changed > 0 || sample.position != position)
+        appliedRows += changed
+        if sample.position != exchange(&position, with: sample.position) {
             while let first = transactions.first, position.covers(first.gtid) {
                 committedRows = transactions.removeFirst().lastRow
             }
+            // The next transaction began after the last sample.
+            appliedRows = min(max(appliedRows, committedRows), committedRows + changed)
         }
-        let estimate: Int = committedRows + max(0, sample.changedRows - changedRowsAtCommit)
-        if estimate > exchange(&appliedRows, with: estimate) { progress.isMoving = true }
         while let first = lookups.first, first.row <= appliedRows { progress.pages += lookups.removeFirst().pages }
         pagesAhead -= progress.pages
         return progress

@@ -4,18 +4,6 @@ import Foundation
 import MariaDBClient
 import Platform
 import ReplicatedLog
-import Synchronization
-
-/// The last entry that the database is known to have applied. It is up to a second old, so a reader of the log starts
-/// there and skips what the server's own GTID position covers.
-final class AppliedLSNHint: Sendable {
-    private let value: Mutex<LSN> = Mutex(.zero)
-
-    var lsn: LSN {
-        get { value.withLock { $0 } }
-        set { value.withLock { $0 = newValue } }
-    }
-}
 
 /// Reads the pages that one server's applier will need next, so that their disk reads overlap.
 ///
@@ -24,7 +12,6 @@ final class AppliedLSNHint: Sendable {
 final class ServerPrefetcher: Sendable {
     private let login: SQLConfiguration
     private let log: Log
-    private let applied: AppliedLSNHint
     private let readersMax: Int
     private let statistics: PrefetchStatistics
     private let stopSignal: DispatchSemaphore = DispatchSemaphore(value: 0)
@@ -53,12 +40,12 @@ final class ServerPrefetcher: Sendable {
     ]
 
     init(
-        _ login: SQLConfiguration, log: Log, applied: AppliedLSNHint, readersMax: Int, statistics: PrefetchStatistics
+        _ login: SQLConfiguration, log: Log, readersMax: Int, statistics: PrefetchStatistics
     ) {
         var login: SQLConfiguration = login
         login.initStatements += Self.sessionSettings
         (login.readTimeout, login.fullServerHandler) = (.seconds(5), nil)
-        (self.login, self.log, self.applied) = (login, log, applied)
+        (self.login, self.log) = (login, log)
         (self.readersMax, self.statistics) = (readersMax, statistics)
     }
 
@@ -94,10 +81,10 @@ final class ServerPrefetcher: Sendable {
         }
         var sample: ApplierSample = try ApplierSample(session)
         var window: PrefetchWindow = PrefetchWindow(sample, rowsInFlight: try ApplierSample.rowsInFlight(session))
-        var planner: PrefetchPlanner = PrefetchPlanner(PrefetchLogCursor(log, after: applied.lsn))
+        var planner: PrefetchPlanner = PrefetchPlanner(try PrefetchLogCursor(log, at: sample))
         var pacing: PrefetchPacing = PrefetchPacing(oldPages: sample.oldPages)
         var polledAt: ContinuousClock.Instant = .now
-        while !pacing.isUseless {
+        while !pacing.isUseless, !(pacing.isIdle && window.isEmpty) {
             let spare: Int = min(readersMax, sample.connectionsToSpare(ownReaders: readers.sessionCount))
             guard spare > 0 else { throw Self.noConnections }
             let statements: [PrefetchStatement] = try planner.fill(&window, upTo: pacing.windowPages, session)
@@ -107,11 +94,9 @@ final class ServerPrefetcher: Sendable {
             try rest(pacing.isStalled ? Self.watchInterval : Self.pollInterval)
             sample = try ApplierSample(session)
             let progress: PrefetchWindow.Progress = window.advance(to: sample)
-            let report: PrefetchReaders.Report = try readers.takeReport()
+            let report: PrefetchReport = try readers.takeReport()
             planner.learn(from: report.outcomes)
-            pacing.record(
-                progress, diskSeconds: report.diskSeconds, hasQueue: report.hasQueue, readersMax: spare,
-                elapsed: .now - exchange(&polledAt, with: .now))
+            pacing.record(progress, report, readersMax: spare, elapsed: .now - exchange(&polledAt, with: .now))
         }
         return pacing.hasHelped
     }

@@ -13,7 +13,8 @@ import Testing
 /// Real binlog events become statements, which run on a real server.
 @Suite struct PrefetchPlannerTests {
     private static let options =
-        SharedServer.options + [
+        SharedServer.options
+        + [
             "--innodb-fill-factor=10", "--innodb-buffer-pool-size=256M", "--innodb-buffer-pool-load-at-startup=0",
             "--innodb-read-ahead-threshold=0", "--innodb-stats-auto-recalc=0", "--innodb-change-buffering=none",
         ].map { $0.replacing("--", with: "--loose-") }
@@ -58,10 +59,13 @@ import Testing
                 while events.readableBytes > 100_000, let piece = events.readSlice(length: 100_000) {
                     entries.append(.fragment(entries.isEmpty ? .first : .middle, of: gtid, events: piece))
                 }
-                entries.append(entries.isEmpty ? .transaction(gtid, events: events) : .fragment(.last, of: gtid, events: events))
-                for entry in entries { try log.append(LogBatch.encode([entry], first: log.last.next, term: Term(1), codec: .none)) }
+                entries.append(
+                    entries.isEmpty ? .transaction(gtid, events: events) : .fragment(.last, of: gtid, events: events))
+                for entry in entries {
+                    try log.append(LogBatch.encode([entry], first: log.last.next, term: Term(1), codec: .none))
+                }
             }
-            var planner = PrefetchPlanner(PrefetchLogCursor(log, after: .zero))
+            var planner = PrefetchPlanner(try PrefetchLogCursor(log, at: ApplierSample()))
             var window = PrefetchWindow(ApplierSample(), rowsInFlight: 0)
             return try body(&planner, &window)
         }
@@ -129,7 +133,9 @@ import Testing
         ),
         (
             "columns outside the page",
-            ["CREATE TABLE t (id INT PRIMARY KEY, n INT, v BLOB) SELECT seq * 97 id, 0 n, REPEAT('x', 40000) v FROM seq_1_to_60"],
+            [
+                "CREATE TABLE t (id INT PRIMARY KEY, n INT, v BLOB) SELECT seq * 97 id, 0 n, REPEAT('x', 40000) v FROM seq_1_to_60"
+            ],
             "UPDATE t SET n = 1 WHERE id IN (\(scattered))"
         ),
     ]
@@ -140,8 +146,13 @@ import Testing
             var captured: [[ByteBuffer]] = []
             for (number, example) in Self.cases.enumerated() {
                 func create(_ schema: String) throws {
-                    try scene.run(["CREATE OR REPLACE DATABASE \(schema)", "USE \(schema)"] + example.tables)
-                    try scene.run(["ALTER TABLE t FORCE"] + example.tables.dropLast().map { _ in "ALTER TABLE `p-é` FORCE" })
+                    try scene.run(
+                        [
+                            "SET STATEMENT foreign_key_checks = 0 FOR CREATE OR REPLACE DATABASE \(schema)",
+                            "USE \(schema)",
+                        ] + example.tables)
+                    try scene.run(
+                        ["ALTER TABLE t FORCE"] + example.tables.dropLast().map { _ in "ALTER TABLE `p-é` FORCE" })
                 }
                 try create("prefetched\(number)")
                 captured.append(try scene.capture([example.change]))
@@ -152,7 +163,7 @@ import Testing
             try await server.launch(options: Self.options)
             scene = try Scene(server)
             for (number, example) in Self.cases.enumerated() {
-                // Only this session's reads count, not those of InnoDB's purge.
+                // The transaction stays open, so that InnoDB's purge reads nothing.
                 func reads(in schema: String) throws -> Int {
                     try scene.run(["USE \(schema)\(number)", "BEGIN"] + ["SELECT 1 FROM t LIMIT 0"])
                     return try scene.diskReads { try scene.run([example.change]) }
@@ -160,7 +171,8 @@ import Testing
                 let outcomes = try scene.plan(captured[number]).map { try $0.run(scene.reader) }
                 #expect(!outcomes.contains { $0.hasFailed } && outcomes.contains { $0.pagesRead > 0 && $0.seconds > 0 })
                 let (prefetched, control) = (try reads(in: "prefetched"), try reads(in: "control"))
-                #expect(control >= 40 && prefetched <= control / 4, "\(example.name): \(prefetched) of \(control) reads")
+                #expect(
+                    control >= 40 && prefetched <= control / 4, "\(example.name): \(prefetched) of \(control) reads")
             }
         }
     }
@@ -175,11 +187,13 @@ import Testing
 
     @Test func lookupsWriteNothingLockNoRowAndWaitForNoLock() async throws {
         try await withScene("harmless") { scene in
-            try scene.run(["CREATE TABLE t (id INT PRIMARY KEY, k VARBINARY(40), KEY (k)) SELECT seq id, '' k FROM seq_1_to_999"])
+            try scene.run([
+                "CREATE TABLE t (id INT PRIMARY KEY, k VARBINARY(40), KEY (k)) SELECT seq id, '' k FROM seq_1_to_999"
+            ])
             let hostile = #"CONCAT(id, '\\''); DROP TABLE t; -- ', X'00FF')"#
             let statements = try scene.plan(scene.capture(["UPDATE t SET k = \(hostile) WHERE id <= 8"]))
             func outcomes() throws -> [PrefetchOutcome] { try statements.map { try $0.run(scene.reader) } }
-            #expect(statements.map(\.conditions.count) == [8, 16])
+            #expect(statements.map(\.terms.count) == [8, 16])
 
             try scene.run(["BEGIN", "SELECT * FROM t FOR UPDATE"])
             #expect(try outcomes().allSatisfy { !$0.hasFailed && !$0.wasBlocked })
@@ -195,16 +209,19 @@ import Testing
 
     @Test func theWindowStopsAtDDLAndBoundsALargeTransaction() async throws {
         try await withScene("bounded") { scene in
-            try scene.run(["CREATE TABLE t (id INT PRIMARY KEY, v LONGBLOB)", "CREATE TABLE plain (id INT KEY) ENGINE = Aria"])
+            try scene.run([
+                "CREATE TABLE t (id INT PRIMARY KEY, v LONGBLOB)", "CREATE TABLE plain (id INT KEY) ENGINE = Aria",
+            ])
             let transactions = try scene.capture([
-                "INSERT INTO plain VALUES (1)", "INSERT INTO t VALUES (-1, REPEAT('x', 3e6))", "INSERT INTO t VALUES (0, '')",
+                "INSERT INTO plain VALUES (1)", "INSERT INTO t VALUES (-1, REPEAT('x', 3e6))",
+                "INSERT INTO t VALUES (0, '')",
                 "ALTER TABLE t ADD k INT FIRST, ADD KEY (k)", "INSERT INTO t SELECT seq, seq, '' FROM seq_1_to_30000",
             ])
             try scene.run(["ALTER TABLE t DROP k"])
             try scene.withPlanner(transactions) { planner, window in
                 func fill() throws -> [PrefetchStatement] { try planner.fill(&window, upTo: 2_000, scene.reader) }
                 // Neither the Aria table nor the 3 MB row gets a lookup.
-                #expect(try fill().flatMap(\.conditions) == ["`id` = 0"])
+                #expect(try fill().flatMap(\.terms) == ["0"])
                 #expect(try fill().isEmpty)
 
                 try scene.run(["ALTER TABLE t ADD k INT FIRST, ADD KEY (k)"])
@@ -216,14 +233,16 @@ import Testing
                 sample.changedRows = 25_000
                 _ = window.advance(to: sample)
                 let later = try fill()
-                #expect(later.first?.conditions.first == "`id` = 25001")
+                #expect(later.first?.terms.first == "25001")
 
                 // An index whose lookups do not wait for the disk is only sampled.
                 let warm = try #require(later.first { $0.lookup.name.index == "k" }).lookup
-                planner.learn(from: [PrefetchOutcome(lookup: warm, lookups: 1_000, seconds: 0.005)])
+                planner.learn(from: [PrefetchOutcome(lookup: warm, lookups: 1_000, pages: 1_000, seconds: 0.005)])
                 sample.changedRows = 27_000
                 _ = window.advance(to: sample)
-                let counts = try fill().reduce(into: [String: Int]()) { $0[$1.lookup.name.index, default: 0] += $1.pages }
+                let counts = try fill().reduce(into: [String: Int]()) {
+                    $0[$1.lookup.name.index, default: 0] += $1.pages
+                }
                 #expect((1...counts["PRIMARY", default: 0] / 10).contains(counts["k", default: 0]), "\(counts)")
             }
         }

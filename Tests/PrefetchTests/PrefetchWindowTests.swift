@@ -22,8 +22,8 @@ import Testing
         #expect(window.isFull(pagesMax: 600) && !window.isFull(pagesMax: 601))
         #expect(window.advance(to: sample(at: 0, changedRows: 5_000)) == .init(isMoving: false, pages: 0))
         #expect(window.advance(to: sample(at: 0, changedRows: 5_040)) == .init(isMoving: true, pages: 80))
-        #expect(window.advance(to: sample(at: 2, changedRows: 5_200)) == .init(isMoving: true, pages: 320))
-        #expect((window.appliedRows, window.pagesAhead) == (200, 200))
+        #expect(window.advance(to: sample(at: 2, changedRows: 5_230)) == .init(isMoving: true, pages: 380))
+        #expect((window.appliedRows, window.pagesAhead) == (230, 140))
     }
 
     @Test func rowsThatTheApplierHasPassedNeedNoLookup() { #expect(filled(rowsInFlight: 250).pagesAhead == 100) }
@@ -31,8 +31,8 @@ import Testing
     @Test func aCommitCorrectsForRowsThatOtherSessionsChanged() {
         var window = filled()
         _ = window.advance(to: sample(at: 0, changedRows: 1_000_000))
-        _ = window.advance(to: sample(at: 1, changedRows: 1_000_100))
-        #expect(window.appliedRows == 100)
+        _ = window.advance(to: sample(at: 1, changedRows: 1_000_010))
+        #expect(window.appliedRows == 110)
         let isAhead = window.appendRow(of: gtid(4))
         #expect(isAhead)
     }
@@ -46,21 +46,28 @@ import Testing
 
 @Suite struct PrefetchPacingTests {
     private func run(
-        _ pacing: inout PrefetchPacing, seconds: Int, pagesPerSecond: Int, diskShare: Double, hasQueue: Bool = false
+        _ pacing: inout PrefetchPacing, seconds: Int, pagesPerSecond: Int, diskShare: Double, missRatio: Double = 1,
+        hasQueue: Bool = false
     ) {
+        let name = IndexLookup.Name(table: TableName(schema: "s", name: "t"), index: "PRIMARY", purpose: .row)
+        let outcome = PrefetchOutcome(
+            lookup: IndexLookup(name, columns: [], positions: []), lookups: 16, pages: 16, seconds: diskShare / 20,
+            pagesRead: Int(16 * missRatio))
         for _ in 0..<seconds * 20 {
             pacing.record(
-                .init(isMoving: pagesPerSecond > 0, pages: pagesPerSecond / 20), diskSeconds: diskShare / 20,
-                hasQueue: hasQueue, readersMax: 16, elapsed: .milliseconds(50))
+                .init(isMoving: pagesPerSecond > 0, pages: pagesPerSecond / 20),
+                PrefetchReport(outcomes: [outcome], hasQueue: hasQueue), readersMax: 16, elapsed: .milliseconds(50))
         }
     }
 
     @Test func theWindowFollowsTheApplierAndFitsTheBufferPool() {
         var (large, small) = (PrefetchPacing(oldPages: 1_000_000), PrefetchPacing(oldPages: 400))
-        #expect((large.windowPages, small.windowPages) == (512, 200))
-        run(&large, seconds: 3, pagesPerSecond: 20_000, diskShare: 8)
-        run(&small, seconds: 3, pagesPerSecond: 20_000, diskShare: 8)
+        #expect((large.windowPages, small.windowPages) == (1_024, 200))
+        run(&large, seconds: 3, pagesPerSecond: 10_000, diskShare: 8)
+        run(&small, seconds: 3, pagesPerSecond: 10_000, diskShare: 8)
         #expect((4_900...5_000).contains(large.windowPages) && small.windowPages == 200)
+        run(&small, seconds: 20, pagesPerSecond: 10_000, diskShare: 8, missRatio: 0.5)
+        #expect((390...400).contains(small.windowPages))
     }
 
     @Test func readersAreAddedWhileLookupsQueueAndRemovedAfterwards() {

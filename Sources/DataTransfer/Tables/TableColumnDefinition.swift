@@ -70,17 +70,23 @@ package struct TableColumnDefinition: Sendable {
     /// A condition that holds when the column equals `value` under its collation, as keys compare. It can use an index.
     /// The session's time zone must be UTC.
     package func equals(_ value: BinlogColumnValue) -> SQL {
-        switch value {
-        case .null, .omitted: "\(quotedName) IS NULL"
-        case .integer, .decimal: "\(quotedName) = \(setting: display(value))"
+        guard let literal = literal(value) else { return "\(quotedName) IS NULL" }
         // Cast a SET to unsigned, because the server compares one with 64 members as a signed number.
-        case .unsigned(let bits):
-            dataType == "set" ? "CAST(\(quotedName) AS UNSIGNED) = \(bits)" : "\(quotedName) = \(bits)"
-        case .float(let number): equals(.double(Double(number)))
-        case .double(let number): "\(quotedName) = \(number)\("\(number)".contains("e") ? "" : "e0")"
-        case .temporal(let text): "\(quotedName) = \(value: text)"
-        case .bytes(let bytes):
-            "\(quotedName) = \(characterSet.map { "\(word: "_" + $0) " } ?? "")\(bytes: padded(bytes))"
+        return dataType == "set" ? "CAST(\(quotedName) AS UNSIGNED) = \(literal)" : "\(quotedName) = \(literal)"
+    }
+
+    /// `value` as ``equals(_:)`` compares it; nil for NULL.
+    package func literal(_ value: BinlogColumnValue) -> SQL? {
+        switch value {
+        case .null, .omitted: nil
+        case .integer(let signed, let unsigned):
+            signed >= 0 || columnType.contains("unsigned") ? "\(unsigned)" : "\(signed)"
+        case .decimal(let text): SQL(setting: text)
+        case .unsigned(let bits): "\(bits)"
+        case .float(let number): literal(.double(Double(number)))
+        case .double(let number): "\(number)\("\(number)".contains("e") ? "" : "e0")"
+        case .temporal(let text): SQL(value: text)
+        case .bytes(let bytes): "\(characterSet.map { "\(word: "_" + $0) " } ?? "")\(bytes: padded(bytes))"
         }
     }
 
@@ -94,7 +100,13 @@ package struct TableColumnDefinition: Sendable {
 
     /// Restores the trailing zeros that the binlog omits.
     private func padded(_ bytes: [UInt8]) -> [UInt8] {
-        let length = ["binary": octets, "uuid": 16, "inet6": 16, "inet4": 4][dataType] ?? 0
+        let length: Int =
+            switch dataType {
+            case "binary": octets
+            case "uuid", "inet6": 16
+            case "inet4": 4
+            default: 0
+            }
         return bytes + [UInt8](repeating: 0, count: max(0, length - bytes.count))
     }
 

@@ -63,7 +63,8 @@ struct BridgeTests {
         }
         let primary = try MetricsCheck.read(lab.agentA)
         let absent = ["wolfscale_proxy_", "wolfscale_tls_", "wolfscale_backup_", "wolfscale_verification_"]
-        try MetricsCheck.requireTable(primary, without: absent + ["wolfscale_bridge_channel_lag_", "wolfscale_prefetch_"])
+        try MetricsCheck.requireTable(
+            primary, without: absent + ["wolfscale_bridge_channel_lag_", "wolfscale_prefetch_"])
         #expect(primary.samples("wolfscale_galera_in_use").filter { $0.value == 1 }.count == 1)
         #expect(primary.value("wolfscale_capture_transactions_total") ?? 0 >= 50)
         let replica = try MetricsCheck.read(lab.agentB)

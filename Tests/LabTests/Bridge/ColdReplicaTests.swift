@@ -8,7 +8,9 @@ import Testing
     private static let scale = 0.12
 
     private func writeOrders(_ count: Int, _ connect: @escaping @Sendable () throws -> SQLSession) throws {
-        let load = TransactionLoad(clients: 8, connect: connect) { ApplyWorkload.orderEntry.transaction(scale: Self.scale) }
+        let load = TransactionLoad(clients: 8, connect: connect) {
+            ApplyWorkload.orderEntry.transaction(scale: Self.scale)
+        }
         defer { load.stop() }
         try Lab.eventually("\(count) orders are entered") { load.count >= count }
     }
@@ -51,7 +53,9 @@ import Testing
             #expect(try standby.prefetchMetric("readers") == [0, 0])
             #expect(try standby.prefetchMetric("errors_total").allSatisfy { $0 > 0 })
             for session in applications { session.close() }
-            for node in lab.b.nodes { try Lab.eventually("there is room") { try node.execute("SET GLOBAL max_connections = 200") } }
+            for node in lab.b.nodes {
+                _ = try Lab.eventually("there is room") { try node.execute("SET GLOBAL max_connections = 200") }
+            }
 
             try applyBacklog(of: 200, environment: LabNode.withoutPrefetch)
             #expect(try standby.prefetchMetric("lookups_total").isEmpty)
@@ -70,7 +74,9 @@ import Testing
         }
         try LabTests.run(onFailure: cluster.printLogs) {
             try ColdData.slowDownDisks(in: cluster.folder)
-            let (leader, follower) = (try cluster.addNode(), try cluster.addNode(more: ["node": [#"role = "learner""#]]))
+            let (leader, follower) = (
+                try cluster.addNode(), try cluster.addNode(more: ["node": [#"role = "learner""#]])
+            )
             try cluster.start(2)
             try ApplyWorkload.orderEntry.prepare(leader.client(), scale: Self.scale)
             try cluster.waitUntilApplied()
