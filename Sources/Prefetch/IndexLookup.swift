@@ -18,7 +18,6 @@ final class IndexLookup: Sendable {
         case children
     }
 
-    /// Identifies a lookup even after its table's definition was read again.
     struct Name: Hashable {
         var table: TableName
         var index: String
@@ -26,6 +25,10 @@ final class IndexLookup: Sendable {
     }
 
     let name: Name
+    /// The same for lookups whose keys can share a statement, also after a definition was read again.
+    let id: Int
+    /// A hash of ``source``. Lookups that share it read the same pages for the same key.
+    let sourceID: Int
     /// The statement between `SELECT` and `WHERE`.
     let source: SQL
     /// The most rows that one key may read.
@@ -48,6 +51,7 @@ final class IndexLookup: Sendable {
         quotedNames = columns.map(\.quotedName)
         let counts: [SQL] = ["COUNT(*)"] + selected.map { "COUNT(\($0.quotedName))" }
         source = "\(counts.joined(separator: ", ")) FROM \(name.table.quoted) FORCE INDEX (\(identifier: name.index))"
+        (id, sourceID) = (name.hashValue ^ columns.count, source.hashValue)
     }
 
     /// One row's part of ``condition(for:)``. Nil if the row image lacks a value, as with `binlog_row_image = MINIMAL`.

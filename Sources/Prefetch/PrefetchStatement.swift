@@ -6,7 +6,8 @@ struct PrefetchStatement: Sendable {
     let lookup: IndexLookup
     private(set) var terms: [SQL] = []
     private(set) var pages: Int = 0
-    /// The number of the last row that needs these pages, as ``PrefetchWindow`` counts.
+    /// The numbers of the first and the last row that need these pages, as ``PrefetchWindow`` counts.
+    private(set) var firstRow: Int = .max
     private(set) var lastRow: Int = 0
 
     init(_ lookup: IndexLookup) { self.lookup = lookup }
@@ -14,7 +15,7 @@ struct PrefetchStatement: Sendable {
     mutating func append(_ term: SQL, pages: Int, row: Int) {
         terms.append(term)
         self.pages += pages
-        lastRow = row
+        (firstRow, lastRow) = (min(firstRow, row), row)
     }
 
     /// `ANALYZE` runs the query, and returns its cost in place of its rows. The limit ends a scan, should the optimizer

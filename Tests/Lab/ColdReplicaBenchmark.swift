@@ -54,7 +54,7 @@ struct ColdReplicaBenchmark: ParsableCommand {
         try cluster.command(leader, ["backup", "now"])
         _ = try bench.run(threads: 32, seconds: 4 * seconds)
         try cluster.waitUntilBackedUp()
-        let times = try ["16", "0"].map { connections in
+        let times = try ["32", "0"].map { connections in
             setenv("WOLFSCALE_REPLICATION_PREFETCH_CONNECTIONS", connections, 1)
             return try ContinuousClock().measure { _ = try cluster.restore(at: leader, query: "SELECT 1") }
                 / .seconds(1)

@@ -103,7 +103,7 @@ package struct Configuration: Sendable, Equatable {
         package var maxApplyLagMB = 0
         package var maxApplyLagSeconds = 0
         package var maxApplyBlockSeconds = 30
-        package var prefetchConnections: Int = 16
+        package var prefetchConnections: Int = 32
     }
 
     struct TLS: Sendable, Equatable {
