@@ -68,7 +68,8 @@ struct PrefetchPlanner {
 
     /// - Returns: The key's statement, if that is full now.
     private mutating func add(_ term: SQL, _ key: PrefetchKey, row: Int) -> PrefetchStatement? {
-        var statement: PrefetchStatement = unfinished.removeValue(forKey: key.lookup.id) ?? PrefetchStatement(key.lookup)
+        var statement: PrefetchStatement =
+            unfinished.removeValue(forKey: key.lookup.id) ?? PrefetchStatement(key.lookup)
         statement.append(term, pages: key.pages, row: row)
         guard statement.pages < Self.lookupsPerStatement else { return statement }
         unfinished[key.lookup.id] = statement

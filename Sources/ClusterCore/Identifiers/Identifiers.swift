@@ -103,7 +103,16 @@ public struct LogIncarnationID: Hashable, Sendable, Codable, CustomStringConvert
 
 extension Sequence<UInt8> {
     /// The bytes as lower-case hexadecimal digits.
-    package var hex: String { map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined() }
+    @inlinable package var hex: String {
+        func digit(_ value: UInt8) -> UInt8 { value + (value < 10 ? UInt8(ascii: "0") : UInt8(ascii: "a") - 10) }
+        var text: [UInt8] = []
+        text.reserveCapacity(2 * underestimatedCount)
+        for byte in self {
+            text.append(digit(byte >> 4))
+            text.append(digit(byte & 15))
+        }
+        return String(decoding: text, as: UTF8.self)
+    }
 }
 
 extension String {
