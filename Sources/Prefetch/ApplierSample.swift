@@ -55,9 +55,15 @@ extension ApplierSample {
         (oldPages, accountConnectionsMax) = (number(row[2]), number(row[4]))
     }
 
-    /// How many rows the largest open transaction has changed so far. Blocks.
+    /// How many rows an applier's largest open transaction has changed so far. Blocks.
+    ///
+    /// Call this rarely: InnoDB refreshes the view only after nobody has read it for 0.1 s.
     static func rowsInFlight(_ session: SQLSession) throws(SQLError) -> Int {
-        try session.query("SELECT MAX(trx_rows_modified) FROM information_schema.INNODB_TRX").scalar
-            .flatMap { Int($0) } ?? 0
+        try session.query(
+            """
+            SELECT MAX(trx_rows_modified) FROM information_schema.INNODB_TRX \
+            JOIN information_schema.PROCESSLIST ON ID = trx_mysql_thread_id WHERE USER = 'system user'
+            """
+        ).scalar.flatMap { Int($0) } ?? 0
     }
 }

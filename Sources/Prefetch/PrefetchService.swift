@@ -43,6 +43,7 @@ package final class PrefetchService: NodeComponent {
             let isBusy: Bool = isNeeded || server.statistics.values.windowPages > 0
             if isBusy, logins.contains(where: { $0.address == address }) { continue }
             server.job.cancel()
+            server.job.reset()
         }
         for login in logins {
             let server: Server = server(at: login.address)
@@ -52,7 +53,7 @@ package final class PrefetchService: NodeComponent {
             } onFailure: { [self] error in
                 server.statistics.update { $0.errors += 1 }
                 logger.log(
-                    level: server.job.consecutiveFailures == 1 ? .info : .debug,
+                    level: server.job.consecutiveFailures == 1 ? .notice : .debug,
                     "prefetching has paused; replication continues, but is slower while the data is not in memory",
                     metadata: ["server": "\(login.address)", "reason": "\(error)"])
             }
@@ -107,7 +108,7 @@ package final class PrefetchService: NodeComponent {
             },
             family(
                 .counter, "wolfscale_prefetch_seconds_total",
-                "The server's time for the lookups, which the applier would otherwise have waited."
+                "How long the lookups waited for the disk, in place of the applier."
             ) { $0.seconds },
             family(.counter, "wolfscale_prefetch_errors_total", "Failed statements and connections of prefetching.") {
                 Double($0.errors)

@@ -59,19 +59,25 @@ struct PrefetchOutcome: Sendable {
 
     var diskSeconds: Double { seconds >= Self.diskSecondsMin * Double(lookups) ? seconds : 0 }
 
-    /// Takes the times of the optimizer and of the query. Key values come later in the text, and have escaped quotes.
+    /// Takes the time of the page reads. Where the server does not report it, the query's whole time stands in, although
+    /// that includes waiting for a processor. Key values come later in the text, and have escaped quotes.
     mutating func read(analysis: String) {
         analysis.withCString { text in
-            func number(_ field: String, after section: String) -> Double {
+            func number(_ field: String, in section: String) -> Double? {
                 let label: String = "\"\(field)\": "
-                guard let start = strstr(text, "\"\(section)\": "), let found = strstr(start, label) else { return 0 }
+                guard let start = strstr(text, "\"\(section)\": "), let found = strstr(start, label) else { return nil }
                 let number: Double = strtod(found + label.utf8.count, nil)
-                return (0...1e9).contains(number) ? number : 0
+                return (0...1e9).contains(number) ? number : nil
             }
-            let time: String = "r_total_time_ms"
-            let milliseconds: Double = number(time, after: "query_optimization") + number(time, after: "query_block")
-            seconds = max(0, milliseconds / 1_000 - Self.overheadSeconds)
-            pagesRead = Int(number("pages_read_count", after: "r_engine_stats"))
+            if number("pages_accessed", in: "r_engine_stats") != nil {
+                pagesRead = Int(number("pages_read_count", in: "r_engine_stats") ?? 0)
+                seconds = (number("pages_read_time_ms", in: "r_engine_stats") ?? 0) / 1_000
+            } else {
+                let times: [Double] = ["query_optimization", "query_block"].compactMap {
+                    number("r_total_time_ms", in: $0)
+                }
+                seconds = max(0, times.reduce(0, +) / 1_000 - Self.overheadSeconds)
+            }
         }
     }
 }

@@ -22,6 +22,11 @@ struct PrefetchWindow {
     private var committedRows: Int = 0
     /// The server's count of changed rows at the last sample.
     private var changedRows: Int
+    /// The share of that count that is the applier's progress. The server counts a partitioned table's rows twice, and
+    /// also counts the temporary tables of its clients.
+    private var applierShare: Double = 1
+    private var changedSinceCommit: Int
+    private var busySamplesSinceCommit: Int = 0
 
     /// Rows that need no lookup take no pages, so they have a limit of their own.
     private static let rowsAheadMax: Int = 16_384
@@ -29,9 +34,11 @@ struct PrefetchWindow {
     /// - Parameter rowsInFlight: How many rows of the next transaction the applier has changed already.
     init(_ sample: ApplierSample, rowsInFlight: Int) {
         (position, appliedRows) = (sample.position, rowsInFlight)
-        changedRows = sample.changedRows
+        (changedRows, changedSinceCommit) = (sample.changedRows, rowsInFlight)
     }
 
+    /// Whether the applier's transaction has run for long enough to check the estimate by ``calibrate(rowsInFlight:)``.
+    var needsCalibration: Bool { busySamplesSinceCommit >= 8 }
     var isEmpty: Bool { transactions.isEmpty }
 
     func isFull(pagesMax: Int) -> Bool { pagesAhead >= pagesMax || plannedRows - appliedRows >= Self.rowsAheadMax }
@@ -57,16 +64,28 @@ struct PrefetchWindow {
     mutating func advance(to sample: ApplierSample) -> Progress {
         let changed: Int = max(0, sample.changedRows - exchange(&changedRows, with: sample.changedRows))
         var progress: Progress = Progress(isMoving: changed > 0 || sample.position != position)
-        appliedRows += changed
+        appliedRows += Int(Double(changed) * applierShare)
+        changedSinceCommit += changed
+        if changed > 0 { busySamplesSinceCommit += 1 }
         if sample.position != exchange(&position, with: sample.position) {
             while let first = transactions.first, position.covers(first.gtid) {
                 committedRows = transactions.removeFirst().lastRow
             }
             // The next transaction began after the last sample.
             appliedRows = min(max(appliedRows, committedRows), committedRows + changed)
+            (applierShare, changedSinceCommit, busySamplesSinceCommit) = (1, appliedRows - committedRows, 0)
         }
         while let first = lookups.first, first.row <= appliedRows { progress.pages += lookups.removeFirst().pages }
         pagesAhead -= progress.pages
         return progress
+    }
+
+    /// - Parameter rowsInFlight: InnoDB's count for the applier's transaction. Cascades make it too large, and it is 0
+    ///   if the transaction has just ended.
+    mutating func calibrate(rowsInFlight: Int) {
+        busySamplesSinceCommit = 0
+        guard rowsInFlight > 0 else { return }
+        let rows: Int = min(rowsInFlight, changedSinceCommit)
+        (appliedRows, applierShare) = (committedRows + rows, Double(rows) / Double(max(1, changedSinceCommit)))
     }
 }

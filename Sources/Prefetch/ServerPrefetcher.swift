@@ -94,6 +94,7 @@ final class ServerPrefetcher: Sendable {
             try rest(pacing.isStalled ? Self.watchInterval : Self.pollInterval)
             sample = try ApplierSample(session)
             let progress: PrefetchWindow.Progress = window.advance(to: sample)
+            if window.needsCalibration { window.calibrate(rowsInFlight: try ApplierSample.rowsInFlight(session)) }
             let report: PrefetchReport = try readers.takeReport()
             planner.learn(from: report.outcomes)
             pacing.record(progress, report, readersMax: spare, elapsed: .now - exchange(&polledAt, with: .now))

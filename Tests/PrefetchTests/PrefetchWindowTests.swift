@@ -37,6 +37,15 @@ import Testing
         #expect(isAhead)
     }
 
+    @Test func aLongTransactionWhoseRowsAreCountedTwiceIsCalibrated() {
+        var window = filled()
+        for step in 1...8 { _ = window.advance(to: sample(at: 0, changedRows: 5_000 + 10 * step)) }
+        #expect(window.needsCalibration && window.appliedRows == 80)
+        window.calibrate(rowsInFlight: 40)
+        _ = window.advance(to: sample(at: 0, changedRows: 5_100))
+        #expect(!window.needsCalibration && window.appliedRows == 50)
+    }
+
     @Test func rowsWithoutLookupsFillTheWindowToo() {
         var window = PrefetchWindow(sample(at: 0, changedRows: 0), rowsInFlight: 0)
         for _ in 0..<20_000 { _ = window.appendRow(of: gtid(1)) }
@@ -84,6 +93,19 @@ import Testing
         #expect(pacing.isStalled && !pacing.isUseless)
         run(&pacing, seconds: 1, pagesPerSecond: 9_000, diskShare: 0.01)
         #expect(pacing.isUseless && !pacing.hasHelped)
+    }
+
+    @Test func waitingForAProcessorDoesNotCountAsWaitingForTheDisk() {
+        func seconds(_ statistics: String) -> Double {
+            let name = IndexLookup.Name(table: TableName(schema: "s", name: "t"), index: "PRIMARY", purpose: .row)
+            var outcome = PrefetchOutcome(lookup: IndexLookup(name, columns: [], positions: []), lookups: 16, pages: 16)
+            outcome.read(analysis: #"{"query_block": {"r_total_time_ms": 50.1, "table": {\#(statistics)}}}"#)
+            return (outcome.diskSeconds * 1_000).rounded() / 1_000
+        }
+        #expect(seconds(#""r_engine_stats": {"pages_accessed": 48}"#) == 0)
+        #expect(seconds(#""r_engine_stats": {"pages_accessed": 48, "pages_read_time_ms": 16}"#) == 0.016)
+        // An older server reports only the whole time.
+        #expect(seconds("") == 0.05)
     }
 
     @Test(arguments: [(100, 0, 0, 25), (84, 16, 0, 25), (3, 0, 0, 0), (100, 0, 20, 2), (100, 0, 16, 0)])
