@@ -43,7 +43,7 @@ beside_build='/(BadInputTests/|ConsolePageTests/|ServiceTests/|StoryTests/|Upgra
 beside_build+='|withAWitnessTheOtherSite)'
 # These take half a minute or more, so they start before the others.
 longest='/(AdoptionEquivalence|Copy|Import|KeyRotation|LongLog|PartialTransaction|PrivilegedClient|ProductionAdvice|Recovery'
-longest+='|SelfHealing|ServerOptions|Step|Throttle|Trap|Verification)Tests/|Bridge|HAProxy|OrphanTests|SiteNodeContract'
+longest+='|SelfHealing|ServerOptions|Step|Throttle|Trap|Verification)Tests/|Bridge|ColdReplica|HAProxy|OrphanTests|SiteNodeContract'
 # The latest commit in Tests/Fixtures. The rolling upgrades start from it.
 previous_release=152e3e66
 upgrades=agentsOfAnEarlierRelease

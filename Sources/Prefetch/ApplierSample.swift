@@ -57,7 +57,7 @@ extension ApplierSample {
 
     /// How many rows an applier's largest open transaction has changed so far. Blocks.
     ///
-    /// Call this rarely: InnoDB refreshes the view only after nobody has read it for 0.1 s.
+    /// Call this rarely: it latches InnoDB's lock system, and the view is refreshed only after 0.1 s without readers.
     static func rowsInFlight(_ session: SQLSession) throws(SQLError) -> Int {
         try session.query(
             """

@@ -28,6 +28,8 @@ struct PrefetchWindow {
     private var changedSinceCommit: Int
     private var busySamplesSinceCommit: Int = 0
 
+    /// A batch of a standby site has at most this many rows. Its commit corrects the estimate soon enough.
+    private static let batchRowsMax: Int = 2_048
     /// Rows that need no lookup take no pages, so they have a limit of their own.
     private static let rowsAheadMax: Int = 16_384
 
@@ -38,7 +40,7 @@ struct PrefetchWindow {
     }
 
     /// Whether the applier's transaction has run for long enough to check the estimate by ``calibrate(rowsInFlight:)``.
-    var needsCalibration: Bool { busySamplesSinceCommit >= 8 }
+    var needsCalibration: Bool { busySamplesSinceCommit >= 8 && changedSinceCommit > Self.batchRowsMax }
     var isEmpty: Bool { transactions.isEmpty }
 
     func isFull(pagesMax: Int) -> Bool { pagesAhead >= pagesMax || plannedRows - appliedRows >= Self.rowsAheadMax }

@@ -40,10 +40,12 @@ import Testing
     @Test func aLongTransactionWhoseRowsAreCountedTwiceIsCalibrated() {
         var window = filled()
         for step in 1...8 { _ = window.advance(to: sample(at: 0, changedRows: 5_000 + 10 * step)) }
-        #expect(window.needsCalibration && window.appliedRows == 80)
-        window.calibrate(rowsInFlight: 40)
-        _ = window.advance(to: sample(at: 0, changedRows: 5_100))
-        #expect(!window.needsCalibration && window.appliedRows == 50)
+        #expect(!window.needsCalibration)
+        _ = window.advance(to: sample(at: 0, changedRows: 9_000))
+        #expect(window.needsCalibration && window.appliedRows == 4_000)
+        window.calibrate(rowsInFlight: 2_000)
+        _ = window.advance(to: sample(at: 0, changedRows: 9_100))
+        #expect(!window.needsCalibration && window.appliedRows == 2_050)
     }
 
     @Test func rowsWithoutLookupsFillTheWindowToo() {
