@@ -192,6 +192,7 @@ import Testing
             ])
             let hostile = #"CONCAT(id, '\\''); DROP TABLE t; -- ', X'00FF')"#
             let statements = try scene.plan(scene.capture(["UPDATE t SET k = \(hostile) WHERE id <= 8"]))
+                .sorted { $0.lookup.name.index < $1.lookup.name.index }
             func outcomes() throws -> [PrefetchOutcome] { try statements.map { try $0.run(scene.reader) } }
             #expect(statements.map(\.terms.count) == [8, 16])
 
@@ -233,7 +234,8 @@ import Testing
                 sample.changedRows = 25_000
                 _ = window.advance(to: sample)
                 let later = try fill()
-                #expect(later.first?.terms.first == "25001")
+                let keys = later.flatMap(\.terms)
+                #expect(keys.contains("25001") && !keys.contains("25000"))
 
                 // An index whose lookups do not wait for the disk is only sampled.
                 let warm = try #require(later.first { $0.lookup.name.index == "k" }).lookup
