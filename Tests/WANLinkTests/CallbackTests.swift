@@ -47,6 +47,21 @@ import Testing
         try await database.close()
     }
 
+    @Test func aRefusalFromBeforeThePeerHadStartedDoesNotReverseTheLink() async throws {
+        let (first, late) = (try await TestNode.start(1), try await TestNode.start(2))
+        try await late.onLoop { $0.setDelegate(nil) }
+        let relay = try TCPRelay(to: ("127.0.0.1", late.network.localPort), line: Line(delay: .milliseconds(300)))
+        defer { relay.close() }
+        try await first.setPeers([2: "127.0.0.1:\(relay.port)"])
+        // The refusal is still in flight when the peer's own connection arrives.
+        try await late.log.wait(for: "refused a control connection")
+        try await late.onLoop { $0.setDelegate(late.delegate) }
+        try await late.setPeers([1: first.address])
+        try await first.delegate.wait { $0.connected == [NodeNumber(2)] }
+        #expect(try await first.onLoop { $0.linkState(of: NodeNumber(2))?.usesCallbacks } == false)
+        for node in [first, late] { try await node.close() }
+    }
+
     @Test func aHostThatHasNotJoinedAsksThroughAnInvitationButAMemberDoesNot() async throws {
         let dropping = try DroppingPort()
         let (member, joiner) = (try await TestNode.start(1), try await TestNode.start(nil))

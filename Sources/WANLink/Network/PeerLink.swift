@@ -23,6 +23,9 @@ final class PeerLink: BulkLinkSenderDelegate {
     private(set) var bulk: BulkLinkSender?
     /// Whether the peer opens this link's connections, because dialling it has failed while it could dial this node.
     private(set) var usesCallbacks: Bool = false
+    /// Whether the peer was connected when the control connection's last dial began. An earlier dial may have found
+    /// it still starting, so its failure says nothing about the path.
+    private var peerWasConnectedAtDial: Bool = false
     private var brokenHandshakes: Int = 0
 
     /// How long a dial may take before callbacks are tried, if the peer offers them.
@@ -69,7 +72,9 @@ final class PeerLink: BulkLinkSenderDelegate {
 
     /// The route of the next dial; nil for a direct one.
     func callbackRoute(for dialler: PeerDialler) -> PeerRoute? {
-        if dialler === control, callbackRoute == nil { usesCallbacks = false }
+        guard dialler === control else { return callbackRoute }
+        peerWasConnectedAtDial = network?.callbackRoute(from: peer) != nil
+        usesCallbacks = usesCallbacks && peerWasConnectedAtDial
         return callbackRoute
     }
 
@@ -155,7 +160,7 @@ final class PeerLink: BulkLinkSenderDelegate {
     /// - Parameter mayBeTransient: The connection was opened, and broke during its handshake. That also happens on a
     ///   path that works, but always behind a forwarder whose target is closed.
     func diallerFailed(_ dialler: PeerDialler, mayBeTransient: Bool) {
-        guard dialler === control else { return }
+        guard dialler === control, peerWasConnectedAtDial else { return }
         brokenHandshakes = mayBeTransient ? brokenHandshakes + 1 : 0
         if mayBeTransient, !usesCallbacks, brokenHandshakes < Self.brokenHandshakesMax { return }
         usesCallbacks = !usesCallbacks && network?.callbackRoute(from: peer) != nil
