@@ -2,7 +2,6 @@
 struct PrefetchPacing {
     private(set) var readers: Int = 4
     /// Whether the applier has made no progress for a while, as when it waits for a lock or runs DDL.
-    var isStalled: Bool { stalledFor > .milliseconds(500) }
     var isIdle: Bool { stalledFor > .seconds(2) }
     /// Whether the applier has worked for a whole period in which the lookups hardly waited for the disk.
     private(set) var isUseless: Bool = false
@@ -26,10 +25,17 @@ struct PrefetchPacing {
     /// - Parameter oldPages: A new page is evicted after this many others were read.
     init(oldPages: Int) { self.oldPages = oldPages }
 
-    /// The pages that are read for the window take at most half of ``oldPages``. The server reads others meanwhile.
+    /// The pages that are read for the window take at most a quarter of ``oldPages``. A lookup that finds its page in
+    /// memory does not renew it, so the longer the lead, the more such pages are evicted before the applier uses them.
     var windowPages: Int {
         let wanted: Int = max(Self.windowPagesRange.lowerBound, Int(pagesPerSecond * Self.leadSeconds))
-        return max(16, min(wanted, Self.windowPagesRange.upperBound, Int(Double(oldPages / 2) / max(0.25, missRatio))))
+        return max(16, min(wanted, Self.windowPagesRange.upperBound, Int(Double(oldPages / 4) / max(0.25, missRatio))))
+    }
+
+    /// The window is topped up in eighths, which keeps the readers evenly busy. A poll costs the server about 1 ms.
+    var pollInterval: Duration {
+        let windowSeconds: Double = Double(windowPages) / max(1, pagesPerSecond)
+        return .seconds(min(max(windowSeconds / 8, 0.025), 0.1))
     }
 
     /// Takes the results of one poll.

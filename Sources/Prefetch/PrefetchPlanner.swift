@@ -22,7 +22,7 @@ struct PrefetchPlanner {
     private var recentKeys: (new: Set<Int>, old: Set<Int>) = ([], [])
 
     /// A reader fetches the pages of one statement in turn, so this bounds how long it holds a table open.
-    private static let lookupsPerStatement: Int = 16
+    private static let lookupsPerStatement: Int = 32
     private static let averagedLookups: Double = 128
     /// Of the lookups that seem needless, one statement's worth in this many still runs, to notice a change.
     private static let sampleRatio: Int = 16

@@ -17,9 +17,10 @@ final class ServerPrefetcher: Sendable {
     private let stopSignal: DispatchSemaphore = DispatchSemaphore(value: 0)
 
     private static let watchInterval: Duration = .milliseconds(100)
-    private static let pollInterval: Duration = .milliseconds(40)
-    /// How many pages a server must read within ``watchInterval`` to count as waiting for its disk.
-    private static let diskReadsMin: Int = 8
+    /// A server that applies from memory is sampled less often, because each sample takes a little of its time.
+    private static let warmWatchInterval: Duration = .seconds(1)
+    /// How many pages a server must read in each ``watchInterval`` to count as waiting for its disk.
+    private static let diskReadsMin: Double = 8
     /// The server may read for its own clients, or from a very fast disk. Each useless attempt doubles the pause.
     private static let pauseRange: ClosedRange<Duration> = .milliseconds(500) ... .seconds(16)
 
@@ -57,12 +58,16 @@ final class ServerPrefetcher: Sendable {
         let session: SQLSession = try SQLSession(login)
         defer { session.close() }
         var pause: Duration = Self.pauseRange.lowerBound
+        var interval: Duration = Self.watchInterval
         var last: ApplierSample = try ApplierSample(session)
         while true {
             guard last.connectionsToSpare(ownReaders: 0) > 0 else { throw Self.noConnections }
-            try rest(Self.watchInterval)
+            try rest(interval)
             let earlier: ApplierSample = exchange(&last, with: try ApplierSample(session))
-            guard last.diskReads - earlier.diskReads >= Self.diskReadsMin else { continue }
+            let reads: Double = Double(last.diskReads - earlier.diskReads) * (Self.watchInterval / interval)
+            let isWarm: Bool = reads < 1 && last.position != earlier.position
+            interval = isWarm ? Self.warmWatchInterval : Self.watchInterval
+            guard reads >= Self.diskReadsMin else { continue }
             if try prefetchWhileItHelps(session) {
                 pause = Self.pauseRange.lowerBound
             } else {
@@ -91,7 +96,7 @@ final class ServerPrefetcher: Sendable {
             readers.submit(statements, appliedRows: window.appliedRows, sessionsMax: min(spare, pacing.readers))
             statistics.update { ($0.readers, $0.windowPages) = (readers.sessionCount, pacing.windowPages) }
 
-            try rest(pacing.isStalled ? Self.watchInterval : Self.pollInterval)
+            try rest(pacing.pollInterval)
             sample = try ApplierSample(session)
             let progress: PrefetchWindow.Progress = window.advance(to: sample)
             if window.needsCalibration { window.calibrate(rowsInFlight: try ApplierSample.rowsInFlight(session)) }

@@ -4,6 +4,8 @@ import LabSupport
 import MariaDBClient
 
 struct ColdReplicaBenchmark: ParsableCommand {
+    private typealias Figures = [(String, Double)]
+
     static let configuration = CommandConfiguration(
         commandName: "bench-follower",
         abstract:
@@ -34,32 +36,45 @@ struct ColdReplicaBenchmark: ParsableCommand {
         try ColdData.spread(bench.tableNames, leader.client())
         try cluster.waitUntilApplied(within: .seconds(600))
 
-        var figures: [(String, Double)] = []
-        for work in [ApplyWorkload.singleRow, .writeOnly] {
-            bench.work = work.sysbench ?? ""
-            let rates = try (0..<rounds).map { _ in
-                try [[:], LabNode.withoutPrefetch].map { environment in
-                    follower.endAgent()
-                    _ = try bench.run(threads: 32, seconds: seconds)
-                    try follower.start(.again, environment: environment)
-                    return try applyRate(of: follower, upTo: sequence(leader.administrator()))
-                }
-            }
-            let (with, without) = (rates.map { $0[0] }.percentile(0.5), rates.map { $0[1] }.percentile(0.5))
-            figures += [("tps", with), ("unprefetched_tps", without), ("ratio", with / without)]
-                .map { ("follower_\(work.rawValue)_\($0.0)", $0.1) }
-        }
+        let restore = try measureRestore(bench, cluster)
+        let backlogs = try [ApplyWorkload.singleRow, .writeOnly].flatMap { try measure($0, bench, cluster) }
+        try printFigures(backlogs + restore, json: json)
+    }
 
-        follower.endAgent()
-        try cluster.command(leader, ["backup", "now"])
-        _ = try bench.run(threads: 32, seconds: 4 * seconds)
-        try cluster.waitUntilBackedUp()
-        let times = try ["32", "0"].map { connections in
-            setenv("WOLFSCALE_REPLICATION_PREFETCH_CONNECTIONS", connections, 1)
-            return try ContinuousClock().measure { _ = try cluster.restore(at: leader, query: "SELECT 1") }
-                / .seconds(1)
+    private func measure(_ work: ApplyWorkload, _ tables: Sysbench, _ cluster: LabCluster) throws -> Figures {
+        let (leader, follower) = (cluster.nodes[0], cluster.nodes[1])
+        var bench = tables
+        bench.work = work.sysbench ?? ""
+        let rates = try (0..<rounds).map { _ in
+            try [[:], LabNode.withoutPrefetch].map { environment in
+                follower.endAgent()
+                _ = try bench.run(threads: 32, seconds: seconds)
+                try follower.start(.again, environment: environment)
+                return try applyRate(of: follower, upTo: sequence(leader.administrator()))
+            }
         }
-        try printFigures(figures + [("restore_s", times[0]), ("restore_unprefetched_s", times[1])], json: json)
+        let (with, without) = (rates.map { $0[0] }.percentile(0.5), rates.map { $0[1] }.percentile(0.5))
+        return [
+            ("tps", with.rounded()), ("unprefetched_tps", without.rounded()), ("ratio", (with / without).rounded(2)),
+        ]
+        .map { ("follower_\(work.rawValue)_\($0.0)", $0.1) }
+    }
+
+    /// The time of a whole restore, which unpacks the base backup and applies the log of two backlogs.
+    private func measureRestore(_ bench: Sysbench, _ cluster: LabCluster) throws -> Figures {
+        let leader = cluster.nodes[0]
+        try cluster.command(leader, ["backup", "now"])
+        let transactions = try bench.run(threads: 32, seconds: 2 * seconds).transactions
+        try cluster.waitUntilApplied(within: .seconds(600))
+        try cluster.waitUntilBackedUp()
+        let setting = "WOLFSCALE_REPLICATION_PREFETCH_CONNECTIONS"
+        defer { unsetenv(setting) }
+        return try [("restore_transactions", Double(transactions))]
+            + [("restore_s", "32"), ("restore_unprefetched_s", "0")].map { name, connections in
+                setenv(setting, connections, 1)
+                let time = try ContinuousClock().measure { _ = try cluster.restore(at: leader, query: "SELECT 1") }
+                return (name, (time / .seconds(1)).rounded(1))
+            }
     }
 
     private func sequence(_ session: SQLSession) throws -> Double {

@@ -72,11 +72,12 @@ import Testing
     }
 
     @Test func theWindowFollowsTheApplierAndFitsTheBufferPool() {
-        var (large, small) = (PrefetchPacing(oldPages: 1_000_000), PrefetchPacing(oldPages: 400))
+        var (large, small) = (PrefetchPacing(oldPages: 1_000_000), PrefetchPacing(oldPages: 800))
         #expect((large.windowPages, small.windowPages) == (1_024, 200))
         run(&large, seconds: 3, pagesPerSecond: 10_000, diskShare: 8)
         run(&small, seconds: 3, pagesPerSecond: 10_000, diskShare: 8)
         #expect((4_900...5_000).contains(large.windowPages) && small.windowPages == 200)
+        #expect(large.pollInterval > .milliseconds(60) && small.pollInterval == .milliseconds(25))
         run(&small, seconds: 20, pagesPerSecond: 10_000, diskShare: 8, missRatio: 0.5)
         #expect((390...400).contains(small.windowPages))
     }
@@ -92,7 +93,7 @@ import Testing
     @Test func prefetchingEndsWhenTheDataIsInMemoryButNotWhileTheApplierIsBlocked() {
         var pacing = PrefetchPacing(oldPages: 10_000)
         run(&pacing, seconds: 60, pagesPerSecond: 0, diskShare: 0)
-        #expect(pacing.isStalled && !pacing.isUseless)
+        #expect(pacing.isIdle && !pacing.isUseless && pacing.pollInterval == .milliseconds(100))
         run(&pacing, seconds: 1, pagesPerSecond: 9_000, diskShare: 0.01)
         #expect(pacing.isUseless && !pacing.hasHelped)
     }

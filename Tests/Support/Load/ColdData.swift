@@ -3,11 +3,14 @@ import MariaDBClient
 /// Servers whose tables exceed the buffer pool, on a disk that takes 1 ms for each page.
 public enum ColdData {
     /// The pages are a tenth full, so that few rows fill many of them.
+    ///
+    /// On two cores, four purge threads that wait for a free page occupy InnoDB's whole thread pool. The writes that
+    /// would free one then stall for seconds.
     public static func serverOptions(poolMB: Int = 64) -> [String] {
         [
             "innodb_buffer_pool_size=\(poolMB)M", "innodb_fill_factor=10", "innodb_use_native_aio=0",
             "innodb_doublewrite=0", "innodb_buffer_pool_load_at_startup=0", "innodb_lru_scan_depth=128",
-            "innodb_old_blocks_pct=80", "innodb_read_io_threads=16",
+            "innodb_old_blocks_pct=80", "innodb_read_io_threads=16", "innodb_purge_threads=2",
         ]
     }
 
