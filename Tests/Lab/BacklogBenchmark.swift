@@ -46,12 +46,9 @@ struct BacklogBenchmark {
         try lab.waitUntilEqualPositions(from: lab.a)
         try catchUpNative()
         var (runs, unprefetched, peak): ([Round], [Double], Double) = ([], [], 0)
-        for _ in 0..<rounds {
-            try restartStandbyAgent(environment: LabNode.withoutPrefetch)
-            // The bridge applies this backlog for as long as the native channel does. The next agent does the rest.
-            unprefetched.append(try applyBacklog(of: work, secondsMax: standby.isCold ? 3 : .infinity).applied)
-            try restartStandbyAgent(environment: [:])
-            try lab.waitUntilEqualPositions(from: lab.a)
+        for round in 0..<rounds {
+            // Cold data takes so long without prefetching that it gets one round.
+            if round == 0 || !standby.isCold { unprefetched.append(try unprefetchedRate(of: work)) }
             runs.append(try applyBacklog(of: work))
             peak = max(peak, lab.agentB.agentPID.map(ProcessUsage.peakResidentMB) ?? .nan)
             progress("written \(Int(runs.last?.written ?? 0)), applied \(Int(runs.last?.applied ?? 0)) a second")
@@ -70,6 +67,15 @@ struct BacklogBenchmark {
             ("agent_peak_mb", peak.rounded()),
         ]
         return figures.map { ("\(work.rawValue)_\($0.0)", $0.1) }
+    }
+
+    /// The bridge applies a cold backlog for as long as the native channel does. The next agent does the rest.
+    private func unprefetchedRate(of work: ApplyWorkload) throws -> Double {
+        try restartStandbyAgent(environment: LabNode.withoutPrefetch)
+        let rate = try applyBacklog(of: work, secondsMax: standby.isCold ? 3 : .infinity).applied
+        try restartStandbyAgent(environment: [:])
+        try lab.waitUntilEqualPositions(from: lab.a)
+        return rate
     }
 
     private func restartStandbyAgent(environment: [String: String]) throws {
@@ -116,20 +122,28 @@ struct BacklogBenchmark {
         }
     }
 
-    /// Transactions a second on the cluster's slowest node, from the first that arrives to the backlog's end.
+    /// Transactions a second on the cluster's slowest node.
+    ///
+    /// A batch advances the position in one step, and the nodes take that step at different times. So each node is
+    /// measured from its own first step to its last.
     private func applyRate(of cluster: GaleraCluster, secondsMax: Double, onFirst: () -> Void = {}) throws -> Double {
         let sessions = try cluster.nodes.map { try $0.administrator() }
-        func applied() throws -> UInt64 { try sessions.map(standby.sequence).min() ?? 0 }
         let (before, end) = (try standby.sequence(sessions[0]), try standby.sequence(standby.source.administrator()))
-        try Lab.eventually("\(cluster.name) applies", every: .milliseconds(5)) { try applied() > before }
-        onFirst()
-        let (first, begun) = (try applied(), Workload.now)
-        // A batch advances the position in one step, so the measurement ends at such a step.
-        var (last, lastAt) = (first, begun)
+        var steps: [[(sequence: UInt64, time: Double)]] = sessions.map { _ in [] }
+        func span(_ node: Int) -> Double { (steps[node].last?.time ?? 0) - (steps[node].first?.time ?? 0) }
         try Lab.eventually("\(cluster.name) has caught up", within: .seconds(3_600), every: .milliseconds(20)) {
-            if case let now = try applied(), now > last { (last, lastAt) = (now, Workload.now) }
-            return last >= end || lastAt - begun > secondsMax
+            for (node, session) in sessions.enumerated() {
+                let sequence = try standby.sequence(session)
+                guard sequence > steps[node].last?.sequence ?? before else { continue }
+                if steps.allSatisfy(\.isEmpty) { onFirst() }
+                steps[node].append((sequence, Workload.now))
+            }
+            return steps.indices.allSatisfy { steps[$0].last?.sequence ?? 0 >= end || span($0) > secondsMax }
         }
-        return Double(last - first) / max(0.001, lastAt - begun)
+        let rates = steps.indices.filter { span($0) > 0 }.map { node in
+            Double(steps[node][steps[node].count - 1].sequence - steps[node][0].sequence) / span(node)
+        }
+        guard let slowest = rates.min() else { throw LabError("the backlog was a single batch; raise --seconds") }
+        return slowest
     }
 }
