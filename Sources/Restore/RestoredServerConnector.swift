@@ -73,7 +73,7 @@ extension ScratchRestoreServer {
         _ progress: @escaping (String) -> Void
     ) async throws -> SQLSession {
         let values = try Configuration.scratchValues(
-            folder, point.copy.serverOptions(adding: live.database.serverOptions))
+            folder, point.copy.serverOptions(adding: live.database.serverOptions), like: live)
         let logger = Logger(label: "wolfscale")
         progress("unpacking the copy \(point.copy.id)")
         try ClusterRestore(catalog: catalog, configuration: Configuration(values), logger: logger, progress: progress)
@@ -117,7 +117,9 @@ extension ScratchRestoreServer {
 
 extension Configuration {
     /// The settings of a temporary node that listens on loopback only.
-    fileprivate static func scratchValues(_ directory: String, _ options: [String]) throws -> [String: SettingValue] {
+    fileprivate static func scratchValues(_ directory: String, _ options: [String], like live: Configuration) throws
+        -> [String: SettingValue]
+    {
         let socket: String = MariaDBPaths(dataDirectory: directory).socket
         guard socket.utf8.count <= MariaDBPaths.socketBytesMax else {
             throw CLIError(
@@ -128,6 +130,7 @@ extension Configuration {
             "node.id": .text("restored"), "node.bind_address": .text("127.0.0.1:0"), "node.data_dir": .text(directory),
             "database.host": .text("127.0.0.1"), "database.port": .integer(try FreePortProbe.freePort()),
             "database.server_options": .list(ScratchServerOptions.make(from: ScratchServerOptions.confine(options))),
+            "replication.prefetch_connections": .integer(live.replication.prefetchConnections),
             "api.enabled": .boolean(false), "proxy.enabled": .boolean(false), "log.level": .text("warning"),
         ]
     }
@@ -138,9 +141,9 @@ extension Configuration {
     }
 
     /// The configuration of the temporary node that `wolfscale restore --inspect` runs.
-    package static func scratch(_ directory: String?, _ serverOptions: [String]) throws -> Configuration {
+    package static func scratch(_ directory: String?, like live: Configuration) throws -> Configuration {
         guard let directory else { throw CLIError("--inspect needs --data-dir DIRECTORY, an empty one") }
-        return Configuration(try scratchValues(directory, serverOptions))
+        return Configuration(try scratchValues(directory, live.database.serverOptions, like: live))
     }
 }
 

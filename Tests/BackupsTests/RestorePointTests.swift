@@ -1,4 +1,5 @@
 import ClusterCore
+import Config
 import Foundation
 import NIOCore
 import ReplicatedLog
@@ -158,5 +159,11 @@ import Testing
         #expect(options == ["innodb_page_size=8K", "innodb_buffer_pool_size=512M", "event_scheduler=OFF"])
         let confined = ScratchServerOptions.confine(["innodb_page_size=8K", "innodb_undo_directory=/undo"])
         #expect(confined == ["innodb_page_size=8K", "symbolic_links=0"])
+    }
+
+    @Test func aScratchServerPrefetchesOnlyIfTheLiveOneDoes() throws {
+        var live = Configuration()
+        live.replication.prefetchConnections = 0
+        #expect(try Configuration.scratch("/scratch", like: live).replication.prefetchConnections == 0)
     }
 }

@@ -69,7 +69,7 @@ struct RestoreCommand: AsyncParsableCommand {
         // The scratch server needs the original server options, such as the page size.
         let known = inspect ? try options.loadIfPresent() : nil
         var configuration =
-            try inspect ? Configuration.scratch(dataDir?.path, known?.database.serverOptions ?? []) : options.load()
+            try inspect ? Configuration.scratch(dataDir?.path, like: known ?? Configuration()) : options.load()
         if let dataDir {
             configuration.node.dataDirectory = URL(fileURLWithPath: dataDir.path).standardizedFileURL.path
         }
