@@ -19,9 +19,10 @@ public enum ColdData {
         try PageReadDelay.install(microseconds: 1_000, in: folder)
     }
 
-    /// Rebuilds tables, because only that applies `innodb_fill_factor`.
+    /// Rebuilds tables, because only that applies `innodb_fill_factor`. With the default threshold, each deletion would
+    /// merge such empty pages, and the tables would soon fit into memory.
     public static func spread(_ tables: [String], _ session: SQLSession) throws {
-        for table in tables { try session.query("ALTER TABLE \(table) FORCE") }
+        for table in tables { try session.query("ALTER TABLE \(table) COMMENT 'MERGE_THRESHOLD=1', FORCE") }
     }
 }
 
