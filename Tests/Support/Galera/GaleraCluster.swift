@@ -196,7 +196,9 @@ public final class GaleraCluster: @unchecked Sendable {
         guard let best else { return }
         Lab.tell("\(best.name) is told to make the primary component anew")
         // A reload grants the administrator's privileges last, but leaves the local root account alone.
-        let session = try SQLSession(SQLConfiguration(address: .unix(best.socket), user: "root"))
+        // Some installers give that account a password.
+        let root = SQLConfiguration(address: .unix(best.socket), user: "root")
+        let session = try (try? SQLSession(root)) ?? best.administrator()
         defer { session.close() }
         try session.query(best.bootstrapStatement())
     }
