@@ -142,6 +142,8 @@ struct BridgeTests {
             }
             try lab.waitUntil(lab.agentB, is: "primary")
             let other = try lab.b.nodes[2].client()
+            // A node that answers slowly is opened after the site has become the primary.
+            try Lab.eventually("b3 is writable") { try other.query("SELECT @@read_only").scalar == "0" }
             for id in 101...105 { try other.query("INSERT INTO appends VALUES (\(id), 'b3', 'at B')") }
             for agent in lab.agents {
                 #expect(try MetricsCheck.read(agent).samples("wolfscale_galera_read_only").contains { $0.value == 0 })
