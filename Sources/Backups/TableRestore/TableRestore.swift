@@ -188,7 +188,6 @@ package final class TableRestore: Sendable {
         var sent: UInt64 = 0
         var reportedAt = ContinuousClock.now
         var tables: [TableResult] = []
-        var renames: [SQL] = []
         for item in items {
             let new = request.newName(of: item.tableName)
             let unfinished = TableRestoreRequest.unfinishedName(of: new)
@@ -207,11 +206,30 @@ package final class TableRestore: Sendable {
             try writers.finish()
             tables.append(
                 TableResult(table: "\(item.tableName)", restoredAs: "\(new)", rows: count, engine: item.engine))
-            renames.append("\(unfinished.quoted) TO \(new.quoted)")
         }
-        // One statement renames all tables atomically.
-        try session.query("RENAME TABLE \(renames.joined(separator: ", "))")
+        try giveFinalNames(items.map { request.newName(of: $0.tableName) }, session)
         return tables
+    }
+
+    /// One statement renames the tables atomically. On Galera, a table with a foreign key to a live table gets its own
+    /// `ALTER TABLE`, because `RENAME TABLE` can deadlock a node with the writes to that parent. (decision 64)
+    private func giveFinalNames(_ names: [TableName], _ session: SQLSession) throws(SQLError) {
+        func unfinished(_ name: TableName) -> TableName { TableRestoreRequest.unfinishedName(of: name) }
+        let isGalera: Bool = try session.query("SHOW VARIABLES LIKE 'wsrep_on'").rows.first?.last == "ON"
+        let own: Set<TableName> = Set(names + names.map(unfinished))
+        var children: [TableName] = []
+        for name in names where isGalera {
+            let parents: [TableName] = try session.execute(
+                """
+                SELECT UNIQUE_CONSTRAINT_SCHEMA, REFERENCED_TABLE_NAME FROM information_schema.REFERENTIAL_CONSTRAINTS \
+                WHERE CONSTRAINT_SCHEMA = ? AND TABLE_NAME = ?
+                """, [.string(name.schema), .string(unfinished(name).name)]
+            ).rows.map { TableName(schema: $0[0] ?? "", name: $0[1] ?? "") }
+            if !own.isSuperset(of: parents) { children.append(name) }
+        }
+        let renames: [SQL] = names.filter { !children.contains($0) }.map { "\(unfinished($0).quoted) TO \($0.quoted)" }
+        if !renames.isEmpty { try session.query("RENAME TABLE \(renames.joined(separator: ", "))") }
+        for name in children { try session.query("ALTER TABLE \(unfinished(name).quoted) RENAME TO \(name.quoted)") }
     }
 
     // MARK: Rolling back

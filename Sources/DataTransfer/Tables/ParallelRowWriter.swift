@@ -4,14 +4,18 @@ import MariaDBClient
 
 /// Executes INSERT statements in several sessions at once.
 package final class ParallelRowWriter: @unchecked Sendable {
+    /// Which other work runs strictly before or after a piece of work.
+    enum Exclusion { case nothing, sameTable, allTables }
+
     private struct Work {
         let number: Int
         let table: TableName?
-        /// Whether the work runs after all earlier work on its table, and before all later work on it.
-        let isExclusive: Bool
+        let excludes: Exclusion
         let run: @Sendable (BulkInsertSession) throws -> Void
 
-        func waits(for earlier: Work) -> Bool { table == earlier.table && (isExclusive || earlier.isExclusive) }
+        func waits(for earlier: Work) -> Bool {
+            [excludes, earlier.excludes].contains { $0 == .allTables || $0 == .sameTable && table == earlier.table }
+        }
     }
 
     private let sessions: [BulkInsertSession]
@@ -39,25 +43,23 @@ package final class ParallelRowWriter: @unchecked Sendable {
     ///
     /// - Parameter inOrder: Whether it must run after the earlier statements for `table`.
     package func write(_ statement: [UInt8], to table: TableName?, inOrder: Bool) throws {
-        try add(to: table, isExclusive: inOrder) { try $0.write(statement) }
+        try add(to: table, excluding: inOrder ? .sameTable : .nothing) { try $0.write(statement) }
     }
 
-    /// Queues work that runs after the earlier statements for `table`, and before the later ones.
-    func run(exclusivelyOn table: TableName, _ body: @escaping @Sendable () throws -> Void) throws {
-        try add(to: table, isExclusive: true) { _ in try body() }
+    /// Queues other work on a table.
+    func run(on table: TableName, excluding: Exclusion, _ body: @escaping @Sendable () throws -> Void) throws {
+        try add(to: table, excluding: excluding) { _ in try body() }
     }
 
     private func add(
-        to table: TableName?, isExclusive: Bool, run: @escaping @Sendable (BulkInsertSession) throws -> Void
-    )
-        throws
-    {
+        to table: TableName?, excluding: Exclusion, run: @escaping @Sendable (BulkInsertSession) throws -> Void
+    ) throws {
         condition.lock()
         defer { condition.unlock() }
         while queue.count >= Self.queuedMax, failure == nil, !isOver { condition.wait() }
         try check()
         nextNumber += 1
-        queue.append(Work(number: nextNumber, table: table, isExclusive: isExclusive, run: run))
+        queue.append(Work(number: nextNumber, table: table, excludes: excluding, run: run))
         condition.broadcast()
     }
 

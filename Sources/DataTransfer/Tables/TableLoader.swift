@@ -6,7 +6,7 @@ import Synchronization
 /// Creates the tables of a copy, and writes their rows in several sessions.
 ///
 /// Inserting into an index that exceeds the buffer pool costs a read for each row. So a large table gets its secondary
-/// indexes after its rows, while the next tables are loaded.
+/// indexes after its rows. On a single server, the next tables are loaded meanwhile.
 ///
 /// It has one user at a time. Only ``close()`` may be called from any thread.
 package final class TableLoader: @unchecked Sendable {
@@ -15,6 +15,7 @@ package final class TableLoader: @unchecked Sendable {
 
     private let login: SQLConfiguration
     private let rows: ParallelRowWriter
+    private let waitForNodes: (@Sendable () throws -> Void)?
     private let didLoad: CompletionHandler?
     /// The tables that were created, and have no rows yet.
     private var emptyTables: [TableName: CreateTableStatement] = [:]
@@ -30,13 +31,15 @@ package final class TableLoader: @unchecked Sendable {
 
     private static let attemptsMax: Int = 20
 
+    /// - Parameter waitForNodes: Returns when the other nodes of a Galera cluster have caught up. With it, no rows are
+    ///   written until all nodes have finished the DDL for a large table. (decision 64)
     package init(
         _ server: SQLConfiguration, writeOversizedRow: BulkInsertSession.OversizedRowWriter? = nil,
-        didLoad: CompletionHandler? = nil
+        waitForNodes: (@Sendable () throws -> Void)? = nil, didLoad: CompletionHandler? = nil
     ) throws(SQLError) {
         var login: SQLConfiguration = server
         login.initStatements += [DataCopySessionSettings.statement, DataCopySessionSettings.definitions]
-        (self.login, self.didLoad) = (login, didLoad)
+        (self.login, self.waitForNodes, self.didLoad) = (login, waitForNodes, didLoad)
         rows = try ParallelRowWriter(server, writeOversizedRow: writeOversizedRow)
     }
 
@@ -111,7 +114,7 @@ package final class TableLoader: @unchecked Sendable {
     }
 
     private func queueDDL(on table: TableName, _ body: @escaping @Sendable (SQLSession) throws -> Void) throws {
-        try rows.run(exclusivelyOn: table) { [self] in
+        try rows.run(on: table, excluding: waitForNodes == nil ? .sameTable : .allTables) { [self] in
             let session: SQLSession = try SQLSession(login)
             sessions.withLock { $0.append(session) }
             defer {
@@ -120,6 +123,7 @@ package final class TableLoader: @unchecked Sendable {
             }
             try session.query("USE \(identifier: table.schema)")
             do { try body(session) } catch { throw DataTransferError("cannot load the table \(table): \(error)") }
+            try waitForNodes?()
         }
     }
 

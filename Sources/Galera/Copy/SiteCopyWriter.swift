@@ -54,7 +54,10 @@ final class SiteCopyWriter: Sendable {
         var login = node
         login.initStatements += [DataCopySessionSettings.statement, Self.objectSettings]
         administrator = try SQLSession(login)
-        tables = try TableLoader(node, writeOversizedRow: { try nodes.write(rows: $0) }, didLoad: didLoad)
+        let waitForNodes: @Sendable () throws -> Void = { try nodes.waitUntilApplied() }
+        tables = try TableLoader(
+            node, writeOversizedRow: { try nodes.write(rows: $0) }, waitForNodes: nodes.count > 1 ? waitForNodes : nil,
+            didLoad: didLoad)
     }
 
     var progress: Progress { state.withLock { $0 } }
@@ -84,6 +87,7 @@ final class SiteCopyWriter: Sendable {
             try tables.finish()
             try create(objects.filter { $0.user == nil })
             try createAccounts(objects.filter { $0.user != nil && $0.user != ownUser }.filter(progress.filter.allows))
+            try nodes.waitUntilApplied()
         case .end(let more):
             try tables.finish()
             try requireEqualNodes()

@@ -48,6 +48,14 @@ final class WsrepOffSQLWriter: Sendable {
         }
     }
 
+    /// Returns when each node that answers has applied everything so far. Rows that follow DDL must wait for this, or they
+    /// can deadlock a node's parallel appliers. (decision 64)
+    func waitUntilApplied() throws {
+        for login in logins where logins.count > 1 {
+            do { try connect { () throws(SQLError) in try SQLSession(login) }.close() } catch is SQLError {}
+        }
+    }
+
     /// A node that is still building an index lets the sync wait time out, for as long as that takes.
     private func connect<Session>(_ open: () throws(SQLError) -> Session) throws -> Session {
         while !state.withLock({ $0.isClosed }) {

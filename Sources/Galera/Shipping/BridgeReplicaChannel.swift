@@ -17,6 +17,7 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
     let comparator: SiteGTIDHistoryCheck
     private let relayServer: any RelayListener
     private let relayAddress: PeerAddress
+    private let ddlBarrier: SiteDDLBarrier
     private var loginCount: UInt64 = 0
     /// The node that has, or may have, the replica channel.
     var holder: GaleraNodeID?
@@ -37,6 +38,8 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
         self.relayServer = relayServer
         relayAddress = try Self.relayAddress(comparator.configuration, port: relayServer.localPort)
         lagTracker = ReplicationLagTracker(now: comparator.clock.now)
+        ddlBarrier = SiteDDLBarrier(comparator.site)
+        consensus.relay.ddlBarrier = ddlBarrier
         comparator.onCrash = { [weak self] in self?.applied = .zero }
     }
 
@@ -180,6 +183,7 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
         let target = GTIDPosition(seen.slavePosition.gtids + start.gtids)
         if target != seen.slavePosition { try await continuity.setReplicaPosition(target, at: endpoint, seen) }
         try Task.checkCancellation()
+        ddlBarrier.channelWillStart()
         try await endpoint.connection.createChannel(ChannelSource.bridgeChannel, from: source)
         try await endpoint.connection.startChannel(ChannelSource.bridgeChannel)
     }

@@ -17,6 +17,8 @@ package final class BinlogRelay: NodeComponent {
     /// The listener through which databases connect, which lives as long as the relay.
     package var server: BinlogServer?
     package weak var barrier: (any DurabilityBarrier)?
+    /// Only a Galera site sets one.
+    package weak var ddlBarrier: (any DDLBarrier)?
     package let skipped = ReplicaIgnoredTables()
     /// Each new session starts with a copy of this batcher. Only a Galera site sets one.
     package var batcher: RowTransactionMerger?
@@ -35,7 +37,7 @@ package final class BinlogRelay: NodeComponent {
 
     private func advance() { for feed in feeds.values { feed.advance(committed: end) } }
 
-    /// Continues with a transaction that ``barrier`` did not admit.
+    /// Continues with a transaction that ``barrier`` or ``ddlBarrier`` has held back.
     package func resume() { for feed in feeds.values { feed.resume() } }
 
     /// Everything that was ever sent to a replica since the agent started.
@@ -65,7 +67,7 @@ package final class BinlogRelay: NodeComponent {
         ) { [weak self] error in
             self?.failed(session, error)
         }
-        feed.barrier = barrier
+        (feed.barrier, feed.ddlBarrier) = (barrier, ddlBarrier)
         feeds[ObjectIdentifier(session)] = feed
         logger.debug("the local server asks for the log", metadata: ["position": "\(position)"])
         feed.begin(committed: end)

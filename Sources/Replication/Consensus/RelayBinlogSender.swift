@@ -24,7 +24,7 @@ final class RelayBinlogSender {
     private enum PauseReason {
         /// A disk read is in flight, or the feed has yielded the loop.
         case busy
-        /// The next batch waits for the durability barrier.
+        /// The next entry waits for the durability barrier or the DDL barrier.
         case barrier
     }
 
@@ -47,6 +47,9 @@ final class RelayBinlogSender {
     private var committed: LSN = .zero
     private var pause: PauseReason?
     weak var barrier: (any DurabilityBarrier)?
+    weak var ddlBarrier: (any DDLBarrier)?
+    /// How many entries of the batch at `next` were passed before a pause.
+    private var passedEntries: Int = 0
     /// The fragmented transaction that begins at `next`, as far as it is known.
     private var run: FragmentedTransactionScan?
     /// The last transaction of each domain that was sent, in part or whole.
@@ -185,11 +188,16 @@ final class RelayBinlogSender {
             case .transactions:
                 let entries = try batch.entries()
                 guard admits(entries, through: batch.last) else { return false }
-                for entry in entries { send(entry) }
-            case .fragmentFirst:
-                guard knowsFate(of: batch), let run, admits(try batch.entries(), through: run.scanned) else {
-                    return false
+                for entry in entries.dropFirst(passedEntries) {
+                    guard passesDDLBarrier(entry) else { return false }
+                    send(entry)
+                    passedEntries += 1
                 }
+                passedEntries = 0
+            case .fragmentFirst:
+                guard knowsFate(of: batch), let run, case let entries = try batch.entries(),
+                    admits(entries, through: run.scanned), entries.allSatisfy(passesDDLBarrier)
+                else { return false }
                 try serveFragment(batch)
             case .fragmentMiddle, .fragmentLast:
                 try serveFragment(batch)
@@ -209,6 +217,16 @@ final class RelayBinlogSender {
         return false
     }
 
+    /// DDL itself passes, because every node runs it after all that came before. `CREATE TABLE … SELECT` has rows too.
+    private func passesDDLBarrier(_ entry: RaftLogEntry) -> Bool {
+        if ddlBarrier?.isOpen != false || GTIDEvent(entry.body)?.flags.isSuperset(of: [.ddl, .standalone]) == true {
+            return true
+        }
+        pause = .barrier
+        session.flush()
+        return false
+    }
+
     private func serveFragment(_ batch: LogBatch) throws {
         guard let run, run.isWhole, batch.first >= run.first, batch.first <= run.scanned else { return }
         for entry in try batch.entries() {
@@ -224,6 +242,11 @@ final class RelayBinlogSender {
         } else {
             batcher?.flush(to: session.send)
             session.send(events: entry.body)
+        }
+        if let ddlBarrier, entry.kind == .transaction || entry.part == .first,
+            GTIDEvent(entry.body)?.flags.contains(.ddl) == true
+        {
+            ddlBarrier.didSend(ddl: gtid)
         }
         sent.advance(to: gtid)
         sentEntries += 1

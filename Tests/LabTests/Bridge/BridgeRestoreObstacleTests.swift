@@ -64,7 +64,20 @@ import Testing
             #expect(
                 try FileManager.default.subpathsOfDirectory(atPath: elsewhere).sorted() == ["shop", "shop/archive.ibd"])
             try backsUpWhileATableIsSwapped(lab)
+            try restoresAChildWithoutRenameTable(lab)
         }
+    }
+
+    /// `RENAME TABLE` would let the application's writes to the parent deadlock another node.
+    private func restoresAChildWithoutRenameTable(_ lab: BridgeLab) throws {
+        let node = lab.a.nodes[0]
+        try node.execute("SET SESSION wsrep_on = OFF, sql_log_bin = 0", "DROP TABLE shop.orders")
+        func renames() throws -> [[String?]] { try node.execute("SHOW GLOBAL STATUS LIKE 'Com_rename_table'").rows }
+        let before = try renames()
+        try lab.agentA.run("restore", "--table", "shop.orders")
+        #expect(try renames() == before)
+        #expect(try node.execute("SELECT id FROM shop.orders").rows == [["2"]])
+        #expect(throws: SQLError.self) { try node.execute("DELETE FROM shop.customers") }
     }
 
     private func backsUpWhileATableIsSwapped(_ lab: BridgeLab) throws {

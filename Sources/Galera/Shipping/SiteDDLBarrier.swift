@@ -1,0 +1,83 @@
+import ClusterCore
+import Jobs
+import Logging
+import Platform
+import Probes
+import Replication
+
+/// Holds back the rows after DDL until every synced node has finished that DDL.
+///
+/// Galera's parallel appliers let a write overtake DDL that does not name its table. If a foreign key connects the two
+/// tables, the write takes a lock that the DDL needs, and then waits for its turn to commit. The node hangs until it is
+/// killed. A node with a backlog is nearly always far enough behind for that. (decision 64)
+@NodeLoop
+final class SiteDDLBarrier: GaleraSiteComponent, DDLBarrier {
+    let site: GaleraSite
+    private(set) var isOpen: Bool = true
+    private var lastDDL: GTIDPosition = GTIDPosition()
+    private lazy var waiting: Job = jobs.makeJob("waiting for all Galera nodes to finish DDL")
+
+    /// Short DDL is noticed at once, and long DDL costs few queries.
+    private static let pollIntervals: ClosedRange<Duration> = .milliseconds(2) ... .milliseconds(250)
+    private static let queryDeadline: Duration = .seconds(2)
+    private static let silenceMax: Duration = .seconds(10)
+
+    init(_ site: GaleraSite) { self.site = site }
+
+    /// The last statement of the previous channel may have been DDL.
+    func channelWillStart() {
+        lastDDL = GTIDPosition()
+        close()
+    }
+
+    func didSend(ddl: GTID) {
+        lastDDL.advance(to: ddl)
+        close()
+    }
+
+    private func close() {
+        isOpen = false
+        waiting.start { [self] in
+            try await waitForNodes()
+            try Task.checkCancellation()
+            isOpen = true
+            consensus.relay.resume()
+        }
+    }
+
+    private func waitForNodes() async throws {
+        guard let holder = site.delegate?.channelHolder, site.endpoints.count > 1 else { return }
+        func hasChannel() -> Bool { site.delegate?.channelHolder == holder }
+        try await poll(site[holder], while: hasChannel) { seen, _ in seen.slavePosition.covers(lastDDL) }
+        // One observation takes several queries, so only the next one's seqno is sure to include the DDL.
+        var seqno: UInt64 = 0
+        try await poll(site[holder], while: hasChannel) { seen, _ in
+            seqno = seen.lastCommitted
+            return true
+        }
+        // The cluster does not wait for a donor or a joiner, so the bridge does not either.
+        for node in site.endpoints where node.id != holder {
+            var isReported: Bool = false
+            try await poll(node, while: { node.verdict.isSynced }) { seen, waited in
+                if waited > Self.silenceMax, !exchange(&isReported, with: true) {
+                    logger.notice(
+                        "replication waits for a Galera node to finish DDL", metadata: ["endpoint": "\(node.name)"])
+                }
+                return seen.lastCommitted >= seqno
+            }
+        }
+    }
+
+    private func poll(
+        _ node: MonitoredGaleraNode, while matters: () -> Bool, until isDone: (GaleraObservation, Duration) -> Bool
+    ) async throws {
+        let begun: ClusterCore.Instant = clock.now
+        while matters() {
+            let seen: GaleraObservation? = try? await node.observe(inSync: false, deadline: Self.queryDeadline)
+            let waited: Duration = clock.now - begun
+            if let seen, isDone(seen, waited) { return }
+            try await clock.sleep(
+                for: min(max(waited / 8, Self.pollIntervals.lowerBound), Self.pollIntervals.upperBound))
+        }
+    }
+}
