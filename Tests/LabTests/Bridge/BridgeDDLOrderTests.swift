@@ -23,6 +23,7 @@ import Testing
                     "INSERT INTO t\(n)_child SELECT seq, 1, REPEAT('x', 50000) FROM seq_1_to_25")
             }
             try lab.startAgents()
+            try source.execute("INSERT INTO shop.t1_parent VALUES (0)")
             try lab.waitUntilEqualPositions(from: lab.a)
 
             lab.agentB.endAgent()
