@@ -227,7 +227,8 @@ public final class GaleraNode: Sendable {
 
     /// What it is part of; nil while it does not answer.
     var component: (isPrimary: Bool, size: Int)? {
-        guard let status = try? wsrep("cluster_status"), let size = try? wsrep("cluster_size") else { return nil }
+        // The size comes first. Otherwise a node that loses its quorum between the queries looks like a smaller primary.
+        guard let size = try? wsrep("cluster_size"), let status = try? wsrep("cluster_status") else { return nil }
         return (status == "Primary", Int(size) ?? .max)
     }
 
