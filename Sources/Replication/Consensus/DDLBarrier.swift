@@ -8,3 +8,12 @@ package protocol DDLBarrier: AnyObject, Sendable {
     var isOpen: Bool { get }
     func didSend(ddl: GTID)
 }
+
+package enum GaleraDDLOrder {
+    /// Whether a later write can overtake this DDL on a Galera node. `ALTER TABLE` is certified with the table's foreign
+    /// key parents, so their writes wait for it. Any other statement or spelling counts as unsafe. (decision 64)
+    package static func canBeOvertaken(_ statement: String) -> Bool {
+        statement.split(maxSplits: 2, whereSeparator: \.isWhitespace).prefix(2).map { $0.lowercased() }
+            != ["alter", "table"]
+    }
+}

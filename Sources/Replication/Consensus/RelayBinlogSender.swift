@@ -244,7 +244,8 @@ final class RelayBinlogSender {
             session.send(events: entry.body)
         }
         if let ddlBarrier, entry.kind == .transaction || entry.part == .first,
-            GTIDEvent(entry.body)?.flags.contains(.ddl) == true
+            GTIDEvent(entry.body)?.flags.contains(.ddl) == true,
+            GaleraDDLOrder.canBeOvertaken(BinlogDDLStatement(entry.body)?.text ?? "")
         {
             ddlBarrier.didSend(ddl: gtid)
         }
