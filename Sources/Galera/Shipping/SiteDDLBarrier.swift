@@ -61,7 +61,10 @@ final class SiteDDLBarrier: GaleraSiteComponent, DDLBarrier {
             try await poll(node, while: { node.verdict.isSynced }) { seen, waited in
                 if waited > Self.silenceMax, !exchange(&isReported, with: true) {
                     logger.notice(
-                        "replication waits for a Galera node to finish DDL", metadata: ["endpoint": "\(node.name)"])
+                        """
+                        replication is waiting for \(node.name) to finish a DDL statement, and continues when it has. \
+                        If SHOW PROCESSLIST there shows no progress, look for "MDL BF-BF conflict" in its error log
+                        """)
                 }
                 return seen.lastCommitted >= seqno
             }
@@ -73,6 +76,7 @@ final class SiteDDLBarrier: GaleraSiteComponent, DDLBarrier {
     ) async throws {
         let begun: ClusterCore.Instant = clock.now
         while matters() {
+            // A failed query is repeated. The node's monitor reports a node that stays silent, which ends the wait.
             let seen: GaleraObservation? = try? await node.observe(inSync: false, deadline: Self.queryDeadline)
             let waited: Duration = clock.now - begun
             if let seen, isDone(seen, waited) { return }
