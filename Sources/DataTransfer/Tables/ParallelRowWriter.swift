@@ -11,10 +11,18 @@ package final class ParallelRowWriter: @unchecked Sendable {
         let number: Int
         let table: TableName?
         let excludes: Exclusion
+        /// The tables to which the foreign keys of DDL refer; nil for rows.
+        let parents: Set<TableName>?
         let run: @Sendable (BulkInsertSession) throws -> Void
 
         func waits(for earlier: Work) -> Bool {
             [excludes, earlier.excludes].contains { $0 == .allTables || $0 == .sameTable && table == earlier.table }
+                || changesParent(of: earlier) || earlier.changesParent(of: self)
+        }
+
+        /// InnoDB can reject a new foreign key whose parent is replaced or altered at the same time.
+        private func changesParent(of other: Work) -> Bool {
+            parents != nil && table.map { other.parents?.contains($0) == true } == true
         }
     }
 
@@ -46,20 +54,24 @@ package final class ParallelRowWriter: @unchecked Sendable {
         try add(to: table, excluding: inOrder ? .sameTable : .nothing) { try $0.write(statement) }
     }
 
-    /// Queues other work on a table.
-    func run(on table: TableName, excluding: Exclusion, _ body: @escaping @Sendable () throws -> Void) throws {
-        try add(to: table, excluding: excluding) { _ in try body() }
+    /// Queues DDL on a table, which never runs beside DDL on one of its `parents`.
+    func runDDL(
+        on table: TableName, parents: Set<TableName>, excluding: Exclusion,
+        _ body: @escaping @Sendable () throws -> Void
+    ) throws {
+        try add(to: table, excluding: excluding, parents: parents) { _ in try body() }
     }
 
     private func add(
-        to table: TableName?, excluding: Exclusion, run: @escaping @Sendable (BulkInsertSession) throws -> Void
+        to table: TableName?, excluding: Exclusion, parents: Set<TableName>? = nil,
+        run: @escaping @Sendable (BulkInsertSession) throws -> Void
     ) throws {
         condition.lock()
         defer { condition.unlock() }
         while queue.count >= Self.queuedMax, failure == nil, !isOver { condition.wait() }
         try check()
         nextNumber += 1
-        queue.append(Work(number: nextNumber, table: table, excludes: excluding, run: run))
+        queue.append(Work(number: nextNumber, table: table, excludes: excluding, parents: parents, run: run))
         condition.broadcast()
     }
 

@@ -100,21 +100,26 @@ package final class TableLoader: @unchecked Sendable {
             isLarge ? definition.deferrableIndexes(referenced: referenced[definition.table] ?? []) : nil
         current = (definition, deferred)
         guard let deferred, !deferred.isEmpty else { return }
-        try queueDDL(on: definition.table) { [self] in
+        try queueDDL(on: definition) { [self] in
             try execute([[definition.replacement(without: deferred)]], for: nil, $0)
         }
     }
 
     private func endTable() throws {
         guard case (let definition, let deferred?)? = current.take() else { return }
-        try queueDDL(on: definition.table) { [self] session in
+        try queueDDL(on: definition) { [self] session in
             if !deferred.isEmpty { try execute(definition.completions(adding: deferred), for: definition, session) }
             try didLoad?(definition.table, session)
         }
     }
 
-    private func queueDDL(on table: TableName, _ body: @escaping @Sendable (SQLSession) throws -> Void) throws {
-        try rows.run(on: table, excluding: waitForNodes == nil ? .sameTable : .allTables) { [self] in
+    private func queueDDL(on definition: CreateTableStatement, _ body: @escaping @Sendable (SQLSession) throws -> Void)
+        throws
+    {
+        let table: TableName = definition.table
+        let parents: Set<TableName> = Set(definition.foreignKeys.compactMap { $0.parent?.table })
+        try rows.runDDL(on: table, parents: parents, excluding: waitForNodes == nil ? .sameTable : .allTables) {
+            [self] in
             let session: SQLSession = try SQLSession(login)
             sessions.withLock { $0.append(session) }
             defer {
