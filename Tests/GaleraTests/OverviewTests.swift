@@ -54,6 +54,22 @@ import Testing
         }
     }
 
+    @Test(arguments: [true, false])
+    func aClusterWithANewUUIDIsReportedAsWritableIfItsNodesStartSo(startsWritable: Bool) async throws {
+        try await ModelBridge.with { bridge, primary, standby in
+            for node in primary.nodes { node.options.isReadOnly = !startsWritable }
+            primary.galera.restore(primary.nodes[0].disk, withNewUUID: true)
+            try await bridge.clock.sleep(for: .seconds(8))
+            #expect(primary.backend.problem?.code == .clusterUUIDChanged)
+            #expect(primary.nodes[0].takesClientWrites == startsWritable)
+            let summary = standby.status.summary
+            #expect(
+                summary.hasPrefix(startsWritable ? "Degraded: applications write at site a" : "No writes"), "\(summary)"
+            )
+            #expect(try Self.overview(at: standby).writes.hasPrefix(startsWritable ? "At site a, on a1" : "Nowhere"))
+        }
+    }
+
     @Test func aSiteThatHasLostItsLeaseSaysThatWritesFailAndAdvisesNoForce() async throws {
         try await ModelBridge.with(ModelBridge.Layout(hasWitness: true)) { bridge, primary, standby in
             for agent in bridge.agents { bridge.isolate(agent) }

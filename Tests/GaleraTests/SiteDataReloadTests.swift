@@ -21,6 +21,36 @@ import Testing
         }
     }
 
+    @Test func aSiteThatLosesItsNodesDuringAReloadAdvisesABootstrap() async throws {
+        try await ModelBridge.with { bridge, a, b in
+            try await bridge.commit(1, at: a)
+            _ = try await b.backend.reloadSite(SiteReloadRequest())
+            for node in b.nodes { node.kill() }
+            try await bridge.wait("status names the nodes") { b.backend.problem?.code == .noUsableNode }
+            #expect(b.backend.reloadStatus.state == .running)
+            #expect(b.status.overview?.cause?.nextStep.hasPrefix("Bootstrap the cluster") == true)
+            b.galera.bootstrap()
+            try await bridge.expectRows([1])
+        }
+    }
+
+    @Test func aReloadIsRefusedOnlyIfANodeOfThePrimarySiteStaysSilent() async throws {
+        try await ModelBridge.with { bridge, a, b in
+            let silent = try #require(a.nodes.last { $0 !== a.nodeInUse })
+            silent.isCutOffFromAgent = true
+            try await bridge.wait("the node counts as unreachable") {
+                a.backend.warnings.contains { $0.code == .nodeUnreachable }
+            }
+            let refusal = await #expect(throws: AdministrationError.self) {
+                try await b.backend.reloadSite(SiteReloadRequest())
+            }
+            #expect(refusal?.reason.contains("\(silent.name) at the primary site does not answer") == true)
+            silent.isCutOffFromAgent = false
+            _ = try await b.backend.reloadSite(SiteReloadRequest())
+            try await bridge.wait("the reload ends") { b.backend.reloadStatus.state == .finished }
+        }
+    }
+
     @Test func anInterruptedResyncResumesAsOneAndExports() async throws {
         try await ModelBridge.with { bridge, a, b in
             try b.nodes[0].commit(ModelWriteSet([ModelChange(id: 2, after: 2)]))

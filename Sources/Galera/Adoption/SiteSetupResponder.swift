@@ -27,7 +27,7 @@ struct SiteSetupResponder {
                 return nil
             }
             let reason = SiteSafetyRules.obstacle(
-                toAdmitting: summary, to: try await site.summary(), of: site.identity.nodeID)
+                toAdmitting: summary, to: try await site.summary(waitsForMembers: false), of: site.identity.nodeID)
             return reason.map { .refused(reason: $0) }
         } catch { return .tryLater(reason: "\(error)") }
     }

@@ -58,10 +58,7 @@ extension GaleraBackend {
 
     package var problem: Problem? {
         if let problem = environment.logProblem(leads: false) { return problem }
-        // A reload or a resynchronisation would wait for a stalled node without end.
-        if let problem = bridge.monitor.problem, [.nodeStalled, .commitsStalled].contains(problem.code) {
-            return problem
-        }
+        if let problem = bridge.monitor.problem, problem.blocksReload { return problem }
         if let problem = resync.problem { return problem }
         guard let problem = bridge.monitor.problem else { return nil }
         if reload.status.state == .running {

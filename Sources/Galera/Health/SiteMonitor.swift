@@ -37,7 +37,11 @@ final class SiteMonitor: GaleraSiteComponent {
     var site: GaleraSite { capture.site }
 
     /// Whether applications can write at this site, even if only on nodes that the agent cannot use.
-    var isWritable: Bool { site.isWritable || unprepared.contains { $0.observation?.isReadOnly == false } }
+    var isWritable: Bool {
+        // Beside a usable node, another cluster is a split, which has its own alarm.
+        let unusable: [MonitoredGaleraNode] = unprepared + (site.choice.id == nil ? otherCluster : [])
+        return site.isWritable || unusable.contains { $0.observation?.isReadOnly == false }
+    }
 
     func readReports() {
         otherSites = cluster.otherSites.filter { $0.galera?.awaitsAdoption != true }.compactMap { member in
@@ -86,7 +90,7 @@ final class SiteMonitor: GaleraSiteComponent {
             canOtherTakeOver: other.flatMap { cluster.recentReport(of: $0.number) }.map { $0.database != .provisioning }
                 == true,
             hasWitness: membership.members.contains { $0.role == .witness },
-            awaitedLease: site.lease.awaited, lastFailure: lastFailure, otherCluster: otherCluster,
+            awaitedLease: site.lease.awaited, lastFailure: lastFailure, otherCluster: otherCluster.map(\.name),
             quarantined: site.nodesWithLostBinlog.map(\.name), inconsistent: site.inconsistentNodes.map(\.name),
             filters: filters, unshipped: unshipped,
             strayWrite: strayWrite, hasCorrections: site.memory.isApplierStopped == true,
@@ -107,13 +111,13 @@ final class SiteMonitor: GaleraSiteComponent {
     }
 
     /// Nodes that form a cluster with another UUID than this site's. Without a usable node, that cluster has replaced it.
-    private var otherCluster: [String] {
+    private var otherCluster: [MonitoredGaleraNode] {
         site.ownReachableNodes.filter { endpoint in
             guard endpoint.verdict == .mismatched, let seen = endpoint.observation else {
                 return false
             }
             return seen.isPrimaryComponent && (site.choice.id == nil || !seen.isReadOnly)
-        }.map(\.name)
+        }
     }
 
     private var filters: [(node: String, setting: ReplicationFilter)] {

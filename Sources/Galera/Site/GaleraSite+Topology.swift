@@ -11,6 +11,8 @@ import Replication
 extension GaleraSite {
     /// Reading the sizes of very many tables takes this long.
     private static let surveyDeadline: Duration = .seconds(120)
+    /// A busy node that has missed a few probes counts as reachable again within this time.
+    private static let lateMemberWait: Duration = .seconds(5)
 
     /// Whether the site joined with data or channels of its own, and has been neither adopted nor reloaded since.
     var awaitsAdoption: Bool { cluster.knownMembership[identity.number]?.galera?.awaitsAdoption == true }
@@ -61,7 +63,10 @@ extension GaleraSite {
     }
 
     /// Surveys all reachable nodes now.
-    func summary(withSizes: Bool = false) async throws -> SiteSummary {
+    ///
+    /// - Parameter waitsForMembers: Whether to wait briefly for a silent member, whose absence makes most commands refuse.
+    func summary(withSizes: Bool = false, waitsForMembers: Bool = true) async throws -> SiteSummary {
+        if waitsForMembers { try await clock.wait(upTo: Self.lateMemberWait) { unreachedMembers.isEmpty } }
         var observations: [GaleraObservation] = []
         var reader: MonitoredGaleraNode?
         for endpoint in managedNodes where endpoint.isReachable {
