@@ -4,6 +4,7 @@
 #   bridge            two Galera clusters and the bridge between them; --witness adds automatic failover.
 #                     The standby site is kept behind, so that faults hit batches; --no-backlog lets it keep up
 #                     --cold adds order entry and DDL on tables larger than memory
+#                     --parallel-threads N gives the nodes parallel appliers, which the agents then try
 #                     --restores N also makes backups, and restores N random moments
 #   bridge --power    power cuts of nodes, agents and sites, with the sync settings that the seed picks; needs root.
 #                     --seeds N runs N seeds from --seed on, and --list only prints them

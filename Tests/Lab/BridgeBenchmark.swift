@@ -18,6 +18,8 @@ struct BridgeBenchmark: ParsableCommand {
     var parts: [Part] = []
     @Flag(help: "Tables of eight times the buffer pool, and 1 ms for each page read. Measures backlog and reads.")
     var cold = false
+    @Option(help: "The standby site's slave_parallel_threads, which its agent tries in a long backlog.")
+    var parallelThreads = 0
     @Option(parsing: .upToNextOption, help: "The backlogs to apply.") var workloads: [ApplyWorkload] = []
     @Option(help: "Nodes of each cluster, 1 ms apart, for backlog, delay and memory.") var nodes = 2
     @Option(help: "Size of the backlog for memory. The run needs eight times that on the disk.") var gigabytes = 5.0
@@ -45,7 +47,8 @@ struct BridgeBenchmark: ParsableCommand {
             return progress("cannot measure backlog, delay and memory: \(obstacle)")
         }
         let standby = try StandbyBenchmark(
-            nodes: nodes, roundTrip: .milliseconds(roundTrip), seconds: seconds, isCold: cold)
+            nodes: nodes, roundTrip: .milliseconds(roundTrip), seconds: seconds, isCold: cold,
+            parallelThreads: parallelThreads)
         defer { standby.remove() }
         progress("starting two Galera clusters with 1 ms between their nodes")
         try standby.start()

@@ -22,6 +22,8 @@ struct BridgeChaos: ParsableCommand {
     @Flag(help: "Adds a witness, so that failover is automatic.") var witness = false
     @Flag(inversion: .prefixedNo, help: "Keeps the standby site behind, so that faults hit batches.") var backlog = true
     @Flag(help: "Adds order entry and DDL on tables that exceed the buffer pool, on a slow disk.") var cold = false
+    @Option(help: "Every node's slave_parallel_threads, which the agent tries in a long backlog.") var parallelThreads =
+        0
     @Flag(help: "Clients use only the proxies of both sites.") var throughProxy = false
     @Flag(help: "One JSON object a line.") var json = false
     @Flag(help: "Leave the folder of the run.") var keep = false
@@ -38,6 +40,10 @@ struct BridgeChaos: ParsableCommand {
         (scenario.a.nodes, scenario.b.nodes) = (nodes, nodes)
         // An ordinary replica does not survive the faults of its source node.
         (scenario.replicas, scenario.mistakes) = ([], [])
+        if parallelThreads > 0 {
+            scenario.a.moreOptions.append("slave_parallel_threads=\(parallelThreads)")
+            scenario.b.moreOptions.append("slave_parallel_threads=\(parallelThreads)")
+        }
         if cold {
             scenario.a.moreOptions += ColdBridgeLoad.serverOptions
             scenario.b.moreOptions += ColdBridgeLoad.serverOptions

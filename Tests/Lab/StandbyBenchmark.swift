@@ -16,10 +16,10 @@ struct StandbyBenchmark {
 
     private static let betweenZones = Line(delay: .microseconds(500))
 
-    init(nodes: Int, roundTrip: Duration, seconds: Int, isCold: Bool) throws {
+    init(nodes: Int, roundTrip: Duration, seconds: Int, isCold: Bool, parallelThreads: Int) throws {
         (self.seconds, self.isCold) = (seconds, isCold)
         serverOptions =
-            ["innodb_log_file_size=256M"]
+            ["innodb_log_file_size=256M", "slave_parallel_threads=\(parallelThreads)"]
             + (isCold
                 ? ColdData.serverOptions() + ["wsrep_slave_threads=16"]
                 : ["innodb_buffer_pool_size=256M", "wsrep_slave_threads=4"])

@@ -58,6 +58,9 @@ extension GaleraBackend {
             .gauge(
                 "wolfscale_bridge_channel_running", "1 while the replica channel runs.", own.channel?.running ?? false),
             .gauge(
+                "wolfscale_bridge_channel_parallel", "1 while the agent has chosen parallel appliers over batches.",
+                bridge.channel.isParallel),
+            .gauge(
                 "wolfscale_bridge_channel_lag_seconds", "How far the replica channel is behind.",
                 own.capture == nil ? lagSeconds : nil),
         ]

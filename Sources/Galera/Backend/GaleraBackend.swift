@@ -181,9 +181,11 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
     // MARK: Clients
 
     package var administration: SQLConfiguration? { site.chosen?.login }
-    /// Galera's flow control lets the channel apply only as fast as the slowest node does.
+    /// Galera's flow control lets the channel apply only as fast as the slowest node does. Parallel appliers overlap
+    /// their own reads, so prefetching would only take processor time from them.
     package var applyingServers: [SQLConfiguration] {
-        bridge.channel.holder == nil ? [] : site.usableNodes.filter(\.verdict.isSynced).map(\.login)
+        bridge.channel.holder == nil || bridge.channel.isParallel
+            ? [] : site.usableNodes.filter(\.verdict.isSynced).map(\.login)
     }
 
     package var remoteDomains: Set<UInt32>? { site.otherDomains }

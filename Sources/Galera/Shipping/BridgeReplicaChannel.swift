@@ -27,6 +27,7 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
     private var startedAt: ClusterCore.Instant?
     private(set) var stops = RepeatedReplicaErrorTracker()
     private var lagTracker: ReplicationLagTracker
+    private var modes: ApplyModeSelector = ApplyModeSelector()
 
     private nonisolated static let unreachableNodeDeadline = Duration.milliseconds(300)
     private static let firstSpareServerID: UInt32 = NativeReplication.agentServerIDs.upperBound
@@ -130,9 +131,11 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
         precondition(site.policy == .closed, "a channel must not feed a writable site (B2): \(site.state)")
         precondition(holder == nil, "a site must not have two channels (B1): \(site.state)")
         (holder, startedAt) = (endpoint.id, nil)
+        if seen.parallelThreads == 0 { modes.returnToBatches(at: clock.now) }
         consensus.relay.batcher = makeBatcher(for: seen)
         try await changeMaster(at: endpoint, from: start, seen)
         startedAt = clock.now
+        modes.channelStarted(at: clock.now)
         site.memory.isApplierStopped = nil
         return .done
     }
@@ -188,9 +191,9 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
         try await endpoint.connection.startChannel(ChannelSource.bridgeChannel)
     }
 
-    /// The batcher for a channel that is about to start on this node; nil if `galera.batch_apply` is off.
+    /// The batcher for a channel that is about to start on this node; nil if it applies single transactions.
     private func makeBatcher(for node: GaleraObservation) -> RowTransactionMerger? {
-        guard configuration.galera.batchApply else { return nil }
+        guard configuration.galera.batchApply, modes.mode == .batched else { return nil }
         let limits = RowTransactionMerger.Limits(
             writeSetRowsMax: Int(clamping: node.writeSetRowsMax), writeSetBytesMax: Int(clamping: node.writeSetBytesMax)
         )
@@ -211,6 +214,9 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
 
     /// The channel's row of `SHOW ALL SLAVES STATUS`, as of the last probe.
     var status: ReplicaStatusRow? { holder.flatMap { site[$0].observation?.channel } }
+
+    /// Whether the agent has chosen the node's parallel appliers over batches.
+    var isParallel: Bool { holder != nil && modes.mode == .parallel }
 
     /// Whether the log holds transactions that the cluster has not applied.
     var hasBacklog: Bool { applied < cluster.committed }
@@ -253,8 +259,10 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
             return site.reconciler.handle(.channelLost(endpoint.id, reason: "\(endpoint.name) has no channel any more"))
         }
         consensus.relay.applierReached(seen.slavePosition)
-        guard !channel.isApplying || channel.io == .stopped else { return }
+        guard !channel.isApplying || channel.io == .stopped else { return chooseMode(at: endpoint, seen) }
         self.startedAt = nil
+        // One applier retries the transaction, so that a failure of parallel apply does not stop replication.
+        if channel.sqlFailure != nil { modes.returnToBatches(at: clock.now) }
         let stop = stops.record(channel, of: seen, at: endpoint.name, hasBacklog: hasBacklog)
         guard stop.isPersistent && endpoint.verdict.isSynced else {
             return site.reconciler.handle(.channelLost(endpoint.id, reason: stop.reason))
@@ -262,6 +270,17 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
         site.memory.isApplierStopped = true
         continuity.applierStopped(after: applied)
         site.reconciler.handle(.applierStopped(endpoint.id, reason: stop.reason))
+    }
+
+    /// A new mode needs a new channel, because the node has fetched the backlog into its relay log already.
+    private func chooseMode(at endpoint: MonitoredGaleraNode, _ seen: GaleraObservation) {
+        guard configuration.galera.batchApply, seen.parallelThreads > 0 else { return }
+        let mayStartTrial: Bool = site.state == .following(.running(endpoint.id)) && !cluster.isPaused
+        let reason: String? = modes.observe(
+            applied: applied, committed: cluster.committed, at: clock.now, mayStartTrial: mayStartTrial)
+        guard let reason else { return }
+        startedAt = nil
+        site.reconciler.handle(.channelLost(endpoint.id, reason: reason))
     }
 }
 

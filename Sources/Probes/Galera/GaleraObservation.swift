@@ -67,6 +67,8 @@ public struct GaleraObservation: Sendable, Hashable {
     public var startPosition: RecoveredPosition?
     public var binlogEnd: NodeBinlogOffset = NodeBinlogOffset(name: "", offset: 0)
     public var syncing: Syncing = Syncing()
+    /// `slave_parallel_threads`.
+    public var parallelThreads: Int = 0
     /// The starts of the server, oldest first. ``BinlogHistoryReader`` reads them.
     public var restarts: [BinlogRestart] = []
     /// What the agent knows the node to have, even if the node does not report it.

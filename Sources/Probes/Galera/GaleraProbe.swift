@@ -21,7 +21,7 @@ public enum GaleraProbe {
         @@wsrep_cluster_name AS cluster_name, @@hostname AS hostname, @@port AS port, \
         @@wsrep_node_address AS node_address, @@wsrep_node_incoming_address AS incoming_address, \
         @@wsrep_start_position AS start_position, @@sync_binlog = 1 AS syncs_binlog, \
-        @@innodb_flush_log_at_trx_commit IN (1, 3) AS syncs_engine
+        @@innodb_flush_log_at_trx_commit IN (1, 3) AS syncs_engine, @@slave_parallel_threads AS parallel_threads
         """
 
     /// Reads the node's variables and wsrep status. This blocks, so call it on an `SQLRunner`'s thread.
@@ -72,6 +72,7 @@ public enum GaleraProbe {
         (seen.oldestBinlogFile, seen.view) = (oldest?.file ?? 0, membership?.view)
         seen.startPosition = RecoveredPosition(variables.text("start_position"))
         seen.syncing = .init(binlog: variables.flag("syncs_binlog"), engine: variables.flag("syncs_engine"))
+        seen.parallelThreads = variables.number("parallel_threads")
         return seen
     }
 

@@ -118,7 +118,7 @@ package final class ModelSiteNode: SiteNode {
         (seen.binlog, seen.binlogState, seen.binlogStart) = (server.binlog, binlog.state, binlog.start.position)
         (seen.isReadOnly, seen.runsEvents, seen.serverID) = (server.isReadOnly, server.runsEvents, server.serverID)
         if node.isMember, cluster.isStalled { seen.flowControlPausedNs = agent.now.nanoseconds }
-        seen.writeSetBytesMax = UInt64(Int32.max)
+        (seen.writeSetBytesMax, seen.writeSetRowsMax) = (UInt64(Int32.max), node.options.writeSetRowsMax)
         seen.channel = channel(ChannelSource.bridgeChannel).map { ReplicaStatusRow($0.status) }
         seen.native.channels = node.channels.filter { $0.name != ChannelSource.bridgeChannel }.map {
             NativeChannel($0.status)
@@ -126,7 +126,7 @@ package final class ModelSiteNode: SiteNode {
         (seen.native.serverID, seen.native.loggedServerID) = (server.serverID, engine.lastGTID.server)
         (seen.counter, seen.restarts) = (engine.lastGTID, binlog.restarts)
         seen.oldestBinlogFile = binlog.files.first?.number ?? 0
-        seen.startPosition = server.startPosition
+        (seen.startPosition, seen.parallelThreads) = (server.startPosition, node.options.parallelThreads)
         seen.binlogEnd = NodeBinlogOffset(name: "binlog.\(binlog.currentFile)", offset: engine.seqno)
         seen.syncing = .init(binlog: node.options.syncsBinlog, engine: node.options.syncsEngine)
         return seen

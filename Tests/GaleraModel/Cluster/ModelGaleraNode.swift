@@ -17,6 +17,8 @@ package final class ModelGaleraNode {
         package var syncsBinlog: Bool = false
         /// `innodb_flush_log_at_trx_commit = 1`
         package var syncsEngine: Bool = true
+        package var parallelThreads: Int = 0
+        package var writeSetRowsMax: UInt64 = 0
         package var lacksGTIDSettings: Bool = false
     }
 

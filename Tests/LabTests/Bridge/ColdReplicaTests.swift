@@ -15,6 +15,39 @@ import Testing
         try Lab.eventually("\(count) orders are entered") { load.count >= count }
     }
 
+    @Test func aStandbySiteThatIsFarBehindTriesItsParallelAppliers() throws {
+        let lab = try BridgeLab(
+            name: "cold-parallel", nodes: 2, settings: LabCluster.patientElections,
+            serverOptions: ["slave_parallel_threads=8", "wsrep_slave_threads=8"], timeouts: GaleraCluster.patient)
+        try BridgeTests.run(lab) {
+            try lab.start()
+            let (source, standby) = (lab.a.nodes[0], lab.agentB)
+            // The trigger stands in for a slow disk. It runs only in the channel, where it takes 10 ms for each row.
+            try source.execute(
+                "USE shop", "CREATE TABLE counters (id INT PRIMARY KEY, n INT)",
+                "INSERT INTO counters SELECT seq, 0 FROM seq_0_to_499",
+                "CREATE TRIGGER slow BEFORE UPDATE ON counters FOR EACH ROW DO SLEEP(0.01)")
+            try lab.waitUntilEqualPositions(from: lab.a)
+            for node in lab.a.nodes {
+                try node.execute("SET wsrep_on = OFF, sql_log_bin = 0", "DROP TRIGGER shop.slow")
+            }
+            for node in lab.b.nodes { try node.execute("SET GLOBAL slave_run_triggers_for_rbr = YES") }
+
+            standby.endAgent()
+            let writer = try source.client()
+            for number in 1...4_000 {
+                try writer.query("UPDATE counters SET n = n + 1 WHERE id = \(number % 500)")
+                if number % 1_500 == 0 { try writer.query("ALTER TABLE counters ADD extra\(number) INT") }
+            }
+            try standby.start(.again)
+            try Lab.eventually("parallel appliers take over") {
+                try standby.metric("wolfscale_bridge_channel_parallel") == 1
+            }
+            try lab.waitUntilEqualPositions(from: lab.a)
+            try lab.requireEqual()
+        }
+    }
+
     @Test func aStandbySitePrefetchesOnEveryNodeAndReplicatesWithoutItToo() throws {
         let lab = try BridgeLab(
             name: "cold-bridge", nodes: 2, settings: LabCluster.patientElections,

@@ -1,0 +1,86 @@
+import ClusterCore
+
+/// Finds out by trial whether batches or the node's parallel appliers apply a long backlog faster. (decision 65)
+struct ApplyModeSelector {
+    enum Mode {
+        /// One applier takes merged transactions, and the agent prefetches their pages.
+        case batched
+        /// The node's `slave_parallel_threads` take single transactions, as from a native channel.
+        case parallel
+
+        fileprivate var name: String { self == .batched ? "batches" : "parallel appliers" }
+    }
+
+    private(set) var mode: Mode = .batched
+    /// The rate of the mode that the running trial has replaced; nil outside a trial.
+    private var rateToBeat: Double?
+    private var nextTrial: Instant = .zero
+    private var trialPause: Duration = trialPauses.lowerBound
+    private var warmAt: Instant = .zero
+    private var lastApplied: LSN?
+    /// Where the current measurement began. It begins and ends with a commit, because a batch can take seconds.
+    private var start: (applied: LSN, at: Instant)?
+
+    /// Prefetching needs this long to reach its full rate.
+    private static let warmUp: Duration = .seconds(2)
+    private static let measurement: Duration = .seconds(5)
+    /// A shorter backlog would be gone before a trial had paid for itself.
+    private static let backlogSecondsMin: Double = 20
+    /// Parallel appliers must be this much faster, so that noise does not choose them.
+    private static let margin: Double = 1.1
+    /// Each trial that loses doubles the pause before the next.
+    private static let trialPauses: ClosedRange<Duration> = .seconds(60) ... .seconds(960)
+
+    mutating func channelStarted(at now: Instant) { (warmAt, lastApplied, start) = (now + Self.warmUp, nil, nil) }
+
+    /// Rules parallel appliers out for the longest pause.
+    mutating func returnToBatches(at now: Instant) {
+        if mode == .parallel { nextTrial = now + Self.trialPauses.upperBound }
+        (mode, rateToBeat) = (.batched, nil)
+    }
+
+    /// - Parameter mayStartTrial: A running trial ends regardless.
+    /// - Returns: Why the channel must restart in the new ``mode``; nil if the mode stays.
+    mutating func observe(applied: LSN, committed: LSN, at now: Instant, mayStartTrial: Bool) -> String? {
+        guard applied < committed else {
+            // A mode that has caught up is fast enough, and its rate now only shows how much is written.
+            (start, rateToBeat) = (nil, nil)
+            return nil
+        }
+        guard let rate = measure(applied, at: now) else { return nil }
+        if let former = rateToBeat.take() { return endTrial(rate: rate, former: former, at: now) }
+        guard mayStartTrial, now >= nextTrial, Double(committed - applied) > rate * Self.backlogSecondsMin else {
+            return nil
+        }
+        let former: Mode = switchMode()
+        rateToBeat = rate
+        return "the channel restarts to try \(mode.name), because it is far behind and \(former.name) apply "
+            + "\(Int(rate)) transactions a second"
+    }
+
+    /// - Returns: The entries applied per second, each time that a measurement ends.
+    private mutating func measure(_ applied: LSN, at now: Instant) -> Double? {
+        guard let last = exchange(&lastApplied, with: applied), applied > last, now >= warmAt else { return nil }
+        guard let start, start.applied <= last else {
+            start = (applied, now)
+            return nil
+        }
+        guard now - start.at >= Self.measurement else { return nil }
+        self.start = (applied, now)
+        return Double(applied - start.applied) / ((now - start.at) / .seconds(1))
+    }
+
+    private mutating func endTrial(rate: Double, former: Double, at now: Instant) -> String? {
+        let hasWon: Bool = mode == .parallel ? rate > former * Self.margin : rate * Self.margin >= former
+        if hasWon { trialPause = Self.trialPauses.lowerBound }
+        nextTrial = now + trialPause
+        if hasWon { return nil }
+        trialPause = min(trialPause * 2, Self.trialPauses.upperBound)
+        let tried: Mode = switchMode()
+        return "the channel returns to \(mode.name), which applied \(Int(former)) transactions a second against "
+            + "\(Int(rate)) with \(tried.name)"
+    }
+
+    /// - Returns: The former mode.
+    private mutating func switchMode() -> Mode { exchange(&mode, with: mode == .batched ? .parallel : .batched) }
+}
