@@ -10,6 +10,7 @@
 #                             [--parts backlog delay memory primary] [--nodes N] [--rate N] [--gigabytes N]; all but primary need root
 #                             [--cold] [--workloads single_row write_only order_entry many_indexes wide_rows cascades]
 #                             --cold: tables larger than memory, for the parts backlog and reads
+#                             [--parallel-threads N]: the standby's slave_parallel_threads
 #   scripts/bench.sh follower [--json] [--seconds S] [--rounds N]   a follower and a restore, with tables larger than memory
 #   scripts/bench.sh copy     [--json] [--gigabytes N] [--clients N]
 #   scripts/bench.sh site-copy [--json] [--gigabytes N] [--nodes N] [--megabits N] [--cuts N] [--row-bytes N] [--resync ROWS]
