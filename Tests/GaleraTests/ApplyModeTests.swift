@@ -39,7 +39,7 @@ import Testing
     @Test func theFasterModeStaysUntilTheWorkloadChanges() {
         var applier = Applier(batched: 200, parallel: 400)
         applier.run(seconds: 60)
-        #expect(applier.selector.mode == .parallel && applier.restarts == [6])
+        #expect(applier.selector.mode == .parallel && applier.restarts == [11])
         applier.rates = [.batched: 5_000, .parallel: 600]
         applier.run(seconds: 60)
         #expect(applier.selector.mode == .batched && applier.restarts.count == 2)
@@ -64,9 +64,28 @@ import Testing
         #expect(short.restarts.isEmpty && stalled.restarts.isEmpty)
     }
 
+    @Test func oneLongStatementStartsNoTrial() {
+        var applier = Applier(batched: 5_000, parallel: 600)
+        applier.backlog = 80_000
+        for (rate, seconds) in [(5_000, 2), (0, 60), (5_000, 20)] {
+            applier.rates[.batched] = rate
+            applier.run(seconds: seconds)
+        }
+        #expect(applier.backlog == 0 && applier.restarts.isEmpty)
+    }
+
+    @Test func aSiteThatHasCaughtUpReturnsToBatchesAfterAWhile() {
+        var applier = Applier(batched: 200, parallel: 400)
+        applier.backlog = 20_000
+        applier.run(seconds: 600)
+        #expect(applier.backlog == 0 && applier.selector.mode == .parallel)
+        applier.run(seconds: 600)
+        #expect(applier.selector.mode == .batched && applier.restarts.count == 2)
+    }
+
     @Test func aPromotionEndsATrialAndStartsNone() {
         var applier = Applier(batched: 5_000, parallel: 600)
-        applier.run(seconds: 8)
+        applier.run(seconds: 13)
         #expect(applier.selector.mode == .parallel)
         applier.mayStartTrial = false
         applier.run(seconds: 600)
@@ -92,7 +111,7 @@ import Testing
             try await bridge.settle()
             for id in 1...100 { try a.insert(id) }
             let relay = b.backend.site.consensus.relay
-            let hasSwitched = try await bridge.clock.wait(upTo: .seconds(15)) { relay.batcher == nil }
+            let hasSwitched = try await bridge.clock.wait(upTo: .seconds(20)) { relay.batcher == nil }
             #expect(hasSwitched == (threads > 0))
             #expect(b.backend.applyingServers.isEmpty == hasSwitched)
             b.nodes[0].channelDelay = .milliseconds(2)

@@ -16,8 +16,10 @@ struct ApplyModeSelector {
     private var rateToBeat: Double?
     private var nextTrial: Instant = .zero
     private var trialPause: Duration = trialPauses.lowerBound
+    private var farBehindAt: Instant = .zero
     private var warmAt: Instant = .zero
     private var lastApplied: LSN?
+    private var lastRate: Double?
     /// Where the current measurement began. It begins and ends with a commit, because a batch can take seconds.
     private var start: (applied: LSN, at: Instant)?
 
@@ -30,8 +32,11 @@ struct ApplyModeSelector {
     private static let margin: Double = 1.1
     /// Each trial that loses doubles the pause before the next.
     private static let trialPauses: ClosedRange<Duration> = .seconds(60) ... .seconds(960)
+    private static let parallelWithoutBacklogMax: Duration = .seconds(900)
 
-    mutating func channelStarted(at now: Instant) { (warmAt, lastApplied, start) = (now + Self.warmUp, nil, nil) }
+    mutating func channelStarted(at now: Instant) {
+        (warmAt, lastApplied, lastRate, start) = (now + Self.warmUp, nil, nil, nil)
+    }
 
     /// Rules parallel appliers out for the longest pause.
     mutating func returnToBatches(at now: Instant) {
@@ -42,16 +47,24 @@ struct ApplyModeSelector {
     /// - Parameter mayStartTrial: A running trial ends regardless.
     /// - Returns: Why the channel must restart in the new ``mode``; nil if the mode stays.
     mutating func observe(applied: LSN, committed: LSN, at now: Instant, mayStartTrial: Bool) -> String? {
+        // Batches absorb a burst of small transactions much better, so they are the mode to wait in.
+        if mode == .parallel, mayStartTrial, now - farBehindAt > Self.parallelWithoutBacklogMax {
+            (mode, rateToBeat) = (.batched, nil)
+            return "the channel returns to batches, because it is no longer far behind"
+        }
         guard applied < committed else {
             // A mode that has caught up is fast enough, and its rate now only shows how much is written.
-            (start, rateToBeat) = (nil, nil)
+            (start, lastRate, rateToBeat) = (nil, nil, nil)
             return nil
         }
-        guard let rate = measure(applied, at: now) else { return nil }
-        if let former = rateToBeat.take() { return endTrial(rate: rate, former: former, at: now) }
-        guard mayStartTrial, now >= nextTrial, Double(committed - applied) > rate * Self.backlogSecondsMin else {
-            return nil
-        }
+        guard let latest = measure(applied, at: now) else { return nil }
+        if let former = rateToBeat.take() { return endTrial(rate: latest, former: former, at: now) }
+        // The better of two measurements counts, so that one long statement starts no trial.
+        guard let rate = exchange(&lastRate, with: latest).map({ max($0, latest) }),
+            Double(committed - applied) > rate * Self.backlogSecondsMin
+        else { return nil }
+        farBehindAt = now
+        guard mayStartTrial, now >= nextTrial else { return nil }
         let former: Mode = switchMode()
         rateToBeat = rate
         return "the channel restarts to try \(mode.name), because it is far behind and \(former.name) apply "

@@ -35,7 +35,7 @@ import Testing
 
             standby.endAgent()
             let writer = try source.client()
-            for number in 1...4_000 {
+            for number in 1...6_000 {
                 try writer.query("UPDATE counters SET n = n + 1 WHERE id = \(number % 500)")
                 if number % 1_500 == 0 { try writer.query("ALTER TABLE counters ADD extra\(number) INT") }
             }
