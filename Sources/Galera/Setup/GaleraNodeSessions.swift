@@ -108,6 +108,9 @@ package struct SQLLogin: Sendable {
     /// `proxy.database_tls` for libmariadb, and for the binlog capture.
     private var tls: (sql: SQLConfiguration.TLS, capture: TLSContext)?
 
+    /// A server's global limits would cut off or refuse the agent's own queries.
+    static let withoutQueryLimits: SQL = "SET SESSION sql_select_limit = 18446744073709551615, sql_big_selects = 1"
+
     /// A login with the TLS that `proxy.database_tls` asks for.
     package init(user: String, password: String?, encryptedAs configuration: Configuration) throws {
         self.user = user
@@ -131,7 +134,7 @@ package struct SQLLogin: Sendable {
     func configuration(at node: PeerAddress, initStatements: [SQL] = []) -> SQLConfiguration {
         SQLConfiguration(
             address: .tcp(host: node.host, port: node.port), user: user, password: password, tls: tls?.sql,
-            connectTimeout: .seconds(1), initStatements: initStatements)
+            connectTimeout: .seconds(1), initStatements: [Self.withoutQueryLimits] + initStatements)
     }
 
     /// The TLS context for a binlog connection. Like libmariadb, each connection reloads the CA certificates.

@@ -76,6 +76,8 @@ final class GaleraAPIAccount: NodeComponent {
             throw AgentError("the account \(Self.user) is not ready at \(node.name)\(detail)")
         }
         var login = node.login
+        // The server's limits apply to applications' queries.
+        login.initStatements.removeAll { $0 == SQLLogin.withoutQueryLimits }
         (login.user, login.password, login.database) = (
             Self.user, credentials.password, configuration.database.database
         )

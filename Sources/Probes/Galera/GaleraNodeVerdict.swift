@@ -106,7 +106,7 @@ public struct GaleraNodeAssessment: Sendable, Hashable {
         if seen.localState == 2 {
             if seen.isDesynced { return Self(.desynced, "wsrep_desync is ON") }
             if seen.donorRejectsQueries { return Self(.rejecting, "it is a donor, and donors reject queries here") }
-            return Self(.donor, "it is the donor of a state transfer")
+            return Self(.donor, "it is the donor of a state transfer, or a backup lock has desynced it")
         }
         if seen.localState != 4 || !seen.isReady {
             return Self(.joining, "it is \(seen.localStateComment.isEmpty ? "starting" : seen.localStateComment)")

@@ -25,6 +25,25 @@ import Testing
         lab.tail(lab.agentB, lines: .max).components(separatedBy: "another client has set read_only = OFF").count - 1
     }
 
+    @Test func globalQueryLimitsApplyToApplicationsButNotToTheAgent() throws {
+        try BridgeTests.withBridge("query-limits", nodes: 1) { lab in
+            let (a1, b1) = (lab.a.nodes[0], lab.b.nodes[0])
+            try a1.execute("CREATE TABLE shop.numbers (n INT PRIMARY KEY) SELECT seq AS n FROM shop.seq_1_to_100")
+            lab.agentB.endAgent()
+            try b1.execute("SET GLOBAL sql_select_limit = 1, GLOBAL max_join_size = 5")
+            try a1.execute("DELETE FROM shop.numbers WHERE n = 1")
+            try lab.agentB.start(.again)
+            try Lab.eventually("the standby site has applied the write") {
+                try b1.execute("SET sql_big_selects = 1", "SELECT COUNT(*) FROM shop.numbers").scalar == "99"
+            }
+            try lab.waitUntil(lab.agentB, is: "replica")
+            #expect(!lab.tail(lab.agentB, lines: .max).contains("log_bin is missing"))
+            let query = #"{"sql": "SELECT SUM(a.n + b.n) FROM shop.numbers a, shop.numbers b"}"#
+            let answer = String(decoding: try lab.agentB.http("POST", "/query", body: query).body, as: UTF8.self)
+            #expect(answer.contains("MAX_JOIN_SIZE"), "\(answer)")
+        }
+    }
+
     @Test func anOperatorNeitherLiftsTheFenceNorStopsTheStandbySite() throws {
         try BridgeTests.withBridge("operator", nodes: 1) { lab in
             let (a1, b1) = (lab.a.nodes[0], lab.b.nodes[0])
