@@ -65,7 +65,10 @@ public final class BridgeTruth: @unchecked Sendable {
         let silence = now - (workload.lastAcknowledged ?? now)
         if line.hasPrefix("Healthy"), silence > 1 { return "no client can write" }
         if line.hasPrefix("Healthy"), silence < 1, now - arrived.at > 1.5 { return "nothing arrives at the other site" }
-        if line.hasPrefix("No writes"), silence < 0.5 { return "clients write" }
+        // After a forced failover, clients may still write at the site that was given up.
+        for site in ["a", "b"] where line.hasPrefix("No writes") && line.contains("at site \(site),") {
+            if let last = workload.lastAcknowledged(at: site), now - last < 0.5 { return "clients write" }
+        }
         return nil
     }
 

@@ -74,6 +74,9 @@ public final class BridgeWorkload: @unchecked Sendable {
     }
 
     public var lastAcknowledged: Double? { lock.withLock { confirmed.last?.confirmed } }
+    public func lastAcknowledged(at site: String) -> Double? {
+        lock.withLock { confirmed.last { $0.site == site }?.confirmed }
+    }
     public var acknowledgedCount: Int { lock.withLock { confirmed.count } }
     /// In the order of their confirmations.
     public var commits: [Commit] { lock.withLock { confirmed } }
