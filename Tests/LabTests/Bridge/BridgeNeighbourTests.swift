@@ -30,7 +30,7 @@ import Testing
             let (a1, b1) = (lab.a.nodes[0], lab.b.nodes[0])
             try a1.execute("CREATE TABLE shop.numbers (n INT PRIMARY KEY) SELECT seq AS n FROM shop.seq_1_to_100")
             lab.agentB.endAgent()
-            try b1.execute("SET GLOBAL sql_select_limit = 1, GLOBAL max_join_size = 5")
+            for node in [a1, b1] { try node.execute("SET GLOBAL sql_select_limit = 1, GLOBAL max_join_size = 5") }
             try a1.execute("DELETE FROM shop.numbers WHERE n = 1")
             try lab.agentB.start(.again)
             try Lab.eventually("the standby site has applied the write") {
@@ -38,7 +38,8 @@ import Testing
             }
             try lab.waitUntil(lab.agentB, is: "replica")
             #expect(!lab.tail(lab.agentB, lines: .max).contains("log_bin is missing"))
-            let query = #"{"sql": "SELECT SUM(a.n + b.n) FROM shop.numbers a, shop.numbers b"}"#
+            let query =
+                #"{"sql": "SELECT SUM(a.n + b.n) FROM shop.numbers a, shop.numbers b"}"#
             let answer = String(decoding: try lab.agentB.http("POST", "/query", body: query).body, as: UTF8.self)
             #expect(answer.contains("MAX_JOIN_SIZE"), "\(answer)")
         }
