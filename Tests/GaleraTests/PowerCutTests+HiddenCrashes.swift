@@ -176,6 +176,21 @@ extension PowerCutTests {
         }
     }
 
+    @Test func aWriteAtTheStandbyIsNotTakenForMaintenanceThatAPowerCutHasUndone() async throws {
+        try await ModelBridge.with(ModelBridge.Layout(sizes: [1, 1])) { bridge, _, b in
+            try await bridge.sync(b, binlog: false, engine: false)
+            b.nodes[0].sync()
+            try b.nodes[0].commit(ModelWriteSet(statement: "ANALYZE TABLE shop.t"))
+            try await bridge.wait("it is accepted") { bridge.hasLogged("has logged maintenance") }
+            b.galera.cutPower()
+            b.galera.bootstrap()
+            try await bridge.clock.sleep(for: .seconds(10))
+            try await bridge.settle()
+            try b.nodes[0].commit(ModelWriteSet([ModelChange(id: 2, after: 2)]))
+            try await bridge.wait("the write is noticed") { b.backend.problem?.code == .standbyWrite }
+        }
+    }
+
     @Test func aWriteAfterASecondBootstrapDoesNotHideLostCommits() async throws {
         try await ModelBridge.with { bridge, a, _ in
             try await bridge.commit(1, at: a)

@@ -127,6 +127,8 @@ final class StandbyWriteDetector: GaleraSiteComponent {
             try Self.effect(
                 of: OrphanBinlogReader(draft.binlogs(), shared: GTIDState()), in: domain, ignoresOthers: true)
         }
+        // If a power cut undid accepted transactions, a later write would get one of their GTIDs and go unnoticed.
+        if case .access = effect { try await site.syncToDisk([endpoint]) }
         return (effect, seen.binlogState)
     }
 
