@@ -2,7 +2,6 @@ import ClusterCore
 import Dispatch
 import LabSupport
 import MariaDBClient
-import Platform
 import Synchronization
 import Testing
 
@@ -38,29 +37,26 @@ import Testing
     @Test(arguments: [true, false])
     func ddlOnAParentAndItsChildNeverOverlaps(childFirst: Bool) async throws {
         try await MariaDBServer.withServer(id: 1) { server in
-            let events = try await BlockingThread.run("test") { [login = server.login()] in
-                let writer = try ParallelRowWriter(login)
-                defer { writer.close() }
-                let (parent, child) = (TableName(schema: "d", name: "parent"), TableName(schema: "d", name: "child"))
-                let events = Mutex<[String]>([])
-                let unrelatedHasRun = DispatchSemaphore(value: 0)
-                func queue(_ table: TableName, _ body: @escaping @Sendable () -> Void) throws {
-                    try writer.runDDL(on: table, parents: table == child ? [parent] : [], excluding: .sameTable, body)
-                }
-                // The first statement lasts until the third has run, which leaves the second its chance.
-                try queue(childFirst ? child : parent) {
-                    _ = unrelatedHasRun.wait(timeout: .now() + 60)
-                    events.withLock { $0.append("first") }
-                }
-                try queue(childFirst ? parent : child) { events.withLock { $0.append("second") } }
-                try queue(TableName(schema: "d", name: "unrelated")) {
-                    events.withLock { $0.append("unrelated") }
-                    unrelatedHasRun.signal()
-                }
-                try writer.finish()
-                return events.withLock { $0 }
+            let writer = try ParallelRowWriter(server.login())
+            defer { writer.close() }
+            let (parent, child) = (TableName(schema: "d", name: "parent"), TableName(schema: "d", name: "child"))
+            let events = Mutex<[String]>([])
+            let unrelatedHasRun = DispatchSemaphore(value: 0)
+            func queue(_ table: TableName, _ body: @escaping @Sendable () -> Void) throws {
+                try writer.runDDL(on: table, parents: table == child ? [parent] : [], excluding: .sameTable, body)
             }
-            #expect(events == ["unrelated", "first", "second"])
+            // The first statement lasts until the third has run, which leaves the second its chance.
+            try queue(childFirst ? child : parent) {
+                _ = unrelatedHasRun.wait(timeout: .now() + 60)
+                events.withLock { $0.append("first") }
+            }
+            try queue(childFirst ? parent : child) { events.withLock { $0.append("second") } }
+            try queue(TableName(schema: "d", name: "unrelated")) {
+                events.withLock { $0.append("unrelated") }
+                unrelatedHasRun.signal()
+            }
+            try writer.finish()
+            #expect(events.withLock { $0 } == ["unrelated", "first", "second"])
         }
     }
 

@@ -162,8 +162,11 @@ import Testing
             await server.stop()
             try await server.launch(options: Self.options)
             scene = try Scene(server)
+            // An old snapshot keeps InnoDB from purging one example's changes while the next one's reads are counted.
+            let snapshot = try SQLSession(server.login())
+            defer { snapshot.close() }
+            try snapshot.query("START TRANSACTION WITH CONSISTENT SNAPSHOT")
             for (number, example) in Self.cases.enumerated() {
-                // The transaction stays open, so that InnoDB's purge reads nothing.
                 func reads(in schema: String) throws -> Int {
                     try scene.run(["USE \(schema)\(number)", "BEGIN"] + ["SELECT 1 FROM t LIMIT 0"])
                     return try scene.diskReads { try scene.run([example.change]) }
