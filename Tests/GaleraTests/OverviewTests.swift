@@ -59,8 +59,9 @@ import Testing
         try await ModelBridge.with { bridge, primary, standby in
             for node in primary.nodes { node.options.isReadOnly = !startsWritable }
             primary.galera.restore(primary.nodes[0].disk, withNewUUID: true)
-            try await bridge.clock.sleep(for: .seconds(8))
-            #expect(primary.backend.problem?.code == .clusterUUIDChanged)
+            try await bridge.wait("the standby site knows of the new UUID") {
+                standby.status.overview?.cause?.code == .clusterUUIDChanged
+            }
             #expect(primary.nodes[0].takesClientWrites == startsWritable)
             let summary = standby.status.summary
             #expect(

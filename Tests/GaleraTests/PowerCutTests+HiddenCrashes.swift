@@ -183,8 +183,8 @@ extension PowerCutTests {
             try b.nodes[0].commit(ModelWriteSet(statement: "ANALYZE TABLE shop.t"))
             try await bridge.wait("it is accepted") { bridge.hasLogged("has logged maintenance") }
             b.galera.cutPower()
+            try await bridge.wait("the agent has lost the node") { b.backend.problem?.code == .noUsableNode }
             b.galera.bootstrap()
-            try await bridge.clock.sleep(for: .seconds(10))
             try await bridge.settle()
             try b.nodes[0].commit(ModelWriteSet([ModelChange(id: 2, after: 2)]))
             try await bridge.wait("the write is noticed") { b.backend.problem?.code == .standbyWrite }

@@ -58,7 +58,8 @@ extension GaleraBackend {
             .gauge(
                 "wolfscale_bridge_channel_running", "1 while the replica channel runs.", own.channel?.running ?? false),
             .gauge(
-                "wolfscale_bridge_channel_parallel", "1 while the agent has chosen parallel appliers over batches.",
+                "wolfscale_bridge_channel_parallel",
+                "1 while the standby site applies with slave_parallel_threads instead of batches. It needs no action.",
                 bridge.channel.isParallel),
             .gauge(
                 "wolfscale_bridge_channel_lag_seconds", "How far the replica channel is behind.",
