@@ -89,6 +89,7 @@ final class CaptureStarter: GaleraSiteComponent {
         try await continuity.checkStandby(readings)
         let seen = try readings.route(of: node).seen
         if let lack = try await lack(of: seen.position, end) { return .behind(lack) }
+        try await continuity.correctReplicaPositions(readings)
         continuity.record.marks = [:]
         for (node, route) in readings { continuity.mark(node, route.seen, at: end.sequence) }
         if readings.allSatisfy({ $0.route.seen.lastLogged <= end.sequence }) {

@@ -259,6 +259,7 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
             return site.reconciler.handle(.channelLost(endpoint.id, reason: "\(endpoint.name) has no channel any more"))
         }
         consensus.relay.applierReached(seen.slavePosition)
+        continuity.noteApplied(seen)
         guard !channel.isApplying || channel.io == .stopped else { return chooseMode(at: endpoint, seen) }
         self.startedAt = nil
         // One applier retries the transaction, so that a failure of parallel apply does not stop replication.

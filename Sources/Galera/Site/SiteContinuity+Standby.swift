@@ -53,6 +53,30 @@ extension SiteContinuity {
         try await node.connection.setReplicaPosition(target)
     }
 
+    /// Advances each `gtid_slave_pos` that is behind its node's data. No channel will do that after the promotion, and a
+    /// state transfer or a crash leaves nothing else to show what a node has of the other sites' writes.
+    ///
+    /// The cluster must have applied the whole log.
+    func correctReplicaPositions(_ readings: [Reading]) async throws {
+        let applied: GTIDPosition = try await cluster.position(through: cluster.last).restricted(to: site.otherDomains)
+        for (node, route) in readings where !route.seen.slavePosition.covers(applied) {
+            var seen: GaleraObservation = route.seen
+            seen.provenPosition.advance(to: applied)
+            let target = GTIDPosition(seen.slavePosition.gtids + seen.position.restricted(to: site.domains).gtids)
+            do {
+                try await setReplicaPosition(target, at: node, seen)
+                logger.info("advanced gtid_slave_pos of \(node.name) from \(seen.slavePosition) to \(target)")
+            } catch {
+                try Task.checkCancellation()
+                logger.warning(
+                    """
+                    gtid_slave_pos of \(node.name) is behind its data, and cannot be set to \(target): \(error). \
+                    Prefer another node as the donor of state transfers
+                    """)
+            }
+        }
+    }
+
     /// Records that the site may have unshipped writes from now on.
     func beginLeading(at end: LogEnd) async throws {
         if record.standby != nil { record.ledFrom = GTIDState(end.position.gtids) }
@@ -99,6 +123,7 @@ extension SiteContinuity {
         if hasWritten || record.standby?.hasStrayWrites == true {
             raiseDoubt("all its nodes crashed after somebody had written at this standby site")
         }
+        estimateLostPosition(of: route.seen)
         let (held, logged) = (route.seen.position, readings.map(\.route.seen.binlogState.position))
         // Other nodes store a statement's position before they run it, and the channel's node afterwards.
         let unlogged = held.restricted(to: site.otherDomains).gtids.filter { gtid in
@@ -116,6 +141,18 @@ extension SiteContinuity {
             raiseDoubt("all its nodes crashed while it may have been applying DDL", mayHaveOwnWrites: false)
         }
         try await save()
+    }
+
+    /// A node without the channel deletes the old rows of `mysql.gtid_slave_pos` before it commits the new one. If the
+    /// crash has left none, the binlog gives the best estimate of the position, but no proof.
+    private func estimateLostPosition(of seen: GaleraObservation) {
+        guard seen.startPosition?.seqno ?? .max > record.syncedSeqno else { return }
+        for gtid in seen.binlogState.position.restricted(to: site.otherDomains).gtids
+        where seen.slavePosition[gtid.domain] == nil && !seen.provenPosition.covers(gtid) {
+            raiseDoubt("all its nodes crashed, and the crash emptied mysql.gtid_slave_pos", mayHaveOwnWrites: false)
+            record.mayLack(after: seen.provenPosition.sequence(in: gtid.domain), in: gtid.domain)
+            record.syncedPosition?.advance(to: gtid)
+        }
     }
 
     /// Raises a doubt unless some node's binlog shows all that a former primary site has beyond the log.

@@ -26,6 +26,9 @@ final class SiteContinuity: GaleraSiteComponent {
     private var surveyedNodes: Set<String> = []
     /// The same for the members that a marked node listed last. The cluster has not crashed while one of them runs.
     private var knownMembers: Set<String> = []
+    /// The last position of the channel's node, and the members of its cluster then. Each of them has those transactions
+    /// once it has reached the seqno, even if its own `gtid_slave_pos` is behind.
+    private var applied: (position: GTIDPosition, seqno: UInt64, members: Set<String>)?
     private lazy var saving: Job = jobs.makeJob("saving the site's state", backoff: .fixed(.seconds(5)))
 
     private nonisolated static let key: String = "site_continuity"
@@ -142,14 +145,23 @@ final class SiteContinuity: GaleraSiteComponent {
         !isInStep(node) || record.marks[node.name]?.syncing != node.observation?.syncing
     }
 
+    /// Call this after each probe of the node that has the channel.
+    func noteApplied(_ seen: GaleraObservation) {
+        guard seen.isPrimaryComponent, let members = seen.members else { return }
+        applied = (seen.slavePosition.restricted(to: site.otherDomains), seen.lastCommitted, Set(members.map(\.id)))
+    }
+
     /// Adds what a node is known to hold, whether or not it still reports that.
     func complete(_ seen: GaleraObservation) -> GaleraObservation {
-        guard let synced = record.syncedPosition, seen.stateID == site.expected?.stateID,
-            seen.lastCommitted >= record.syncedSeqno
-        else { return seen }
+        guard seen.stateID == site.expected?.stateID else { return seen }
         var seen = seen
-        seen.provenPosition = GTIDPosition(synced.gtids + (record.standby?.own.gtids ?? []))
-        seen.replicatedDomains = site.otherDomains
+        if let synced = record.syncedPosition, seen.lastCommitted >= record.syncedSeqno {
+            seen.provenPosition = GTIDPosition(synced.gtids + (record.standby?.own.gtids ?? []))
+            seen.replicatedDomains = site.otherDomains
+        }
+        if let applied, applied.members.contains(seen.nodeID), seen.lastCommitted >= applied.seqno {
+            seen.provenPosition.advance(to: applied.position)
+        }
         return seen
     }
 
@@ -183,6 +195,7 @@ final class SiteContinuity: GaleraSiteComponent {
     /// Forgets all that rests on the site's seqnos, because they restart under a new UUID, or its data is replaced.
     func forgetSeqnos() {
         (record.standby, record.idle, record.syncedSeqno, record.syncedPosition) = (nil, nil, 0, nil)
+        applied = nil
     }
 }
 

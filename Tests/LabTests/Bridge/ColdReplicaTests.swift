@@ -26,7 +26,7 @@ import Testing
             try source.execute(
                 "USE shop", "CREATE TABLE counters (id INT PRIMARY KEY, n INT)",
                 "INSERT INTO counters SELECT seq, 0 FROM seq_0_to_499",
-                "CREATE TRIGGER slow BEFORE UPDATE ON counters FOR EACH ROW DO SLEEP(0.01)")
+                "CREATE TRIGGER slow BEFORE UPDATE ON counters FOR EACH ROW DO SLEEP(IF(NEW.n < 0, 600, 0.01))")
             try lab.waitUntilEqualPositions(from: lab.a)
             for node in lab.a.nodes {
                 try node.execute("SET wsrep_on = OFF, sql_log_bin = 0", "DROP TRIGGER shop.slow")
@@ -44,6 +44,18 @@ import Testing
                 try standby.metric("wolfscale_bridge_channel_parallel") == 1
             }
             try lab.waitUntilEqualPositions(from: lab.a)
+
+            // An error of a parallel applier returns the site to batches, and does not stop replication.
+            try writer.query("UPDATE counters SET n = -1 WHERE id = 0")
+            let holder = try #require(try lab.nodeInUse(standby))
+            let worker = try Lab.eventually("an applier is in the trigger") {
+                try holder.execute("SELECT ID FROM information_schema.PROCESSLIST WHERE INFO LIKE 'DO SLEEP(IF%'")
+                    .scalar
+            }
+            for node in lab.b.nodes { try node.execute("SET GLOBAL slave_run_triggers_for_rbr = NO") }
+            try holder.execute("KILL \(worker)")
+            try lab.waitUntilEqualPositions(from: lab.a)
+            #expect(try standby.metric("wolfscale_bridge_channel_parallel") == 0)
             try lab.requireEqual()
         }
     }
