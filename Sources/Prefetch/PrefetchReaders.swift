@@ -80,6 +80,7 @@ final class PrefetchReaders: Sendable {
     private func record(_ outcome: PrefetchOutcome) {
         if !outcome.wasBlocked { state.withLock { $0.outcomes.append(outcome) } }
         statistics.update { values in
+            if values.firstDenial == nil { values.firstDenial = outcome.denial }
             guard !outcome.hasFailed, !outcome.wasBlocked else { return values.errors += 1 }
             values.lookups += outcome.lookups
             values.pagesRead += outcome.pagesRead

@@ -15,6 +15,7 @@ package final class PrefetchService: NodeComponent {
     private struct Server {
         let job: Job
         let statistics: PrefetchStatistics
+        var hasLoggedDenial: Bool = false
     }
 
     package let environment: NodeEnvironment
@@ -39,6 +40,12 @@ package final class PrefetchService: NodeComponent {
         }
         let isNeeded: Bool = clock.now < neededUntil
         for (address, server) in servers {
+            if !server.hasLoggedDenial, let denial = server.statistics.values.firstDenial {
+                servers[address]?.hasLoggedDenial = true
+                logger.warning(
+                    "a table cannot be prefetched, so its changes are applied more slowly; grant SELECT on it to the agent's account",
+                    metadata: ["server": "\(address)", "reason": "\(denial)"])
+            }
             // A Galera node can still be busy long after the node with the channel has caught up.
             let isBusy: Bool = isNeeded || server.statistics.values.windowPages > 0
             if isBusy, logins.contains(where: { $0.address == address }) { continue }

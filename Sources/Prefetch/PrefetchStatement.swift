@@ -10,6 +10,9 @@ struct PrefetchStatement: Sendable {
     private(set) var firstRow: Int = .max
     private(set) var lastRow: Int = 0
 
+    /// The errors for a table, and for a column.
+    private static let accessDenied: Set<UInt32> = [1142, 1143]
+
     init(_ lookup: IndexLookup) { self.lookup = lookup }
 
     mutating func append(_ term: SQL, pages: Int, row: Int) {
@@ -35,6 +38,7 @@ struct PrefetchStatement: Sendable {
             // A table that is locked, or a statement that DDL has aborted, says nothing about the next lookup.
             outcome.wasBlocked = error.isTransactionConflict
             outcome.hasFailed = !outcome.wasBlocked
+            if Self.accessDenied.contains(error.errno) { outcome.denial = error.message }
         }
         return outcome
     }
@@ -51,6 +55,8 @@ struct PrefetchOutcome: Sendable {
     var pagesRead: Int = 0
     var hasFailed: Bool = false
     var wasBlocked: Bool = false
+    /// The server's message, if the account lacks a privilege.
+    var denial: String?
 
     /// A lookup in memory takes about 0.01 ms, and a read from a local SSD 0.1 ms.
     static let diskSecondsMin: Double = 0.000_05

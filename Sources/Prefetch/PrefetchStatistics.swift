@@ -10,6 +10,8 @@ final class PrefetchStatistics: Sendable {
         var pagesRead: Int = 0
         var seconds: Double = 0
         var errors: Int = 0
+        /// The server's message for the first lookup that lacked a privilege.
+        var firstDenial: String?
     }
 
     private let state: Mutex<Values> = Mutex(Values())
