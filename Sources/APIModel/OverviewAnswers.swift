@@ -97,7 +97,7 @@ struct BridgeAnswers: OverviewAnswers {
         }
         // While the primary is offline, the standby's lag only counts the time since then.
         let lag: Double = primary?.state == .offline ? 0 : details[next.id]?.lagSeconds ?? 0
-        let backlog: String = lag < 2 ? "" : ", plus the time to apply a backlog of \(rounded(lag))"
+        let backlog: String = lag < 2 ? "" : ", plus the time to apply the last \(rounded(lag)) of writes"
         let others: Int = cluster.members.count { $0.role.votes && $0.state != .offline && $0.id != primary?.id }
         guard 2 * others > cluster.members.count(where: \.role.votes) else {
             return "Manual. Once you start it, \(next.siteName) needs a few seconds\(backlog)."
@@ -148,7 +148,7 @@ struct QuorumAnswers: OverviewAnswers {
         let lags: [Double] = cluster.members.filter { $0.role == .voter && $0.id != primary?.id && $0.isHealthy }
             .compactMap { details[$0.id]?.lagSeconds }
         let backlog: String =
-            lags.min().flatMap { $0 < 2 ? nil : ", plus the time to apply a backlog of \(rounded($0))" } ?? ""
+            lags.min().flatMap { $0 < 2 ? nil : ", plus the time to apply the last \(rounded($0)) of writes" } ?? ""
         return "Automatic, within about \(rounded(failoverTime / .seconds(1)))\(backlog)."
     }
 }

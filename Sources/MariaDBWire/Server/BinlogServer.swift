@@ -66,8 +66,9 @@ public final class BinlogServer: @unchecked Sendable {  // all state is confined
     public let configuration: Configuration
     public let eventLoop: any EventLoop
     /// The credentials for new logins. A change does not affect connected replicas; see ``disconnectAll()``.
-    public var credentials: MariaDBCredentials { didSet { expectsOldLoginUntil = .now() + .seconds(5) } }
-    /// Failed logins are expected until then: a replica retries replaced credentials until it is stopped.
+    public var credentials: MariaDBCredentials { didSet { expectsOldLoginUntil = .now() + .minutes(1) } }
+    /// Failed logins are expected until then: a replica retries replaced credentials until it has stopped, which
+    /// waits for its applier.
     private(set) var expectsOldLoginUntil = NIODeadline.distantPast
     weak var delegate: (any BinlogServerDelegate)?
     private var listener: (any Channel)?
