@@ -74,6 +74,25 @@ import Testing
         #expect(applier.backlog == 0 && applier.restarts.isEmpty)
     }
 
+    @Test func oneLongStatementDoesNotDecideATrial() {
+        var applier = Applier(batched: 200, parallel: 400)
+        for (rate, seconds) in [(400, 15), (0, 35), (400, 15)] {
+            applier.rates[.parallel] = rate
+            applier.run(seconds: seconds)
+        }
+        #expect(applier.selector.mode == .parallel && applier.restarts == [11])
+    }
+
+    @Test(arguments: [(0, ApplyModeSelector.Mode.batched), (1_200, .parallel)])
+    func aTrialThatRunsOutOfBacklogIsJudgedByWhatItHasShown(rest: Int, winner: ApplyModeSelector.Mode) {
+        var applier = Applier(batched: 200, parallel: 400)
+        applier.run(seconds: 12)
+        #expect(applier.selector.mode == .parallel)
+        applier.backlog = rest
+        applier.run(seconds: 10)
+        #expect(applier.selector.mode == winner)
+    }
+
     @Test func aSiteThatHasCaughtUpReturnsToBatchesAfterAWhile() {
         var applier = Applier(batched: 200, parallel: 400)
         applier.backlog = 20_000

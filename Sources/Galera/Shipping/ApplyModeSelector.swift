@@ -26,6 +26,7 @@ struct ApplyModeSelector {
     /// Prefetching needs this long to reach its full rate.
     private static let warmUp: Duration = .seconds(2)
     private static let measurement: Duration = .seconds(5)
+    private static let stall: Duration = .seconds(2)
     /// A shorter backlog would be gone before a trial had paid for itself.
     private static let backlogSecondsMin: Double = 20
     /// Parallel appliers must be this much faster, so that noise does not choose them.
@@ -44,7 +45,7 @@ struct ApplyModeSelector {
         (mode, rateToBeat) = (.batched, nil)
     }
 
-    /// - Parameter mayStartTrial: A running trial ends regardless.
+    /// - Parameter mayStartTrial: A running trial ends regardless, unless it has caught up.
     /// - Returns: Why the channel must restart in the new ``mode``; nil if the mode stays.
     mutating func observe(applied: LSN, committed: LSN, at now: Instant, mayStartTrial: Bool) -> String? {
         // Batches absorb a burst of small transactions much better, so they are the mode to wait in.
@@ -53,16 +54,20 @@ struct ApplyModeSelector {
             return "the channel returns to batches, because it is no longer far behind"
         }
         guard applied < committed else {
-            // A mode that has caught up is fast enough, and its rate now only shows how much is written.
-            (start, lastRate, rateToBeat) = (nil, nil, nil)
-            return nil
+            // From now on, the rate only shows how much is written.
+            defer { (start, lastRate, rateToBeat) = (nil, nil, nil) }
+            guard mode == .parallel, mayStartTrial, let former = rateToBeat else { return nil }
+            if let latest = rateSinceStart(applied, at: now), latest > former * Self.margin { return nil }
+            mode = .batched
+            return "the channel returns to batches, because the backlog ended before parallel appliers proved faster"
         }
-        guard let latest = measure(applied, at: now) else { return nil }
-        if let former = rateToBeat.take() { return endTrial(rate: latest, former: former, at: now) }
-        // The better of two measurements counts, so that one long statement starts no trial.
-        guard let rate = exchange(&lastRate, with: latest).map({ max($0, latest) }),
-            Double(committed - applied) > rate * Self.backlogSecondsMin
-        else { return nil }
+        guard let (latest, wasStalled) = measure(applied, at: now) else { return nil }
+        // The better of two measurements counts, so that one long statement neither starts a trial nor decides it.
+        let rate: Double? = exchange(&lastRate, with: latest).map { max($0, latest) }
+        if let former = rateToBeat {
+            return rate == nil && wasStalled ? nil : endTrial(rate: rate ?? latest, former: former, at: now)
+        }
+        guard let rate, Double(committed - applied) > rate * Self.backlogSecondsMin else { return nil }
         farBehindAt = now
         guard mayStartTrial, now >= nextTrial else { return nil }
         let former: Mode = switchMode()
@@ -71,19 +76,25 @@ struct ApplyModeSelector {
             + "\(Int(rate)) transactions a second"
     }
 
-    /// - Returns: The entries applied per second, each time that a measurement ends.
-    private mutating func measure(_ applied: LSN, at now: Instant) -> Double? {
+    /// - Returns: The entries applied per second, each time that a measurement ends, and whether it ended seconds late.
+    private mutating func measure(_ applied: LSN, at now: Instant) -> (rate: Double, wasStalled: Bool)? {
         guard let last = exchange(&lastApplied, with: applied), applied > last, now >= warmAt else { return nil }
         guard let start, start.applied <= last else {
             start = (applied, now)
             return nil
         }
-        guard now - start.at >= Self.measurement else { return nil }
+        guard now - start.at >= Self.measurement, let rate = rateSinceStart(applied, at: now) else { return nil }
         self.start = (applied, now)
+        return (rate, now - start.at >= Self.measurement + Self.stall)
+    }
+
+    private func rateSinceStart(_ applied: LSN, at now: Instant) -> Double? {
+        guard let start, start.applied <= applied, start.at < now else { return nil }
         return Double(applied - start.applied) / ((now - start.at) / .seconds(1))
     }
 
     private mutating func endTrial(rate: Double, former: Double, at now: Instant) -> String? {
+        rateToBeat = nil
         let hasWon: Bool = mode == .parallel ? rate > former * Self.margin : rate * Self.margin >= former
         if hasWon { trialPause = Self.trialPauses.lowerBound }
         nextTrial = now + trialPause

@@ -22,11 +22,14 @@ import Testing
         try BridgeTests.run(lab) {
             try lab.start()
             let (source, standby) = (lab.a.nodes[0], lab.agentB)
-            // The trigger stands in for a slow disk. It runs only in the channel, where it takes 10 ms for each row.
+            // The trigger stands in for a slow disk. It runs only in the channel, where it takes 20 ms for each row.
             try source.execute(
                 "USE shop", "CREATE TABLE counters (id INT PRIMARY KEY, n INT)",
                 "INSERT INTO counters SELECT seq, 0 FROM seq_0_to_499",
-                "CREATE TRIGGER slow BEFORE UPDATE ON counters FOR EACH ROW DO SLEEP(IF(NEW.n < 0, 600, 0.01))")
+                """
+                CREATE TRIGGER slow BEFORE UPDATE ON counters FOR EACH ROW \
+                IF NEW.n < 0 THEN DO SLEEP(600); ELSE DO SLEEP(0.02); END IF
+                """)
             try lab.waitUntilEqualPositions(from: lab.a)
             for node in lab.a.nodes {
                 try node.execute("SET wsrep_on = OFF, sql_log_bin = 0", "DROP TRIGGER shop.slow")
@@ -35,23 +38,22 @@ import Testing
 
             standby.endAgent()
             let writer = try source.client()
-            for number in 1...6_000 {
+            for number in 1...4_000 {
                 try writer.query("UPDATE counters SET n = n + 1 WHERE id = \(number % 500)")
-                if number % 1_500 == 0 { try writer.query("ALTER TABLE counters ADD extra\(number) INT") }
+                if number % 500 == 0 { try writer.query("ALTER TABLE counters ADD extra\(number) INT") }
             }
+            try writer.query("UPDATE counters SET n = -1 WHERE id = 0")
             try standby.start(.again)
             try Lab.eventually("parallel appliers take over") {
                 try standby.metric("wolfscale_bridge_channel_parallel") == 1
             }
-            try lab.waitUntilEqualPositions(from: lab.a)
 
             // An error of a parallel applier returns the site to batches, and does not stop replication.
-            try writer.query("UPDATE counters SET n = -1 WHERE id = 0")
             let holder = try #require(try lab.nodeInUse(standby))
-            let worker = try Lab.eventually("an applier is in the trigger") {
-                try holder.execute("SELECT ID FROM information_schema.PROCESSLIST WHERE INFO LIKE 'DO SLEEP(IF%'")
-                    .scalar
+            let worker = try Lab.eventually("the last update is in its trigger") {
+                try holder.execute("SELECT ID FROM information_schema.PROCESSLIST WHERE INFO = 'DO SLEEP(600)'").scalar
             }
+            #expect(try standby.metric("wolfscale_bridge_channel_parallel") == 1)
             for node in lab.b.nodes { try node.execute("SET GLOBAL slave_run_triggers_for_rbr = NO") }
             try holder.execute("KILL \(worker)")
             try lab.waitUntilEqualPositions(from: lab.a)
@@ -101,6 +103,18 @@ import Testing
             for node in lab.b.nodes {
                 _ = try Lab.eventually("there is room") { try node.execute("SET GLOBAL max_connections = 200") }
             }
+
+            // Open sessions keep their global privileges, so only the readers lose this one.
+            let granters = try lab.b.nodes.map { try $0.administrator() }
+            for session in granters {
+                try session.query("SET wsrep_on = OFF, sql_log_bin = 0")
+                try session.query("REVOKE SELECT ON *.* FROM CURRENT_USER")
+            }
+            try Lab.eventually("the log names the missing privilege") {
+                try writeOrders(200) { try source.client() }
+                return lab.tail(standby, lines: 200).contains("grant SELECT on it")
+            }
+            for session in granters { try session.query("GRANT SELECT ON *.* TO CURRENT_USER") }
 
             try applyBacklog(of: 200, environment: LabNode.withoutPrefetch)
             #expect(try standby.prefetchMetric("lookups_total").isEmpty)
