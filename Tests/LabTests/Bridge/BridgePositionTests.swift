@@ -6,15 +6,17 @@ import Testing
 /// Only the node that has the replica channel keeps `gtid_slave_pos` exact.
 @Suite struct BridgePositionTests {
     @Test func aCrashThatEmptiesThePositionRepeatsNoTransaction() throws {
-        try BridgeTests.withBridge("bridge-no-position", nodes: 2) { lab in
+        let lab = try BridgeLab(name: "bridge-no-position", nodes: 2, timeouts: GaleraCluster.patient)
+        try BridgeTests.run(lab) {
+            try lab.startClusters()
             let source = lab.a.nodes[0]
-            // Without a key, a repeated insert causes no error.
+            // The log holds only inserts into a table without a key, so repeating it would cause no error.
             try source.execute("CREATE TABLE shop.visits (page INT)")
+            try lab.startAgents()
+            for page in 1...3 { try source.execute("INSERT INTO shop.visits VALUES (\(page))") }
             try lab.waitUntilEqualPositions(from: lab.a)
             let holder = try Lab.eventually("the channel runs") { try lab.nodeInUse(lab.agentB) }
             let survivor = try #require(lab.b.nodes.first { $0 !== holder })
-            for page in 1...3 { try source.execute("INSERT INTO shop.visits VALUES (\(page))") }
-            try lab.waitUntilEqualPositions(from: lab.a)
 
             try survivor.execute("SET GLOBAL gtid_cleanup_batch_size = 1, GLOBAL innodb_flush_log_at_trx_commit = 1")
             let locker = try survivor.administrator()
