@@ -43,7 +43,10 @@ package final class PrefetchService: NodeComponent {
             if !server.hasLoggedDenial, let denial = server.statistics.values.firstDenial {
                 servers[address]?.hasLoggedDenial = true
                 logger.warning(
-                    "a table cannot be prefetched, so its changes are applied more slowly; grant SELECT on it to the agent's account",
+                    """
+                    a table cannot be prefetched, because the agent's account may not read it. Replication continues, \
+                    but is slower while that table is not in memory. To fix that, grant SELECT on it at this server
+                    """,
                     metadata: ["server": "\(address)", "reason": "\(denial)"])
             }
             // A Galera node can still be busy long after the node with the channel has caught up.
