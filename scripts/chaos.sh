@@ -6,6 +6,7 @@
 #                     --cold adds order entry and DDL on tables larger than memory
 #                     --parallel-threads N gives the nodes parallel appliers, which the agents then try
 #                     --restores N also makes backups, and restores N random moments
+#                     --ordinary a or b makes that site one server without Galera, also with --power; repeatable
 #   bridge --power    power cuts of nodes, agents and sites, with the sync settings that the seed picks; needs root.
 #                     --seeds N runs N seeds from --seed on, and --list only prints them
 #   install           no faults: adds a bridge to somebody else's clusters under load. --seeds N runs N seeds from --seed on

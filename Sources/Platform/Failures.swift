@@ -27,7 +27,7 @@ package struct DiagnosticCheck: Encodable, Equatable {
     }
 
     /// The check's machine-readable identifier.
-    var name: String
+    package var name: String
     package var result: Result
     /// The finding as a sentence, with the remedy if something needs fixing.
     package var message: String

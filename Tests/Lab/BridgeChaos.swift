@@ -19,6 +19,7 @@ struct BridgeChaos: ParsableCommand {
     @Option(help: "Only these faults, separated by commas.") var only: String?
     @Option(help: "Ends after so many minutes, if faults are left then.") var minutes: Double?
     @Option(help: "Makes backups, and restores so many random moments.") var restores = 0
+    @Option(help: "Makes site a or b one server without Galera; repeatable.") var ordinary: [String] = []
     @Flag(help: "Adds a witness, so that failover is automatic.") var witness = false
     @Flag(inversion: .prefixedNo, help: "Keeps the standby site behind, so that faults hit batches.") var backlog = true
     @Flag(help: "Adds order entry and DDL on tables that exceed the buffer pool, on a slow disk.") var cold = false
@@ -40,6 +41,8 @@ struct BridgeChaos: ParsableCommand {
         (scenario.a.nodes, scenario.b.nodes) = (nodes, nodes)
         // An ordinary replica does not survive the faults of its source node.
         (scenario.replicas, scenario.mistakes) = ([], [])
+        if ordinary.contains("a") { scenario.a.removeGalera() }
+        if ordinary.contains("b") { scenario.b.removeGalera() }
         if parallelThreads > 0 {
             scenario.a.moreOptions.append("slave_parallel_threads=\(parallelThreads)")
             scenario.b.moreOptions.append("slave_parallel_threads=\(parallelThreads)")

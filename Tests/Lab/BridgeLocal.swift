@@ -7,11 +7,13 @@ struct BridgeLocal: ParsableCommand {
         commandName: "bridge-local", abstract: "Two Galera clusters and a bridge on this machine, to look at.")
 
     @Flag(help: "Runs through it without questions, and ends.") var demo = false
+    @Option(help: "Makes site a or b one server without Galera; repeatable.") var ordinary: [String] = []
     @Flag(help: "With a witness at a third site.") var witness = false
 
     func run() throws {
-        say("starting two Galera clusters of three nodes")
-        let lab = try BridgeLab(name: "bridge-local", witness: witness)
+        let kinds: [String] = ["a", "b"].map { ordinary.contains($0) ? "an ordinary server" : "three Galera nodes" }
+        say("starting \(kinds[0]) at site a, and \(kinds[1]) at site b")
+        let lab = try BridgeLab(name: "bridge-local", witness: witness, ordinary: Set(ordinary))
         var failed: Bool = true
         defer {
             if failed { lab.printLogs() }
@@ -45,7 +47,7 @@ struct BridgeLocal: ParsableCommand {
 
     private func show(_ lab: BridgeLab, _ workload: BridgeWorkload) throws {
         try goOn(workload)
-        if let source = try lab.nodeInUse(lab.agentA) {
+        if !lab.a.isOrdinaryServer, let source = try lab.nodeInUse(lab.agentA) {
             say("killing \(source.name), which the bridge reads from")
             source.kill()
             try goOn(workload)

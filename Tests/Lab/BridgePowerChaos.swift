@@ -13,6 +13,7 @@ struct BridgePowerChaos: ParsableCommand {
     @Option(help: "How many consecutive seeds.") var seeds: UInt64 = 1
     @Option(help: "Only cut these hosts, separated by commas.") var only: String?
     @Option(help: "Only cut during these activities, separated by commas.") var during: String?
+    @Option(help: "Makes site a or b one server without Galera; repeatable.") var ordinary: [String] = []
     @Flag(help: "Only print the scenarios and their cuts.") var list: Bool = false
 
     func run() throws {
@@ -20,7 +21,8 @@ struct BridgePowerChaos: ParsableCommand {
         var hasFailed: Bool = false
         for seed in (0..<seeds).lazy.map({ self.seed &+ $0 }) {
             var generator: SplitMix64 = SplitMix64(seed: seed)
-            let scenario: PowerScenario = PowerScenario(using: &generator)
+            var scenario: PowerScenario = PowerScenario(using: &generator)
+            scenario.removeGalera(from: ordinary)
             let cuts: [BridgePowerCut] = try BridgePowerCut.plan(
                 faults, targets: Self.cases(named: only), activities: Self.cases(named: during), using: &generator)
             printLine("seed \(seed): \(scenario)")

@@ -9,7 +9,8 @@ import WANLink
 
 struct BridgeCheckCommand: ParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
-        commandName: "check", abstract: "Survey a Galera cluster, and show what a bridge would change.",
+        commandName: "check",
+        abstract: "Survey a Galera cluster or an ordinary server, and show what a bridge would change.",
         discussion: """
             It only reads, and needs neither a configuration file nor an agent. Exits with 1 if something must be fixed \
             before `wolfscale bridge prepare`.
@@ -55,29 +56,34 @@ struct BridgeCheckCommand: ParsableCommand {
         let changes =
             ["create the agent's account on each node, unless it exists"]
             + nodes.flatMap { node in node.changes.map { "\(node.address): \($0)" } }
+            + (report.isOrdinaryServer ? ["store the site's id in mysql.wolfscale_site, unless it has one"] : [])
             + (report.changesGtids ? ["align the nodes' GTIDs, by a write to mysql.wolfscale_marks"] : [])
             + ["write an option file, with which a node starts read-only until its agent makes it writable"]
+        let title: String =
+            report.isOrdinaryServer
+            ? "Ordinary server \(nodes[0].address)" : "Galera cluster \(report.cluster) (\(report.clusterID))"
         let restarts = nodes.filter { !$0.restartFor.isEmpty }.map {
             "\($0.address): turn on \($0.restartFor.joined(separator: " and "))"
         }
         return [
-            "Galera cluster \(report.cluster) (\(report.clusterID)): \(contents.text)", table(nodes),
+            "\(title): \(contents.text)", table(nodes, withGalera: !report.isOrdinaryServer),
             section("Channels into the cluster", channels), section("Replicas and binlog readers", readers),
             section("Service accounts, which this site keeps in a copy", report.serviceAccounts),
             "Physical backups and seeds: "
-                + (report.physicalCopyObstacle.map { "not yet, because \($0)" } ?? "possible"),
+                + (report.physicalCopyObstacle.map { "\(report.isOrdinaryServer ? "no" : "not yet"), because \($0)" }
+                    ?? "possible"),
             section("What a copy by SQL cannot reproduce", report.logicalCopyLimits),
             section("Findings", report.findings.map { "\($0.result.rawValue): \($0.message)" }),
             section("`wolfscale bridge prepare` would", changes), section("Changes that need a restart", restarts),
         ].joined(separator: "\n\n")
     }
 
-    private static func table(_ nodes: [BridgeCheckReport.NodeEntry]) -> String {
+    private static func table(_ nodes: [BridgeCheckReport.NodeEntry], withGalera: Bool) -> String {
         var table = TextTable(["node"] + nodes.map(\.name))
         table.add(["address"] + nodes.map(\.address))
         table.add(["state"] + nodes.map { "\($0.state), \($0.readOnly ? "read-only" : "writable")" })
         table.add(["GTID position"] + nodes.map(\.gtidPosition))
-        for name in shownSettings {
+        for name in shownSettings where withGalera || !name.hasPrefix("wsrep_") {
             table.add([name] + nodes.map { ($0.settings[name] ?? "").replacing(/-MariaDB.*/, with: "") })
         }
         return table.render()

@@ -20,7 +20,7 @@ extension BridgeFeature: ExpressibleByArgument {}
 
 struct BridgePrepareCommand: ParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
-        commandName: "prepare", abstract: "Make a running Galera cluster ready for a bridge.",
+        commandName: "prepare", abstract: "Make a running Galera cluster or ordinary server ready for a bridge.",
         discussion: """
             Creates the agent's account on all nodes, and changes the settings that a bridge cannot work with. Prints an \
             option file for the nodes. Records the old values in data_dir. Can be repeated.
@@ -73,11 +73,17 @@ struct BridgePrepareCommand: ParsableCommand {
         } else {
             print(outcome.optionFile, terminator: "")
         }
-        printError(nextStep(restarting: outcome.restarts.joined(separator: ", ")))
+        printError(nextStep(after: outcome))
     }
 
-    private func nextStep(restarting nodes: String) -> String {
+    private func nextStep(after outcome: GaleraSitePreparation.RemainingSetup) -> String {
+        let nodes: String = outcome.restarts.joined(separator: ", ")
         if dryRun { return "nothing was changed. \(nodes.isEmpty ? "No node" : nodes) would need a restart" }
+        if outcome.isOrdinaryServer {
+            return nodes.isEmpty
+                ? "the server is ready. Once this site's agent runs, install the option file, for the next restart"
+                : "install the option file, and restart \(nodes). Then run this command again"
+        }
         return nodes.isEmpty
             ? "the cluster is ready. Once this site's agent runs, copy the option file to all nodes, for their next restart"
             : "copy the option file to all nodes, and restart these, one after the other: \(nodes). Then run this command again"

@@ -41,14 +41,6 @@ extension SQLSession {
         }
         try query(cleanup)
     }
-
-    /// The rows of a query; nil if its table does not exist.
-    package func rowsIfTableExists(_ sql: SQL) throws(SQLError) -> [[String?]]? {
-        do throws(SQLError) { return try query(sql).rows } catch {
-            guard error.errno == 1146 else { throw error }
-            return nil
-        }
-    }
 }
 
 /// A session that sees all rows as of one transaction, until it is closed.

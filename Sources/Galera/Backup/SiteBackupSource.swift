@@ -46,7 +46,7 @@ final class SiteBackupSource: BackupCapableDatabase, StreamedBackupSource, UsesB
         var notes: [String] = []
         let method: Configuration.GaleraBackupMethod = configuration.backup.method
         if method == .physical { return try await openPhysical(containing: lsn) }
-        if method == .auto {
+        if method == .auto, site.galeraIdentity?.isOrdinaryServer != true {
             do {
                 if let failure = physicalFailure.withLock({ $0.take() }) { throw DataTransferError(failure) }
                 return try await openPhysical(containing: lsn)

@@ -105,8 +105,7 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
     /// Call this before a gap in the binlogs is given up. If the cluster's seqno has hardly passed the log, the gap may
     /// hide a crash that has also taken logged commits from InnoDB.
     func runBeforeGap(_ readings: [SiteContinuity.Reading]) async throws {
-        guard let route = readings.first?.route, let logged = route.end.anchor?.seqno,
-            route.seen.lastCommitted <= logged + RecoveredState.membershipChangesMax,
+        guard let route = readings.first?.route, route.isNearEndOfLog,
             readings.allSatisfy({ $0.route.mark == nil })
         else { return }
         if let reason = try await run(readings, of: readings) { throw ServerControlError.wrongState(reason) }
@@ -152,8 +151,11 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
         case false?: break
         }
         if state.isAhead, route.hasUnloggedCommits { return false }
-        logger.notice("comparing the log's last \(kept.count) transactions with the rows, to find what a crash took")
-        for count in 1...kept.count {
+        // An ordinary server that syncs InnoDB can lose only its last group commit.
+        let isShallow: Bool = route.seen.isOrdinaryServer && route.syncing.engine && !route.crashes.isEmpty
+        let depth: Int = isShallow ? min(kept.count, Self.searchedMax) : kept.count
+        logger.notice("comparing the log's last \(depth) transactions with the rows, to find what a crash took")
+        for count in 1...depth {
             guard try await fits(kept.dropLast(count).suffix(Self.comparedMax), .after, at: node) != false,
                 try await fits([kept[kept.count - count]], .before, at: node) != false,
                 try await fits(kept.suffix(count), .before, at: node) != false
@@ -281,6 +283,13 @@ extension BinlogRoute {
         return seen.logged(since: start).allSatisfy { $0.domain == 0 && seen.isReadOnly }
     }
 
+    /// Whether the node has committed hardly more than the log has.
+    fileprivate var isNearEndOfLog: Bool {
+        guard let logged = end.anchor?.seqno else { return false }
+        let margin: UInt64 = RecoveredState.membershipChangesMax
+        return seen.isOrdinaryServer ? seen.lastLogged <= end.sequence + margin : seen.lastCommitted <= logged + margin
+    }
+
     /// Whether the rows must confirm the position. They cannot while applications change them.
     fileprivate var needsRowCheck: Bool {
         isAsRecovered || seen.isReadOnly && (recoveredSeqno == nil || !(syncing.binlog && syncing.engine))
@@ -308,8 +317,16 @@ extension BinlogRoute {
     /// Why the site may differ from the log even after a replay.
     fileprivate func doubt(about state: RecoveredState) -> String? {
         if crashes.isEmpty { return "all its nodes have new binary logs, which may hide a crash" }
-        let crash = "after a crash of all its nodes, "
-        guard recoveredSeqno != nil else { return crash + "it was started without the position that InnoDB recovered" }
+        let crash = seen.isOrdinaryServer ? "after a crash of its server, " : "after a crash of all its nodes, "
+        if seen.isOrdinaryServer {
+            // InnoDB reports no position there. But if both files are synced, its recovery follows the binlog.
+            guard syncing.binlog, syncing.engine, crashes[0].state.position.sequence(in: end.domain) == end.sequence
+            else {
+                return crash + "it may have commits that its binary logs have lost"
+            }
+        } else if recoveredSeqno == nil {
+            return crash + "it was started without the position that InnoDB recovered"
+        }
         guard wasIdleBetweenStarts, crashes.flatMap(seen.logged(since:)).allSatisfy({ $0.domain == end.domain }) else {
             return crash + "it logged writes that the agent cannot place"
         }

@@ -1,6 +1,7 @@
 import ClusterCore
 import Foundation
 import MariaDBClient
+import Probes
 
 /// A marker row that keeps every agent from replicating into a partly loaded site.
 enum IncompleteReloadMarker {
@@ -43,6 +44,7 @@ package struct SeedRecord: Codable, Sendable {
 /// The blocking parts of ``NodeWriting``.
 extension SQLSession {
     func commit(_ write: BookkeepingWrite) throws(SQLError) {
+        try useCurrentGTIDSettings()
         let reloadTable = IncompleteReloadMarker.table
         switch write {
         case .createMarkerTable: try query(MarkerTransactionTable.definition)
@@ -55,18 +57,34 @@ extension SQLSession {
 
     @discardableResult
     func commit(_ write: BookkeepingWrite, as sequence: UInt64) throws(SQLError) -> UInt64 {
+        let number: UInt64 = try setNextSequence(atLeast: sequence)
+        try commit(write)
+        return number
+    }
+
+    /// A session of an ordinary server logs with the GTID domain and the server id of the time when it connected.
+    private func useCurrentGTIDSettings() throws(SQLError) {
+        guard try isOrdinaryServer else { return }
+        try query("SET SESSION gtid_domain_id = @@GLOBAL.gtid_domain_id, server_id = @@GLOBAL.server_id")
+    }
+
+    private func setNextSequence(atLeast sequence: UInt64) throws(SQLError) -> UInt64 {
+        if try isOrdinaryServer {
+            let number: UInt64 = max(sequence, try MarkerTransactionTable.lastSequence(self) + 1)
+            try useCurrentGTIDSettings()
+            try query("SET SESSION gtid_seq_no = \(number)")
+            return number
+        }
         var (number, step): (UInt64, UInt64) = (sequence, 1)
         while true {
             do throws(SQLError) {
                 try query("SET SESSION wsrep_gtid_seq_no = \(number)")
-                break
+                return number
             } catch {
                 // Error 1231 means that the sequence number is not above the cluster's current one.
                 guard error.errno == 1231, step < 1 << 40 else { throw error }
                 (number, step) = (number + step, step * 2)
             }
         }
-        try commit(write)
-        return number
     }
 }

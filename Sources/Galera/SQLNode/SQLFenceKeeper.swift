@@ -192,7 +192,11 @@ final class SQLFenceKeeper {
                 IF NOT \(SQLSession.isReadOnly) THEN
                   SET rejects = @@GLOBAL.wsrep_reject_queries;
                   SET GLOBAL wsrep_reject_queries = ALL_KILL;
-                  REPEAT SET GLOBAL read_only = ON; DO SLEEP(0.05); UNTIL \(SQLSession.isReadOnly) END REPEAT;
+                  REPEAT
+                    IF \(OrdinaryServerProbe.isOrdinary) THEN \(ClientSessions.kill) END IF;
+                    SET GLOBAL read_only = ON;
+                    DO SLEEP(0.05);
+                  UNTIL \(SQLSession.isReadOnly) END REPEAT;
                   SET GLOBAL wsrep_reject_queries = rejects;
                 END IF;
                 SET GLOBAL event_scheduler = OFF;

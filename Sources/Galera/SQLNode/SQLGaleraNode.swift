@@ -13,7 +13,7 @@ import Replication
 import Synchronization
 import WANLink
 
-/// The ``SiteNode`` of a real Galera node: translates each request into SQL, or into a replication connection.
+/// The ``SiteNode`` of a Galera node or an ordinary server: translates each request into SQL, or into a replication connection.
 @NodeLoop
 package final class SQLGaleraNode: SiteNode {
     private let address: PeerAddress
@@ -129,12 +129,19 @@ package final class SQLGaleraNode: SiteNode {
 
     private nonisolated func observe(_ session: SQLSession) throws(SQLError) -> GaleraObservation {
         var seen = try GaleraProbe.observe(session, channel: ChannelSource.bridgeChannel)
+        // A Galera node that was started without its provider must not pass for a site of its own.
+        if seen.isUnpreparedServer {
+            throw SQLError(
+                kind: .client,
+                message: "this server is not a Galera node. If it is meant to be a site, run `wolfscale bridge prepare`"
+            )
+        }
         seen.restarts = try history.restarts(of: seen, session)
         return seen
     }
 
     package func awaitCertified() async throws(SQLError) {
-        do { try await progress.run(GaleraProbe.awaitCertified) } catch {
+        do { try await progress.run(GaleraProbe.awaitCommits) } catch {
             progress.abandon()
             throw error
         }
@@ -182,12 +189,7 @@ package final class SQLGaleraNode: SiteNode {
     }
 
     package func clientCount() async throws(SQLError) -> Int {
-        try await control.query(
-            """
-            SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE USER NOT IN ('system user', 'event_scheduler') \
-            AND USER <> SUBSTRING_INDEX(CURRENT_USER(), '@', 1) AND COMMAND NOT LIKE 'Binlog Dump%'
-            """
-        ).scalar.flatMap { Int($0) } ?? 0
+        try await control.query("SELECT COUNT(*) \(ClientSessions.all)").scalar.flatMap { Int($0) } ?? 0
     }
 
     package func privilegeObstacle(to feature: BridgeFeature) async throws(SQLError) -> String? {
@@ -233,7 +235,7 @@ package final class SQLGaleraNode: SiteNode {
     }
 
     /// The server allows the change only without `wsrep_gtid_mode`. The compound statement restores the mode even if
-    /// the agent is killed.
+    /// the agent is killed. The open sessions of an ordinary server would keep logging under the old id, so they are ended.
     package func setServerID(_ id: UInt32) async throws(SQLError) {
         try await control.run(deadline: Self.fenceDeadline) { session throws(SQLError) in
             try session.between("SET SESSION sql_mode = 0", and: "SET SESSION sql_mode = DEFAULT") {
@@ -246,6 +248,7 @@ package final class SQLGaleraNode: SiteNode {
                       SET GLOBAL wsrep_gtid_mode = OFF;
                       SET GLOBAL server_id = \(id);
                       SET GLOBAL wsrep_gtid_mode = was_on;
+                      IF \(OrdinaryServerProbe.isOrdinary) THEN \(ClientSessions.kill) END IF;
                     END
                     """)
             }

@@ -26,6 +26,8 @@ package struct BridgeCheckReport: Encodable {
 
     package var cluster: String
     package var clusterID: String
+    /// Whether the site is one server without Galera.
+    package var isOrdinaryServer: Bool
     package var nodes: [NodeEntry]
     package var contents: SiteContents
     /// The accounts that this site would keep if it were loaded with a copy of another.
@@ -53,6 +55,7 @@ package struct BridgeCheckReport: Encodable {
         let plan = PreparationPlan(survey.nodes, PreparationPlan.Numbering(number: number))
         try Self.requirePrivileges(session)
         (cluster, clusterID, changesGtids) = (first.seen.clusterName, first.seen.stateID, plan.changesGTIDs)
+        isOrdinaryServer = first.seen.isOrdinaryServer
         nodes = try survey.nodes.map { try Self.entry($0, plan, survey[$0].session) }
         contents = try SiteContents.read(session, withSizes: true)
         serviceAccounts = try ServiceAccounts.find(session, configured: [])
@@ -69,7 +72,7 @@ package struct BridgeCheckReport: Encodable {
         findings += PowerCutCheck.findings(survey.nodes)
         findings += GaleraSettingChecks.channels(survey.nodes.topology)
         findings += GaleraSettingChecks.majority(survey.sessions.memberCount)
-        findings += try GaleraSettingChecks.tables(session)
+        findings += try GaleraSettingChecks.tables(of: first, session)
         for node in survey.nodes {
             findings += GaleraSettingChecks.otherEngines(node.name, mode: node.settings["wsrep_mode"] ?? "")
             guard node.seen.binlog == .open else { continue }

@@ -12,6 +12,7 @@ struct DonorProfile {
     /// `wsrep_sst_method`.
     let method: String
     private let rejectsQueries: Bool
+    private let isOrdinaryServer: Bool
     private let providerOptions: [String: String]
 
     static let mariabackup: String = "mariabackup"
@@ -25,6 +26,7 @@ struct DonorProfile {
             ])
         (nodeName, clusterName) = (values["wsrep_node_name"] ?? "", values["wsrep_cluster_name"] ?? "")
         (method, rejectsQueries) = (values["wsrep_sst_method"] ?? "", values["wsrep_sst_donor_rejects_queries"] == "ON")
+        isOrdinaryServer = try session.isOrdinaryServer
         stateID = try session.query("SHOW GLOBAL STATUS LIKE 'wsrep_cluster_state_uuid'").rows.first?[1] ?? ""
         // The variable's value in SHOW VARIABLES may be cut off.
         let options: String = try session.query("SELECT @@global.wsrep_provider_options").scalar ?? ""
@@ -47,6 +49,10 @@ struct DonorProfile {
     /// - Parameter requiresMethod: Whether the cluster must use `mariadb-backup` for its own state transfers. Only that
     ///   shows beforehand that the node has the program, and an account for it.
     func obstacle(_ settings: Configuration.Galera, requiresMethod: Bool) -> String? {
+        if isOrdinaryServer {
+            return "\(nodeName) is an ordinary server, whose files the agent cannot reach. Copies and backups by SQL "
+                + "work; for a physical copy, set up a replica with mariadb-backup, and run `wolfscale bridge adopt` there"
+        }
         if requiresMethod, !method.hasPrefix(Self.mariabackup) {
             return
                 "\(nodeName) has wsrep_sst_method = \(method), so it may lack mariadb-backup, socat or wsrep_sst_auth"

@@ -55,7 +55,7 @@ package struct GaleraSettingChecks {
         for (index, node) in survey.nodes.enumerated() {
             do {
                 checks += try check(node, survey[node])
-                if index == 0 { checks += try Self.tables(survey[node].session) }
+                if index == 0 { checks += try Self.tables(of: node, survey[node].session) }
             } catch {
                 if !isRunningAgent { checks.append(.failed("cannot check \(node.name): \(error)")) }
             }
@@ -66,7 +66,7 @@ package struct GaleraSettingChecks {
     private func check(_ node: SurveyedNode, _ connection: GaleraNodeSessions.ConnectedNode) throws(SQLError)
         -> [DiagnosticCheck]
     {
-        var findings = settings(node.name, node.settings)
+        var findings = settings(of: node)
         findings += try GaleraAgentAccount.checks(connection, isRunningAgent: isRunningAgent)
         if !isRunningAgent {
             findings += Self.filters(on: node).map(DiagnosticCheck.failed)
@@ -131,7 +131,8 @@ package struct GaleraSettingChecks {
         ]
     }
 
-    private func settings(_ name: String, _ found: [String: String]) -> [DiagnosticCheck] {
+    private func settings(of node: SurveyedNode) -> [DiagnosticCheck] {
+        let (name, found): (String, [String: String]) = (node.name, node.settings)
         var checks = RequiredGaleraSetting.unmet(found).map { setting in
             let now = found[setting.name] ?? "missing"
             let remedy =
@@ -141,7 +142,10 @@ package struct GaleraSettingChecks {
                 "galera", setting.isRequired ? .failed : .warning,
                 "\(name): \(setting.name) is \(now): \(setting.reason); \(remedy) under [mariadb]")
         }
-        if let own = found["gtid_domain_id"], own == found["wsrep_gtid_domain_id"] {
+        if node.seen.isUnpreparedServer {
+            checks.append(.failed("\(name) is an ordinary server without a site id; run `wolfscale bridge prepare`"))
+        }
+        if !node.seen.isOrdinaryServer, let own = found["gtid_domain_id"], own == found["wsrep_gtid_domain_id"] {
             checks.append(
                 .failed(
                     "\(name): gtid_domain_id is the cluster's own (\(own)), so a local write could take the GTID of another; SET GLOBAL "
@@ -170,7 +174,7 @@ package struct GaleraSettingChecks {
         return checks
     }
 
-    static func tables(_ session: SQLSession) throws(SQLError) -> [DiagnosticCheck] {
+    static func tables(of node: SurveyedNode, _ session: SQLSession) throws(SQLError) -> [DiagnosticCheck] {
         var checks: [DiagnosticCheck] = []
         // A join of these two tables has no index, so its time would grow with the square of the number of tables.
         let keyless = try session.query(
@@ -187,6 +191,7 @@ package struct GaleraSettingChecks {
                     "tables without a primary key are slow to apply and can't be deleted from in Galera: "
                         + keyless.joined(separator: ", ")))
         }
+        if node.seen.isOrdinaryServer { return try checks + GaleraCompatibility.findings(session) }
         let foreign = try DatabaseProbe.nonTransactionalTables(session, limit: 20)
         if !foreign.isEmpty {
             checks.append(

@@ -31,6 +31,7 @@ package struct GaleraSitePreparation {
         package var optionFile: String
         /// The nodes that need a restart with the new option file.
         package var restarts: [String]
+        package var isOrdinaryServer: Bool
     }
 
     package func run(for agent: SQLLogin) throws -> RemainingSetup {
@@ -39,13 +40,15 @@ package struct GaleraSitePreparation {
         let earlier = try PreparationRecord.load(configuration)
         let plan = try plan(survey.nodes, after: earlier)
         let account = try GaleraAgentAccount(
-            agent, hosts: accountHosts, features: features, nodes: survey.sessions.nodes)
+            agent, hosts: accountHosts, features: grantedFeatures(plan), nodes: survey.sessions.nodes)
         // Accounts come first: a password policy or a missing privilege then fails before any setting has changed.
         let changes =
             try survey.nodes.flatMap { node in try account.changes(on: survey[node]).map { (node, $0) } }
             + survey.nodes.flatMap { node in plan.changes(on: node).map { (node, $0) } }
+            + siteRecordChanges(survey, plan)
         if !isDryRun, !changes.isEmpty { record(changes, of: plan, after: earlier) }
-        let closer = isDryRun || survey.nodes[0].loggingDomain == plan.domain ? nil : try FormerDomainCloser(survey)
+        let keepsDomain: Bool = survey.nodes[0].loggingDomain == plan.domain
+        let closer = isDryRun || keepsDomain || plan.isOrdinaryServer ? nil : try FormerDomainCloser(survey)
         for (node, change) in changes { try apply(change.summary, change.statements, on: survey[node]) }
         let alignment = GTIDAlignment(survey: survey)
         if try alignment.isNeeded(for: plan, isInBridge: configuration.hasLog) {
@@ -55,7 +58,28 @@ package struct GaleraSitePreparation {
         if !isDryRun, survey.nodes.hasMixedServerIDs, let warning = alignment.shiftWarning() { say(warning) }
         if let warning = try closer?.finish() { say(warning) }
         for note in try plan.notes + survey.sessions.nodes.flatMap(account.notes) { say(note) }
-        return RemainingSetup(optionFile: plan.optionFile, restarts: plan.restarts)
+        if plan.isOrdinaryServer, !isDryRun {
+            let server: GaleraNodeSessions.ConnectedNode = survey.sessions.nodes[0]
+            try RedoLogProbe.awaitSync(server.session)
+            if plan.restarts.isEmpty, let sessions = try OrdinaryServerSetup.outdatedSessions(on: server) {
+                say(sessions)
+            }
+        }
+        return RemainingSetup(
+            optionFile: plan.optionFile, restarts: plan.restarts, isOrdinaryServer: plan.isOrdinaryServer)
+    }
+
+    /// On an ordinary server, choosing a GTID needs `BINLOG REPLAY`, which comes with repairs.
+    private func grantedFeatures(_ plan: PreparationPlan) -> [BridgeFeature] {
+        plan.isOrdinaryServer && !features.isEmpty ? features + [.repair] : features
+    }
+
+    private func siteRecordChanges(_ survey: GaleraSurvey, _ plan: PreparationPlan) throws -> [(
+        SurveyedNode, NodeChange
+    )] {
+        guard plan.isOrdinaryServer, case let node = survey.nodes[0] else { return [] }
+        let known: OrdinaryServerProbe.SiteRecord? = try .read(survey[node].session)
+        return OrdinaryServerSetup.recording(known, domain: plan.domain, on: node).map { [(node, $0)] } ?? []
     }
 
     /// Reverses the recorded changes, newest first. After a failure, the next call continues where this one stopped.
@@ -68,7 +92,7 @@ package struct GaleraSitePreparation {
         }
         let survey = try connect()
         defer { survey.close() }
-        guard survey.nodes[0].seen.stateID == record.cluster else {
+        guard record.describes(survey.nodes[0]) else {
             throw CLIError("\(path) belongs to another Galera cluster (\(record.cluster)); nothing was changed")
         }
         let replicas = survey.nodes.topology.replicas.map(\.address)
@@ -78,7 +102,7 @@ package struct GaleraSitePreparation {
                     + "domain. One whose DO_DOMAIN_IDS lacks that domain would silently skip them.")
         }
         let leavesDomain = record.changesGTIDs && !isDryRun && survey.nodes[0].loggingDomain == record.domain
-        let closer = leavesDomain ? try FormerDomainCloser(survey) : nil
+        let closer = leavesDomain && !survey.nodes[0].seen.isOrdinaryServer ? try FormerDomainCloser(survey) : nil
         for (index, change) in record.changes.enumerated().reversed() {
             guard let node = survey.sessions.nodes.first(where: { $0.name == change.node }) else { continue }
             try apply("undo \"\(change.summary)\"", change.undo, on: node)
@@ -127,8 +151,10 @@ package struct GaleraSitePreparation {
             guard !renumbers else {
                 throw CLIError("this site is part of a bridge, so its GTID domain cannot change; leave out --renumber")
             }
-            numbering.established = earlier?.domain ?? nodes.first(where: \.hasGTIDMode)?.seen.domain ?? number ?? 1
-        } else if earlier?.cluster == nodes[0].seen.stateID {
+            numbering.established =
+                earlier?.domain ?? nodes.first { $0.hasGTIDMode && ($0.seen.domain != 0 || !$0.seen.isOrdinaryServer) }?
+                .seen.domain ?? number ?? 1
+        } else if earlier?.describes(nodes[0]) == true {
             numbering.established = earlier?.domain
         }
         let plan = PreparationPlan(nodes, numbering)
@@ -144,7 +170,7 @@ package struct GaleraSitePreparation {
     private func record(
         _ changes: [(SurveyedNode, NodeChange)], of plan: PreparationPlan, after earlier: PreparationRecord?
     ) {
-        var record = PreparationRecord(cluster: plan.nodes[0].seen.stateID, domain: plan.domain)
+        var record = PreparationRecord(cluster: PreparationRecord.name(of: plan.nodes[0]), domain: plan.domain)
         if let earlier, earlier.cluster == record.cluster { record = earlier }
         (record.domain, record.changesGTIDs) = (plan.domain, record.changesGTIDs || plan.changesGTIDs)
         let entries = changes.map { PreparationRecord.Entry(node: $0.name, summary: $1.summary, undo: $1.undo) }

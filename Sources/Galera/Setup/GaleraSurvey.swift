@@ -16,7 +16,8 @@ struct SurveyedNode {
     /// The events that are enabled on this node while its `event_scheduler` is off.
     var dormantEvents: [String] = []
 
-    var hasGTIDMode: Bool { settings["wsrep_gtid_mode"] == "ON" }
+    /// Whether the node logs all its site's writes in the site's GTID domain, as an ordinary server always does.
+    var hasGTIDMode: Bool { seen.isOrdinaryServer || settings["wsrep_gtid_mode"] == "ON" }
     /// The GTID domain in which the node logs the cluster's writes.
     var loggingDomain: UInt32 { hasGTIDMode ? seen.domain : seen.localDomain }
 }
@@ -49,6 +50,7 @@ struct GaleraSurvey {
         sessions = GaleraNodeSessions(from: addresses, login: login, initStatements: GaleraProbe.initStatements)
         for node in sessions.nodes {
             do throws(SQLError) {
+                try OrdinaryServerSetup.requireNoClusterMember(node.session)
                 let seen = try GaleraProbe.observe(node.session, channel: ChannelSource.bridgeChannel)
                 let settings = try DatabaseProbe.variables(node.session, RequiredGaleraSetting.variables)
                 let events = seen.runsEvents || !seen.isReady ? [] : try Self.enabledEvents(node.session)
@@ -76,6 +78,10 @@ struct GaleraSurvey {
 
     /// Explains that the nodes belong to several Galera clusters; nil if they form one.
     var mixedClusters: String? {
+        if nodes.count > 1, let server = nodes.first(where: \.seen.isOrdinaryServer) {
+            return "\(server.name) is not a Galera node, so it can only be a site of its own; list either that server "
+                + "or the nodes of one Galera cluster in [[galera.endpoint]]"
+        }
         let clusters = Dictionary(grouping: nodes.filter(\.seen.isPrimaryComponent), by: \.seen.stateID)
         guard clusters.count > 1 else { return nil }
         let groups = clusters.values.map { $0.map(\.name).joined(separator: ", ") }.sorted()
@@ -109,14 +115,20 @@ struct GaleraSurvey {
     }
 
     /// Throws unless the cluster's GTIDs can serve as the starting point of a bridge.
-    fileprivate func requirePrepared() throws(AgentError) {
+    fileprivate func requirePrepared() throws {
         if let mixedClusters { throw AgentError(mixedClusters) }
         for node in nodes {
-            for name in ["log_bin", "log_slave_updates", "wsrep_gtid_mode"] where node.settings[name] != "ON" {
+            let names: [String] = ["log_bin", "log_slave_updates"] + (node.hasGTIDMode ? [] : ["wsrep_gtid_mode"])
+            for name in names where node.settings[name] != "ON" {
                 throw AgentError(
-                    "this Galera cluster is not ready for a bridge: \(name) is OFF on \(node.name). "
-                        + "Run `wolfscale bridge prepare` first")
+                    "this \(node.seen.isOrdinaryServer ? "server" : "Galera cluster") is not ready for a bridge: "
+                        + "\(name) is OFF on \(node.name). Run `wolfscale bridge prepare` first")
             }
+            guard node.seen.isOrdinaryServer else { continue }
+            guard try OrdinaryServerProbe.SiteRecord.read(self[node].session)?.domain == node.seen.domain,
+                node.settings["binlog_format"] == "ROW"
+            else { throw AgentError("\(node.name) is not ready for a bridge. Run `wolfscale bridge prepare` first") }
+            if let sessions = try OrdinaryServerSetup.outdatedSessions(on: self[node]) { throw AgentError(sessions) }
         }
     }
 }

@@ -29,13 +29,16 @@ enum MarkerTransactionTable {
     /// Makes all nodes continue with the same GTID sequence number, above `floor` and above their present ones. Galera
     /// replicates the number with a row write, but not with DDL.
     static func alignSequence(above floor: UInt64, _ session: SQLSession) throws(SQLError) {
-        try session.query(definition)
-        try session.query("SET SESSION wsrep_gtid_seq_no = \(max(floor, try lastSequence(session)) + sequenceGap)")
-        try write(session)
+        try session.commit(.createMarkerTable)
+        try session.commit(.marker, as: max(floor, try lastSequence(session)) + sequenceGap)
     }
 
-    /// The node's GTID counter, once it has applied everything certified. It also counts while there is no binlog.
+    /// The node's GTID counter, once it has applied everything certified. Galera also counts while there is no binlog.
     static func lastSequence(_ session: SQLSession) throws(SQLError) -> UInt64 {
+        if try session.isOrdinaryServer {
+            let row: [String?] = try session.query("SELECT @@GLOBAL.gtid_binlog_state, @@GLOBAL.gtid_domain_id").rows[0]
+            return GTIDState(row[0] ?? "")?.position.sequence(in: UInt32(row[1] ?? "") ?? 0) ?? 0
+        }
         try GaleraProbe.awaitCertified(session)
         return try session.query("SELECT WSREP_LAST_SEEN_GTID()").scalar.flatMap { GTID($0) }?.sequence ?? 0
     }

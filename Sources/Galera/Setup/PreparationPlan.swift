@@ -70,13 +70,18 @@ struct PreparationPlan {
         }
     }
 
+    var isOrdinaryServer: Bool { nodes[0].seen.isOrdinaryServer }
+    private var domainVariable: String { isOrdinaryServer ? "gtid_domain_id" : "wsrep_gtid_domain_id" }
+
     /// Whether the cluster's transactions get other GTIDs from now on.
     var changesGTIDs: Bool { nodes.contains { !$0.hasGTIDMode || $0.seen.domain != domain } }
 
     /// The changes that a running node accepts. In this order, its writes move straight into the cluster's domain.
     func changes(on node: SurveyedNode) -> [NodeChange] {
-        var wanted = [("wsrep_gtid_domain_id", "\(domain)")]
-        wanted += RequiredGaleraSetting.all.filter { $0.isRequired && $0.isDynamic }.map { ($0.name, $0.value) }
+        var wanted = [(domainVariable, "\(domain)")]
+        wanted += RequiredGaleraSetting.all(for: node.settings).filter { $0.isRequired && $0.isDynamic }.map {
+            ($0.name, $0.value)
+        }
         if let local = localDomains[node.name] { wanted.append(("gtid_domain_id", "\(local)")) }
         return wanted.compactMap { name, value in
             node.settings[name].flatMap { $0 == value ? nil : NodeChange(setting: name, from: $0, to: value) }
@@ -140,6 +145,7 @@ struct PreparationPlan {
                     + "\($0.dormantEvents.joined(separator: ", ")). Run ALTER EVENT … DISABLE for each, or turn that scheduler on"
             }
         }
+        obstacles += OrdinaryServerSetup.obstacles(nodes)
         return obstacles + nodes.flatMap(GaleraSettingChecks.filters) + (changesGTIDs ? replicationObstacles : [])
     }
 
@@ -181,7 +187,9 @@ struct PreparationPlan {
 
     /// The file repeats values that all nodes share, because it may replace an earlier one from which they came.
     var optionFile: String {
-        let required = RequiredGaleraSetting.all.filter { $0.isRequired && $0.name != "log_bin" }
+        let required = RequiredGaleraSetting.all(for: nodes[0].settings).filter {
+            $0.isRequired && $0.name != "log_bin"
+        }
         let options: [(name: String, value: String?)] =
             [
                 ("log_bin", binlogName), ("binlog_expire_logs_seconds", retentionSeconds),
@@ -189,10 +197,11 @@ struct PreparationPlan {
             ]
             + required.map { ($0.name, $0.value) }
             + [
-                ("wsrep_gtid_domain_id", "\(domain)"),
+                (domainVariable, "\(domain)"),
                 ("skip_slave_start", nodes.topology.channels.isEmpty ? "ON" : nil),
             ]
-        var lines = ["# /etc/mysql/mariadb.conf.d/99-wolfscale.cnf, the same on all nodes of this site", "[mariadb]"]
+        let scope: String = isOrdinaryServer ? "for this site's server only" : "the same on all nodes of this site"
+        var lines = ["# /etc/mysql/mariadb.conf.d/99-wolfscale.cnf, \(scope)", "[mariadb]"]
         lines += options.compactMap { name, value in value.map { "\(name) = \($0)" } }
         // No agent runs yet that could make the restarted nodes writable again.
         lines +=

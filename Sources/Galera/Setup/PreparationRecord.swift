@@ -2,6 +2,7 @@ import Config
 import Foundation
 import MariaDBClient
 import Platform
+import Probes
 
 /// What `wolfscale bridge prepare` has changed over all its runs, so that `--undo` can reverse it.
 struct PreparationRecord: Codable, Equatable {
@@ -12,13 +13,18 @@ struct PreparationRecord: Codable, Equatable {
         var undo: [SQL]
     }
 
-    /// The `wsrep_cluster_state_uuid` of the prepared cluster.
+    /// The ``name(of:)`` of the prepared cluster.
     var cluster: String
     var domain: UInt32
     /// Whether the changes gave the cluster's transactions other GTIDs.
     var changesGTIDs: Bool = false
     /// The changes, oldest first. Each is recorded before it is made.
     var changes: [Entry] = []
+
+    /// The cluster's UUID. An ordinary server gets its id only by being prepared, so its address stands for it.
+    static func name(of node: SurveyedNode) -> String { node.seen.isOrdinaryServer ? node.name : node.seen.stateID }
+
+    func describes(_ node: SurveyedNode) -> Bool { cluster == Self.name(of: node) }
 
     static func path(_ configuration: Configuration) -> String { configuration.node.dataDirectory + "/prepared.json" }
 

@@ -11,6 +11,7 @@ struct RequiredGaleraSetting {
     var isRequired = true
     /// Whether `SET GLOBAL` can change the setting without a restart.
     var isDynamic = true
+    var appliesToOrdinaryServer: Bool = true
     var reason: String
 
     static let all = [
@@ -20,7 +21,8 @@ struct RequiredGaleraSetting {
             name: "log_slave_updates", value: "ON", isDynamic: false,
             reason: "each node's binlog must hold what the others wrote"),
         RequiredGaleraSetting(
-            name: "wsrep_gtid_mode", value: "ON", reason: "a transaction must have the same GTID on every node"),
+            name: "wsrep_gtid_mode", value: "ON", appliesToOrdinaryServer: false,
+            reason: "a transaction must have the same GTID on every node"),
         RequiredGaleraSetting(name: "binlog_checksum", value: "CRC32", reason: "events are checked on the way"),
         RequiredGaleraSetting(
             name: "binlog_row_image", value: "FULL", isRequired: false,
@@ -30,7 +32,7 @@ struct RequiredGaleraSetting {
             name: "log_bin_trust_function_creators", value: "ON",
             reason: "without it, a CREATE FUNCTION at the other site stops the bridge with error 1418"),
         RequiredGaleraSetting(
-            name: "gtid_strict_mode", value: "OFF", isRequired: false,
+            name: "gtid_strict_mode", value: "OFF", isRequired: false, appliesToOrdinaryServer: false,
             reason: "with parallel appliers and schema changes it can dead-lock (MDEV-27568)"),
     ]
 
@@ -39,11 +41,16 @@ struct RequiredGaleraSetting {
         all.map(\.name) + [
             "server_id", "gtid_domain_id", "wsrep_gtid_domain_id", "wsrep_mode", "log_bin_basename", "datadir",
             "binlog_expire_logs_seconds", "sync_binlog", "innodb_flush_log_at_trx_commit", "version", "time_zone",
-            "system_time_zone",
+            "system_time_zone", "wsrep_provider", "wsrep_cluster_address",
         ]
 
+    /// The settings for the kind of server that has these variables.
+    static func all(for found: [String: String]) -> [RequiredGaleraSetting] {
+        ["", "none"].contains(found["wsrep_provider"]?.lowercased()) ? all.filter(\.appliesToOrdinaryServer) : all
+    }
+
     static func unmet(_ found: [String: String]) -> [RequiredGaleraSetting] {
-        all.filter { found[$0.name]?.uppercased() != $0.value }
+        all(for: found).filter { found[$0.name]?.uppercased() != $0.value }
     }
 
     /// The `gtid_domain_id` for a node's local transactions, which Galera does not replicate.
@@ -59,7 +66,8 @@ struct RequiredGaleraSetting {
         var taken = Set(nodes.flatMap { $0.seen.slavePosition.gtids.map(\.domain) + [$0.seen.localDomain] })
         var kept: Set<UInt32> = [0, cluster]
         var changes: [String: UInt32] = [:]
-        for (index, node) in nodes.enumerated() where !kept.insert(node.seen.localDomain).inserted {
+        for (index, node) in nodes.enumerated()
+        where !node.seen.isOrdinaryServer && !kept.insert(node.seen.localDomain).inserted {
             let others = nodes.filter { $0.name != node.name }.flatMap { $0.seen.position.gtids.map(\.domain) }
             var domain = localDomain(cluster: cluster, node: index)
             while others.contains(domain) || !taken.insert(domain).inserted { domain &+= 1 }

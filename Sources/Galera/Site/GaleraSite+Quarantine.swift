@@ -14,6 +14,12 @@ extension GaleraSite {
     }
 
     func quarantineIfNeeded(_ endpoint: MonitoredGaleraNode, _ seen: GaleraObservation) {
+        // Galera counts the writes that a node does not log. On an ordinary server, they leave no trace.
+        if seen.isOrdinaryServer, seen.stateID == expected?.stateID, !seen.isReadOnly,
+            seen.binlog != .open || seen.domain != expected?.domain
+        {
+            continuity.raiseDoubt("its server was writable without a binary log, or in another GTID domain")
+        }
         guard seen.domain == expected?.domain else { return }
         if seen.binlog == .failed, !hasLostBinlog(endpoint) {
             memory.quarantined = (memory.quarantined ?? []).union([endpoint.name])

@@ -34,7 +34,7 @@ extension GaleraSiteComponent {
     var continuity: SiteContinuity { site.continuity }
 }
 
-/// The Galera cluster that this agent serves. Polls each node, and reports the best one to the ``BridgeRoleMachine``.
+/// The Galera cluster or the ordinary server that this agent serves. Polls each node, and reports the best one to the ``BridgeRoleMachine``.
 @NodeLoop
 final class GaleraSite: NodeComponent {
     let consensus: Consensus
@@ -55,7 +55,7 @@ final class GaleraSite: NodeComponent {
         didSet { if let events, events != oldValue { saveState(events, as: Self.eventsKey) } }
     }
     /// The wrong settings that the last check of the nodes found.
-    private(set) var settingFindings: [DiagnosticCheck] = []
+    private var allFindings: [DiagnosticCheck] = []
     private lazy var settingsCheck = jobs.makeJob("checking the Galera nodes' settings")
     private var isPolling = false
 
@@ -221,12 +221,18 @@ final class GaleraSite: NodeComponent {
         settingsCheck.startIfDue { [self] in
             let findings = try await connector.checkSettings(
                 at: managedNodes.map(\.address), of: galeraIdentity ?? cluster.knownMembership[identity.number]?.galera)
-            for finding in findings where !settingFindings.contains(finding) {
+            let known: [DiagnosticCheck] = settingFindings
+            allFindings = findings
+            for finding in settingFindings where !known.contains(finding) {
                 logger.log(level: finding.result == .failed ? .error : .warning, "\(finding.message)")
                 history.record("galera.setting", finding.message)
             }
-            settingFindings = findings
         }
+    }
+
+    var settingFindings: [DiagnosticCheck] {
+        let feedsGalera: Bool = cluster.others.contains { $0.galera?.isOrdinaryServer == false }
+        return allFindings.filter { feedsGalera || $0.name != GaleraCompatibility.checkName }
     }
 
     // MARK: Choosing a node

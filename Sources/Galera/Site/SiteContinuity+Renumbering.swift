@@ -86,7 +86,7 @@ extension SiteContinuity {
 
     /// Writes one numbered marker for each server id under which nodes log. If there are several, the site must be fenced.
     ///
-    /// - Returns: The GTID of the last marker, and how many transactions this has committed.
+    /// - Returns: The GTID of the last marker, and how far this has advanced ``GaleraObservation/writeSetCount``.
     @discardableResult
     static func alignCounters(of nodes: [(node: MonitoredGaleraNode, seen: GaleraObservation)], above floor: UInt64)
         async throws -> (marker: GTID, writes: Int)
@@ -94,14 +94,19 @@ extension SiteContinuity {
         let used = nodes.map { max($1.counter.sequence, $1.binlogState.position.sequence(in: $1.domain)) }
         let sequence = used.reduce(floor, max) + MarkerTransactionTable.sequenceGap
         try await nodes[0].node.connection.commit(.createMarkerTable)
-        var ids: [UInt32] = []
+        var (ids, skipped): ([UInt32], UInt64) = ([], 0)
         for (node, seen) in nodes where !ids.contains(seen.counter.server) {
             // This waits until the node has the table and the earlier markers.
-            _ = try await node.connection.lastSequence()
+            let last: UInt64 = try await node.connection.lastSequence()
+            // An ordinary server counts its commits by their GTIDs, so the numbers that the marker skips count too.
+            if seen.isOrdinaryServer, last < sequence { skipped = sequence - last - 1 }
             try await node.connection.commit(.marker, as: sequence)
             ids.append(seen.counter.server)
         }
-        return (GTID(domain: nodes[0].seen.domain, server: ids[ids.count - 1], sequence: sequence), 1 + ids.count)
+        return (
+            GTID(domain: nodes[0].seen.domain, server: ids[ids.count - 1], sequence: sequence),
+            1 + ids.count + Int(clamping: skipped)
+        )
     }
 }
 

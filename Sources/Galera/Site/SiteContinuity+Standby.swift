@@ -123,6 +123,12 @@ extension SiteContinuity {
         if hasWritten || record.standby?.hasStrayWrites == true {
             raiseDoubt("all its nodes crashed after somebody had written at this standby site")
         }
+        if route.seen.isOrdinaryServer, route.seen.parallelThreads > 0, !(route.syncing.binlog && route.syncing.engine)
+        {
+            // Its recovery can commit the prepared transaction of one applier without that of an earlier one.
+            raiseDoubt(
+                "its server crashed with parallel appliers, and does not sync each commit", mayHaveOwnWrites: false)
+        }
         estimateLostPosition(of: route.seen)
         let (held, logged) = (route.seen.position, readings.map(\.route.seen.binlogState.position))
         // Other nodes store a statement's position before they run it, and the channel's node afterwards.

@@ -94,3 +94,13 @@ extension SQLSession {
     /// values all count as false.
     public static let isReadOnly: SQL = "(CONCAT(@@global.read_only) NOT IN ('0', 'OFF'))"
 }
+
+extension SQLSession {
+    /// The rows of a query; nil if its table does not exist.
+    package func rowsIfTableExists(_ sql: SQL) throws(SQLError) -> [[String?]]? {
+        do throws(SQLError) { return try query(sql).rows } catch {
+            guard error.errno == 1146 else { throw error }
+            return nil
+        }
+    }
+}

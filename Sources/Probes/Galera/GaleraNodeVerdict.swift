@@ -75,7 +75,15 @@ public struct GaleraNodeAssessment: Sendable, Hashable {
             let unknown = "00000000-0000-0000-0000-000000000000"
             if seen.stateID != expected.stateID, seen.stateID != unknown, !seen.stateID.isEmpty {
                 return Self(
-                    .mismatched, "it belongs to the cluster \(seen.stateID), and this site is \(expected.stateID)")
+                    .mismatched,
+                    "it \(seen.isOrdinaryServer ? "has the id" : "belongs to the cluster") \(seen.stateID), and this site is \(expected.stateID)"
+                )
+            }
+            if seen.domain != expected.domain, seen.isOrdinaryServer {
+                return Self(
+                    .mismatched,
+                    "its gtid_domain_id is \(seen.domain), and this site's is \(expected.domain); run `wolfscale bridge "
+                        + "prepare`, and restart the server with that option file")
             }
             if seen.domain != expected.domain {
                 return Self(

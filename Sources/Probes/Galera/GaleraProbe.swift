@@ -2,7 +2,7 @@ import ClusterCore
 import Foundation
 import MariaDBClient
 
-/// Reads a Galera node's state, with SQL that also works outside the primary component.
+/// Reads the state of a site's node, with SQL that also works outside Galera's primary component.
 public enum GaleraProbe {
     /// The settings of a probe session: a node that is not ready still answers, and no read waits for the cluster.
     public static let initStatements: [SQL] = [
@@ -12,7 +12,8 @@ public enum GaleraProbe {
     private static let variables: SQL = """
         SELECT @@GLOBAL.server_id AS server_id, \(SQLSession.isReadOnly) AS read_only, \
         @@gtid_slave_pos AS gtid_slave_pos, @@gtid_binlog_pos AS gtid_binlog_pos, \
-        @@gtid_binlog_state AS gtid_binlog_state, @@wsrep_on AS wsrep_on, @@wsrep_desync AS wsrep_desync, \
+        @@gtid_binlog_state AS gtid_binlog_state, @@wsrep_on AS wsrep_on, \
+        \(OrdinaryServerProbe.isOrdinary) AS is_ordinary, @@wsrep_desync AS wsrep_desync, \
         @@wsrep_reject_queries AS wsrep_reject_queries, @@wsrep_gtid_domain_id AS wsrep_gtid_domain_id, \
         @@wsrep_sst_donor_rejects_queries AS wsrep_sst_donor_rejects_queries, @@wsrep_node_name AS wsrep_node_name, \
         @@event_scheduler AS event_scheduler, @@GLOBAL.gtid_domain_id AS gtid_domain_id, \
@@ -29,14 +30,18 @@ public enum GaleraProbe {
     public static func observe(_ session: SQLSession, channel: String) throws(SQLError) -> GaleraObservation {
         let variables = ServerVariableValues(try session.query(Self.variables).dictionaries.first ?? [:])
         let status = ServerVariableValues(try DatabaseProbe.status(session, like: "wsrep_%"))
-        guard variables.flag("wsrep_on") else {
-            throw SQLError(kind: .client, message: "this server is not a Galera node (wsrep_on is OFF)")
+        let isOrdinary: Bool = variables.flag("is_ordinary")
+        guard isOrdinary || variables.flag("wsrep_on") else {
+            throw SQLError(
+                kind: .client,
+                message: "this server is not a Galera node (wsrep_on is OFF). Turn that on, or remove wsrep_provider "
+                    + "from the option file of an ordinary server")
         }
         var channels = try session.queryChannels("SHOW ALL SLAVES STATUS").dictionaries
         let channel = channels.firstIndex { $0["Connection_name"] == channel }.map { channels.remove(at: $0) }
         let counter = try session.queryIfAllowed("SELECT WSREP_LAST_SEEN_GTID()")?.scalar.flatMap { GTID($0) }
         let oldest = try oldestBinlog(session)
-        let membership = try membership(session)
+        let membership = isOrdinary ? nil : try membership(session)
         var seen = GaleraObservation(
             isPrimaryComponent: status.text("wsrep_cluster_status") == "Primary",
             clusterStatus: status.text("wsrep_cluster_status"), localState: status.number("wsrep_local_state"),
@@ -73,6 +78,7 @@ public enum GaleraProbe {
         seen.startPosition = RecoveredPosition(variables.text("start_position"))
         seen.syncing = .init(binlog: variables.flag("syncs_binlog"), engine: variables.flag("syncs_engine"))
         seen.parallelThreads = variables.number("parallel_threads")
+        if isOrdinary { try OrdinaryServerProbe.complete(&seen, session) }
         return seen
     }
 
@@ -93,6 +99,12 @@ public enum GaleraProbe {
         // With dirty reads, the server ignores `wsrep_sync_wait`.
         try session.query(
             "SET STATEMENT wsrep_sync_wait=1, wsrep_dirty_reads=OFF FOR SELECT COUNT(*) FROM mysql.gtid_slave_pos")
+    }
+
+    /// Waits for the commits that are in progress on the node. An ordinary server has none while its redo log can be written.
+    public static func awaitCommits(_ session: SQLSession) throws(SQLError) {
+        guard try session.isOrdinaryServer else { return try awaitCertified(session) }
+        try session.query("FLUSH LOCAL ENGINE LOGS")
     }
 
     /// Whether the node started with `read_only` on; nil if the setting was changed since.

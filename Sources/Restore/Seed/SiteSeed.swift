@@ -134,7 +134,9 @@ package struct SiteSeed {
             // Events run only at the primary site.
             try session.query(
                 "UPDATE mysql.event SET status = 'SLAVESIDE_DISABLED', modified = modified WHERE status = 'ENABLED'")
-            for table in ["gtid_slave_pos", "wsrep_cluster", "wsrep_cluster_members", "wsrep_streaming_log"] {
+            for table in [
+                "gtid_slave_pos", "wsrep_cluster", "wsrep_cluster_members", "wsrep_streaming_log", "wolfscale_site",
+            ] {
                 _ = try session.rowsIfTableExists("DELETE FROM mysql.\(identifier: table)")
             }
             // Each site's agent has an account of its own.

@@ -17,11 +17,14 @@ package final class ModelBridge {
         /// The number of Galera nodes at each site.
         package var sizes: [Int]
         package var hasWitness: Bool
+        /// The indexes of the sites that are one server without Galera.
+        package var ordinaryServers: Set<Int>
         /// More members, which only store the log and vote.
         package var otherMembers: [Member] = []
 
-        package init(sizes: [Int] = [3, 3], hasWitness: Bool = false) {
-            (self.sizes, self.hasWitness) = (sizes, hasWitness)
+        package init(sizes: [Int] = [3, 3], hasWitness: Bool = false, ordinaryServers: Set<Int> = []) {
+            self.sizes = sizes.enumerated().map { ordinaryServers.contains($0) ? 1 : $1 }
+            (self.hasWitness, self.ordinaryServers) = (hasWitness, ordinaryServers)
         }
     }
 
@@ -58,7 +61,9 @@ package final class ModelBridge {
         let parent = access("/dev/shm", W_OK) == 0 ? "/dev/shm" : NSTemporaryDirectory()
         directory = "\(parent)/wolfscale-model-\(UUID().uuidString)"
         let clusters = zip("abc", layout.sizes).enumerated().map { index, site in
-            ModelGaleraCluster(String(site.0), domain: UInt32(index + 1), size: site.1, in: world)
+            ModelGaleraCluster(
+                String(site.0), domain: UInt32(index + 1), size: site.1,
+                isOrdinaryServer: layout.ordinaryServers.contains(index), in: world)
         }
         try clusters[0].nodes[0].commit(ModelWriteSet([ModelChange(id: 0, after: 0)]))
         var members = clusters.map { cluster in

@@ -127,8 +127,12 @@ package final class ModelSiteNode: SiteNode {
         (seen.counter, seen.restarts) = (engine.lastGTID, binlog.restarts)
         seen.oldestBinlogFile = binlog.files.first?.number ?? 0
         (seen.startPosition, seen.parallelThreads) = (server.startPosition, node.options.parallelThreads)
-        seen.binlogEnd = NodeBinlogOffset(name: "binlog.\(binlog.currentFile)", offset: engine.seqno)
+        seen.binlogEnd = NodeBinlogOffset(name: "binlog.\(binlog.currentFile)", offset: node.xid)
         seen.syncing = .init(binlog: node.options.syncsBinlog, engine: node.options.syncsEngine)
+        if cluster.isOrdinaryServer {
+            seen.localDomain = seen.domain
+            seen.describeOrdinaryServer(siteID: cluster.name, run: node.groupID)
+        }
         return seen
     }
 
@@ -298,9 +302,9 @@ package final class ModelSiteNode: SiteNode {
     package func commit(_ write: BookkeepingWrite, as sequence: UInt64) async throws(SQLError) -> UInt64 {
         try await runInSync { [self] _ throws(SQLError) in
             var writeSet = writeSet(for: write)
-            writeSet.sequence = max(sequence, node.disk.engine.lastGTID.sequence + 1)
+            writeSet.sequence = max(sequence, node.lastSequence + 1)
             try node.commit(writeSet)
-            return node.disk.engine.lastGTID.sequence
+            return node.lastSequence
         }
     }
 
@@ -325,7 +329,7 @@ package final class ModelSiteNode: SiteNode {
     package func setStrictGTIDs(_ isOn: Bool) -> Bool { false }
 
     package func lastSequence() async throws(SQLError) -> UInt64 {
-        try await runInSync { _ in self.node.disk.engine.lastGTID.sequence }
+        try await runInSync { _ in self.node.lastSequence }
     }
 
     package func syncToDisk() async throws(SQLError) {

@@ -30,6 +30,8 @@ package final class ModelGaleraCluster {
     package let name: String
     /// `wsrep_gtid_domain_id`
     package let domain: UInt32
+    /// Whether this is one server without Galera. Its seqnos only order the model's commits, and no agent sees them.
+    package let isOrdinaryServer: Bool
     package unowned let world: ModelWorld
     package private(set) var nodes: [ModelGaleraNode] = []
     /// Called before a write set commits, with the node that it comes from.
@@ -55,9 +57,10 @@ package final class ModelGaleraCluster {
     private static let receiveQueueMax: Int = 24
 
     /// A running cluster without data.
-    package init(_ name: String, domain: UInt32, size: Int, in world: ModelWorld) {
+    package init(_ name: String, domain: UInt32, size: Int, isOrdinaryServer: Bool = false, in world: ModelWorld) {
+        self.isOrdinaryServer = isOrdinaryServer
         (self.name, self.domain, self.world) = (name, domain, world)
-        stateID = "uuid-\(name)"
+        stateID = (isOrdinaryServer ? "server-" : "uuid-") + name
         for _ in 0..<size { addNode() }
         bootstrap()
     }
@@ -111,7 +114,7 @@ package final class ModelGaleraCluster {
         for node in absent { absentCaches[node.name] = absentCaches[node.name] ?? cache }
         cache = absentCaches[first.name] ?? cache
         first.startNewCluster()
-        if withNewUUID { (first.disk.engine.stateID, first.disk.engine.seqno) = (stateID + "'", 0) }
+        if withNewUUID, !isOrdinaryServer { (first.disk.engine.stateID, first.disk.engine.seqno) = (stateID + "'", 0) }
         first.sync()
         (stateID, seqno) = (first.disk.engine.stateID, first.disk.engine.seqno)
         (members, cache, confID, hasQuorum) = ([], cache.filter { $0.seqno <= seqno }, 0, true)
@@ -138,6 +141,9 @@ package final class ModelGaleraCluster {
 
     /// Lets a running node join the primary component, by an incremental or a full state transfer.
     func admit(_ node: ModelGaleraNode) {
+        if isOrdinaryServer, node.isResponsive, !node.isMember {
+            (seqno, members, cache, hasQuorum) = (node.disk.engine.seqno, [], [], true)
+        }
         guard hasQuorum, !isStalled, node.isResponsive, !node.isMember,
             !(members + [node]).contains(where: \.isPartitioned)
         else { return }

@@ -40,6 +40,7 @@ package final class ModelGaleraNode {
     private(set) var receiveQueue: [ModelWriteSet] = []
     private var hasLostCounter: Bool = false
     private var startCount: Int = 0
+    private var seqnoAtStart: UInt64 = 0
     /// Whether the cluster was last bootstrapped from this node, and its binlogs still show that.
     package private(set) var hasBinlogOfBootstrap: Bool = false
 
@@ -71,6 +72,13 @@ package final class ModelGaleraNode {
     package var rows: [Int: Int] { disk.engine.tables[.application] ?? [:] }
     /// `wsrep_gcomm_uuid`, which changes with each start.
     var groupID: String { "\(name)-\(startCount)" }
+    /// The number in the XID event of the last commit. An ordinary server counts from its start.
+    var xid: UInt64 { disk.engine.seqno - (cluster.isOrdinaryServer ? seqnoAtStart : 0) }
+    /// The sequence number of the last GTID that the node has given out.
+    var lastSequence: UInt64 {
+        cluster.isOrdinaryServer
+            ? disk.binlog.state.position[cluster.domain]?.sequence ?? 0 : disk.engine.lastGTID.sequence
+    }
     var isResponsive: Bool { server?.process.isFrozen == false }
     var isInGroup: Bool { hasJoined && isResponsive && (!isPartitioned || cluster.members.count == 1) }
     package var isMember: Bool { hasJoined && cluster.hasQuorum }
@@ -84,7 +92,7 @@ package final class ModelGaleraNode {
     /// Starts the server, which then tries to join its cluster.
     package func start() {
         guard server == nil else { return }
-        startCount += 1
+        (startCount, seqnoAtStart) = (startCount + 1, disk.engine.seqno)
         server = ModelServer(options, in: cluster.world)
         server?.startPosition = RecoveredPosition(
             stateID: disk.engine.stateID,
@@ -250,13 +258,17 @@ package final class ModelGaleraNode {
         }
         let transaction = ModelTransaction(
             gtid: gtid, changes: writeSet.changes, statement: writeSet.statement,
-            seqno: writeSet.statement == nil ? writeSet.seqno : nil, file: disk.binlog.currentFile)
+            seqno: writeSet.statement == nil ? xid : nil, file: disk.binlog.currentFile)
         disk.binlog.append(transaction)
         for reader in server.binlogReaders { reader.send([transaction]) }
     }
 
     /// A write set can bring a GTID. That moves the counter only if it has this node's domain and server id.
     private func assignGTID(to writeSet: ModelWriteSet) -> GTID {
+        if cluster.isOrdinaryServer, writeSet.sourceGTID == nil {
+            let sequence = writeSet.sequence ?? lastSequence + 1
+            return GTID(domain: cluster.domain, server: server?.serverID ?? 0, sequence: sequence)
+        }
         let (counter, isLocal) = (disk.engine.lastGTID, writeSet.origin == name)
         var sequence = counter.sequence + 1
         let numbered = writeSet.sequence.map { GTID(domain: cluster.domain, server: writeSet.originID, sequence: $0) }

@@ -55,6 +55,8 @@ public struct BridgeFaultInjector {
 
     public mutating func inflict(_ fault: BridgeFault) throws {
         let begun = Workload.now
+        // A site without Galera has no state transfers, members or UUID.
+        let clusters: [GaleraCluster] = lab.clusters.filter { !$0.isOrdinaryServer }
         switch fault {
         case .sourceKilled: try killAndRestart(try source())
         case .targetKilled: try killAndRestart(try target())
@@ -70,7 +72,7 @@ public struct BridgeFaultInjector {
         case .targetDesynced: try desync(try target())
         case .donor:
             // A node that lost its data takes a whole copy from another, which is a donor meanwhile.
-            guard let cluster = lab.clusters.randomElement(using: &generator),
+            guard let cluster = clusters.randomElement(using: &generator),
                 let node = cluster.nodes.randomElement(using: &generator)
             else { return }
             node.kill()
@@ -123,11 +125,11 @@ public struct BridgeFaultInjector {
             try agent.start(.again)
             guard try primaryAgent() === agent else { throw LabError("a clean restart moved the primary site") }
         case .nodeReplaced:
-            guard let cluster = lab.clusters.randomElement(using: &generator),
+            guard let cluster = clusters.randomElement(using: &generator),
                 let node = cluster.nodes.randomElement(using: &generator)
             else { return }
             try cluster.replace(node)
-        case .newUUID: try lab.clusters.randomElement(using: &generator)?.startAnew()
+        case .newUUID: try clusters.randomElement(using: &generator)?.startAnew()
         case .forcedMove:
             let agent = try primaryAgent()
             let other = agent === lab.agentA ? lab.agentB : lab.agentA
@@ -229,6 +231,7 @@ public struct BridgeFaultInjector {
     }
 
     private mutating func desync(_ node: GaleraNode) throws {
+        if node.isOrdinary { return try freeze(node) }
         let session = try node.administrator()
         defer { session.close() }
         try session.query("SET GLOBAL wsrep_desync = ON")

@@ -33,22 +33,23 @@ public final class BridgeLab: @unchecked Sendable {
     ///   - peerPorts: of the two agents; free ones if nil.
     ///   - program: that the two agents run.
     ///   - scenario: replaces `nodes` and the settings of both clusters. ``InstallationLab`` starts such a lab.
+    ///   - ordinary: the sites, "a" or "b", that are one server without Galera.
     ///   - place: of each cluster's nodes, counted from 0.
     public init(
         name: String, nodes: Int = 3, witness wantsWitness: Bool = false, settings: [String: [String]] = [:],
         serverOptions: [String] = [], timeouts: String = GaleraCluster.quick, wan line: Line? = nil,
         peerPorts: (a: Int, b: Int)? = nil, program: String = Lab.agent, scenario: InstallationScenario? = nil,
-        firewall closed: Firewall? = .standard,
+        firewall closed: Firewall? = .standard, ordinary: Set<String> = [],
         place: (Int) -> GaleraNode.Place = { _ in .loopback }
     ) throws {
         folder = try Lab.makeFolder(name)
         self.scenario = scenario
         a = try GaleraCluster(
             name: "a", number: 1, folder: folder, nodes: scenario?.a.nodes ?? nodes, options: serverOptions,
-            timeouts: timeouts, existing: scenario?.a, place: place)
+            timeouts: timeouts, existing: scenario?.a, isOrdinaryServer: ordinary.contains("a"), place: place)
         b = try GaleraCluster(
             name: "b", number: 2, folder: folder, nodes: scenario?.b.nodes ?? nodes, options: serverOptions,
-            timeouts: timeouts, existing: scenario?.b, place: place)
+            timeouts: timeouts, existing: scenario?.b, isOrdinaryServer: ordinary.contains("b"), place: place)
         agentA = try LabNode(id: "agent-a", folder: folder + "/agent-a", peerPort: peerPorts?.a)
         agentB = try LabNode(id: "agent-b", folder: folder + "/agent-b", peerPort: peerPorts?.b)
         (agentA.agent, agentB.agent) = (program, program)
@@ -113,7 +114,17 @@ public final class BridgeLab: @unchecked Sendable {
         try startAgents()
     }
 
-    public func startClusters() throws { for cluster in clusters { try cluster.start() } }
+    public func startClusters() throws {
+        for cluster in clusters { try cluster.start() }
+        for (agent, cluster) in [(agentA, a), (agentB, b)] where cluster.isOrdinaryServer && cluster.existing == nil {
+            let password: String = agent.folder + "/admin-password"
+            try GaleraTemplate.password.write(toFile: password, atomically: true, encoding: .utf8)
+            let administrator: [String] = ["--admin", GaleraTemplate.user, "--admin-password-file", password]
+            try Lab.run(
+                agent.agent,
+                ["bridge", "prepare", "--account-host", "%", "--config", agent.configuration] + administrator)
+        }
+    }
 
     public func startAgents() throws {
         try agentA.start(.bootstrap)

@@ -34,7 +34,7 @@ public final class GaleraCluster: @unchecked Sendable {
     ///   - place: Of each node, counted from 0.
     public init(
         name: String, number: Int, folder: String, nodes count: Int = 3, options: [String] = [],
-        timeouts: String = GaleraCluster.quick, existing: ExistingCluster? = nil,
+        timeouts: String = GaleraCluster.quick, existing: ExistingCluster? = nil, isOrdinaryServer: Bool = false,
         place: (Int) -> GaleraNode.Place = { _ in .loopback }
     ) throws {
         self.name = name
@@ -43,14 +43,17 @@ public final class GaleraCluster: @unchecked Sendable {
         domain = number
         self.existing = existing
         self.options = options
-        let made = try (1...count).map { number in
+        let isOrdinary: Bool = existing?.isOrdinaryServer ?? isOrdinaryServer
+        let made = try (1...(isOrdinary ? 1 : count)).map { number in
             try GaleraNode(
                 name: "\(name)\(number)", folder: "\(folder)/\(name)\(number)", place: place(number - 1),
-                isBare: existing != nil)
+                isBare: existing != nil, isOrdinary: isOrdinary)
         }
         members.withLock { $0 = made }
         for node in made { try prepare(node) }
     }
+
+    public var isOrdinaryServer: Bool { nodes[0].isOrdinary }
 
     private func prepare(_ node: GaleraNode) throws {
         lastNumber += 1
@@ -65,7 +68,9 @@ public final class GaleraCluster: @unchecked Sendable {
             "log_slave_updates=ON", "log_bin_trust_function_creators=ON", "skip_slave_start=ON", "wsrep_gtid_mode=ON",
             "wsrep_gtid_domain_id=\(domain)",
         ]
-        try node.prepare(template: GaleraTemplate.path(domain), options: node.clusterOptions(self) + bridged + options)
+        let own: [String] = node.isOrdinary ? ["gtid_domain_id=\(domain)", "binlog_format=ROW"] : []
+        try node.prepare(
+            template: GaleraTemplate.path(domain), options: node.clusterOptions(self) + bridged + own + options)
         try setSafeToBootstrap(node, lastNumber == 1)
     }
 
@@ -137,6 +142,7 @@ public final class GaleraCluster: @unchecked Sendable {
     static func serverID(_ number: Int) -> Int { 100 + number }
 
     func setSafeToBootstrap(_ node: GaleraNode, _ on: Bool) throws {
+        if node.isOrdinary { return }
         let path = node.data + "/grastate.dat"
         let text = try String(contentsOfFile: path, encoding: .utf8)
         let lines = text.split(separator: "\n").map {
@@ -221,6 +227,7 @@ public final class GaleraCluster: @unchecked Sendable {
     /// After the loss of all nodes: the one that had come furthest makes the primary component anew.
     public func startAfterLoss() throws {
         for node in nodes where node.isRunning { node.kill() }
+        if isOrdinaryServer { return try start() }
         var best: (node: GaleraNode, seqno: Int, position: String)?
         for node in nodes {
             guard let (seqno, position) = try recoverPosition(of: node) else { continue }
@@ -241,6 +248,7 @@ public final class GaleraCluster: @unchecked Sendable {
     }
 
     func recoverPosition(of node: GaleraNode) throws -> (seqno: Int, position: String)? {
+        if node.isOrdinary { return nil }
         let log = node.folder + "/recover.log"
         _ = unlink(log)
         let (status, _): (Int32, String) = try Lab.run(

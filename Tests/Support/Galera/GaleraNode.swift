@@ -25,6 +25,8 @@ public final class GaleraNode: Sendable {
     public let folder: String
     public let place: Place
     public let port: Int
+    /// Whether the server is a site of its own, without Galera.
+    public let isOrdinary: Bool
     /// Of the group communication; the next two ports are for state transfers.
     let groupPort: Int
     /// The lab's administrator.
@@ -39,7 +41,8 @@ public final class GaleraNode: Sendable {
     var groupAddress: String { "\(place.host):\(groupPort)" }
 
     /// - Parameter isBare: Whether its data comes from ``GaleraTemplate/bare()``.
-    init(name: String, folder: String, place: Place = .loopback, isBare: Bool) throws {
+    init(name: String, folder: String, place: Place = .loopback, isBare: Bool, isOrdinary: Bool = false) throws {
+        self.isOrdinary = isOrdinary
         login = isBare ? GaleraTemplate.administrator : (GaleraTemplate.user, GaleraTemplate.password)
         self.name = name
         self.folder = folder
@@ -51,7 +54,9 @@ public final class GaleraNode: Sendable {
 
     /// The lines of the option file that make it a member of `cluster`.
     func clusterOptions(_ cluster: GaleraCluster) -> [String] {
-        [
+        // Workloads tell the servers apart by this name.
+        if isOrdinary { return ["wsrep_node_name=\(name)"] }
+        return [
             "binlog_format=ROW", "wsrep_on=ON", "wsrep_provider=\(Self.provider)",
             "wsrep_cluster_name=\(cluster.name)",
             "wsrep_cluster_address=gcomm://" + cluster.nodes.map(\.groupAddress).joined(separator: ","),
@@ -97,7 +102,7 @@ public final class GaleraNode: Sendable {
     ///   - position: where a killed node stands, as `--wsrep-recover` says it.
     func start(joining peers: [GaleraNode]?, from position: String? = nil) throws {
         var command = [Lab.server(of: name), "--defaults-file=\(folder)/my.cnf", "--user=root"]
-        if let peers {
+        if let peers, !isOrdinary {
             command.append(
                 peers.isEmpty
                     ? "--wsrep-new-cluster"
@@ -227,12 +232,14 @@ public final class GaleraNode: Sendable {
 
     /// What it is part of; nil while it does not answer.
     var component: (isPrimary: Bool, size: Int)? {
+        if isOrdinary { return isSynced ? (true, 1) : nil }
         // The size comes first. Otherwise a node that loses its quorum between the queries looks like a smaller primary.
         guard let size = try? wsrep("cluster_size"), let status = try? wsrep("cluster_status") else { return nil }
         return (status == "Primary", Int(size) ?? .max)
     }
 
     public var isSynced: Bool {
+        if isOrdinary { return isRunning && (try? wsrep("ready")) != nil }
         guard isRunning, let state = try? wsrep("local_state_comment"), let ready = try? wsrep("ready") else {
             return false
         }

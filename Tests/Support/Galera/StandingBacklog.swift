@@ -81,7 +81,7 @@ public final class StandingBacklog: Sendable {
                 channel["Slave_SQL_Running"] == "Yes", let received = GTIDPosition(channel["Gtid_IO_Pos"] ?? ""),
                 let applied = GTIDPosition(channel["Gtid_Slave_Pos"] ?? ""),
                 let writeSets = Double(
-                    try session.query("SHOW STATUS LIKE 'wsrep_last_committed'").rows.first?[1] ?? "")
+                    try session.query("SHOW GLOBAL STATUS LIKE 'Binlog_commits'").rows.first?[1] ?? "")
             else { return nil }
             (self.received, self.applied, self.writeSets) = (received, applied, writeSets)
         }

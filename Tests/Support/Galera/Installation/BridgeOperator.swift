@@ -94,8 +94,8 @@ public final class BridgeOperator {
                 try installOptionFile(site)
                 for address in list.1.components(separatedBy: ", ") { try restart(server(at: address), of: site) }
             } else {
-                cluster(site).domain =
-                    Int(try cluster(site).nodes[0].execute("SELECT @@wsrep_gtid_domain_id").scalar ?? "") ?? 0
+                let variable: String = cluster(site).isOrdinaryServer ? "gtid_domain_id" : "wsrep_gtid_domain_id"
+                cluster(site).domain = Int(try cluster(site).nodes[0].execute("SELECT @@\(variable)").scalar ?? "") ?? 0
                 if prepared.insert(site).inserted, makes(.prepareTwice) { try prepare(site, options: options) }
                 return
             }
@@ -152,6 +152,10 @@ public final class BridgeOperator {
             }
             let refusal: String = lab.tail(agent, lines: 10)
             transcript.append(refusal)
+            if refusal.contains("Let the applications reconnect") {
+                try load.withAnnouncedOutage(resumingAt: lab.a) { _ = try runStatements(advisedIn: refusal) }
+                continue
+            }
             guard refusal.contains("wolfscale bridge prepare") else { return refusal }
             try prepare(site, options: refusal.contains("--renumber") ? Self.numberOptions(in: refusal, at: site) : nil)
         }

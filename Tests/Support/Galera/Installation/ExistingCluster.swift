@@ -27,6 +27,8 @@ public struct ExistingCluster: Sendable {
     public var timeZone: String = "SYSTEM"
     /// More lines of each node's option file.
     public var moreOptions: [String] = []
+    /// Whether the site is one server without Galera.
+    public private(set) var isOrdinaryServer: Bool = false
 
     public init(_ profile: Profile = .plain, nodes: Int = 1, serverID: Int = 1, domain: Int = 0) {
         (self.profile, self.nodes, self.serverID, self.domain) = (profile, nodes, serverID, domain)
@@ -35,6 +37,12 @@ public struct ExistingCluster: Sendable {
         case .bitnami, .kolla: (hasBinlog, retentionDays) = (true, 14)
         case .twoClusterGuide: (hasBinlog, logsSlaveUpdates, hasGTIDMode) = (true, true, true)
         }
+    }
+
+    /// Makes the site one server without Galera, whose `gtid_domain_id` is ``domain``.
+    public mutating func removeGalera() {
+        (isOrdinaryServer, nodes, firstLocalDomain) = (true, 1, hasGTIDMode ? domain : nil)
+        hasGTIDMode = false
     }
 
     /// Sets what a source of native replication needs.
@@ -102,7 +110,7 @@ extension ExistingCluster: CustomStringConvertible {
     public var description: String {
         let binlog: String = hasBinlog ? hasBinlogNamePerNode ? "per node" : "on" : "off"
         return """
-            \(profile), nodes \(nodes), server_id \(serverID)\(hasServerIDPerNode ? "+" : ""), \
+            \(profile), \(isOrdinaryServer ? "without Galera" : "nodes \(nodes)"), server_id \(serverID)\(hasServerIDPerNode ? "+" : ""), \
             GTID mode \(hasGTIDMode ? "on" : "off"), domain \(domain), local domain \(firstLocalDomain.map { "\($0)+" } ?? "0"), \
             binlog \(binlog), slave updates \(logsSlaveUpdates ? "on" : "off"), retention \(retentionDays), zone \(timeZone)
             """

@@ -8,17 +8,22 @@ public struct PowerScenario: Sendable, CustomStringConvertible {
         let syncBinlog: Int
         /// `innodb_flush_log_at_trx_commit`.
         let flushLog: Int
+        /// Whether the site is one server without Galera.
+        var isOrdinary: Bool
 
-        public init(nodes: Int = 1, syncBinlog: Int = 0, flushLog: Int = 1) {
+        public init(nodes: Int = 1, syncBinlog: Int = 0, flushLog: Int = 1, isOrdinary: Bool = false) {
+            self.isOrdinary = isOrdinary
             (self.nodes, self.syncBinlog, self.flushLog) = (nodes, syncBinlog, flushLog)
         }
 
         var options: [String] { ["sync_binlog=\(syncBinlog)", "innodb_flush_log_at_trx_commit=\(flushLog)"] }
-        public var description: String { "nodes \(nodes), " + options.joined(separator: ", ") }
+        public var description: String {
+            (isOrdinary ? "without Galera, " : "nodes \(nodes), ") + options.joined(separator: ", ")
+        }
     }
 
-    let a: Site
-    let b: Site
+    private(set) var a: Site
+    private(set) var b: Site
     let hasWitness: Bool
     private(set) var fileSystem: PowerDisk.FileSystem = .xfs
     /// Whether each node has a `server_id` of its own before `bridge prepare` runs.
@@ -43,12 +48,18 @@ public struct PowerScenario: Sendable, CustomStringConvertible {
         cutsGcache = generator.pick([false, false, false, true])
     }
 
+    /// - Parameter sites: "a", "b" or both.
+    public mutating func removeGalera(from sites: [String]) {
+        (a.isOrdinary, b.isOrdinary) = (sites.contains("a"), sites.contains("b"))
+    }
+
     var installation: InstallationScenario {
         func cluster(_ site: Site, firstServerID: Int) -> ExistingCluster {
             var cluster: ExistingCluster = ExistingCluster(
                 nodes: site.nodes, serverID: hasServerIDPerNode ? firstServerID : 1)
             cluster.enableBinlog()
             (cluster.hasServerIDPerNode, cluster.moreOptions) = (hasServerIDPerNode, site.options)
+            if site.isOrdinary { cluster.removeGalera() }
             return cluster
         }
         return InstallationScenario(a: cluster(a, firstServerID: 11), b: cluster(b, firstServerID: 21))
