@@ -118,18 +118,24 @@ package enum OrphanTransactionUndo {
 
     /// Undoes the orphans, skipping any that were undone before.
     ///
+    /// - Parameter keepsLedger: False if the caller makes sure itself that no transaction is undone twice.
     /// - Returns: Why they cannot be undone; nil on success.
-    package static func undo(_ transactions: [ByteBuffer], isDryRun: Bool, _ session: SQLSession) throws(SQLError)
+    package static func undo(
+        _ transactions: [ByteBuffer], isDryRun: Bool, keepsLedger: Bool = true, _ session: SQLSession
+    ) throws(SQLError)
         -> String?
     {
         if transactions.isEmpty { return nil }
         var writer = CheckedRowChangeApplier(isDryRun: isDryRun)
         try writer.prepare(session)
-        if !isDryRun { try AppliedOrphansTable.undone.create(session) }
+        if !isDryRun, keepsLedger { try AppliedOrphansTable.undone.create(session) }
         try writer.begin(session)
         for events in transactions.reversed() {
             let transaction = DecodedBinlogTransaction(events)
             if transaction.isBookkeeping { continue }
+            if keepsLedger, transaction.obstacle == nil, try !enter(transaction, isDryRun: isDryRun, session) {
+                continue
+            }
             if let reason = try undo(transaction, &writer, session) {
                 try writer.rollBack(session)
                 return "\(transaction.name) cannot be undone: \(reason)"
@@ -139,18 +145,25 @@ package enum OrphanTransactionUndo {
         return nil
     }
 
+    /// Adds the transaction to the ledger. That row comes first, which also lets later exports recognize the undo as the
+    /// agent's own transaction.
+    ///
+    /// - Returns: False if there is nothing left to undo.
+    private static func enter(_ transaction: DecodedBinlogTransaction, isDryRun: Bool, _ session: SQLSession)
+        throws(SQLError) -> Bool
+    {
+        let digest = transaction.digest
+        guard !transaction.changes.isEmpty, try AppliedOrphansTable.undone.find([digest], session).isEmpty else {
+            return false
+        }
+        if !isDryRun { try session.query(AppliedOrphansTable.undone.insertion(digest: digest, gtid: transaction.name)) }
+        return true
+    }
+
     private static func undo(
         _ transaction: DecodedBinlogTransaction, _ writer: inout CheckedRowChangeApplier, _ session: SQLSession
     ) throws(SQLError) -> String? {
         if let reason = transaction.obstacle { return reason }
-        let digest = transaction.digest
-        guard !transaction.changes.isEmpty, try AppliedOrphansTable.undone.find([digest], session).isEmpty else {
-            return nil
-        }
-        // The ledger row comes first, which also lets later exports recognize the undo as the agent's own transaction.
-        if !writer.isDryRun {
-            try session.query(AppliedOrphansTable.undone.insertion(digest: digest, gtid: transaction.name))
-        }
         for change in transaction.changes.reversed() {
             if let refusal = try writer.write(change.inverse, session) {
                 return refusal.result == .conflict

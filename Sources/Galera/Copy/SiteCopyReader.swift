@@ -60,18 +60,7 @@ final class SiteCopyReader: @unchecked Sendable {
         try send(.end(notes: notes))
     }
 
-    /// The statements that advance each sequence to its present value.
-    func sequenceValues() throws(SQLError) -> [NonTableSchemaObject] {
-        try definitions.tables.filter(\.isSequence).map { table throws(SQLError) in
-            // SETVAL ignores a value beyond the bounds, so an exhausted sequence gets its last value, marked as used.
-            let next: SQL = "GREATEST(minimum_value, LEAST(next_not_cached_value, maximum_value))"
-            let arguments: String? = try session.query(
-                "SELECT CONCAT_WS(', ', \(next), \(next) <> next_not_cached_value, cycle_count) FROM \(table.quoted)"
-            ).scalar
-            return NonTableSchemaObject(
-                name: "sequence \(table.description)", statement: "DO SETVAL(\(table.quoted), \(arguments ?? "1, 0"))")
-        }
-    }
+    func sequenceValues() throws(SQLError) -> [NonTableSchemaObject] { try definitions.sequenceValues(session) }
 
     /// Lets `read` query each table in the snapshot, and then closes the snapshot.
     ///

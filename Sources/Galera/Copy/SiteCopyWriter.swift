@@ -41,7 +41,7 @@ final class SiteCopyWriter: Sendable {
     /// - Parameters:
     ///   - node: Where the rows are written, as the agent's account.
     ///   - logins: All nodes of the cluster, for what Galera does not replicate.
-    ///   - serviceAccounts: The value of `galera.service_accounts`; nil for a scratch server, which keeps none.
+    ///   - serviceAccounts: The value of `galera.service_accounts`; nil to keep none, as for a scratch server.
     ///   - didLoad: Called for each large table that is complete.
     init(
         to node: SQLConfiguration, of logins: [SQLConfiguration], serviceAccounts: [String]?,

@@ -62,6 +62,19 @@ struct SiteDefinitions: Equatable {
         createdTables.filter { $0.entry.hasRows && !Self.enginesWithoutRows.contains($0.entry.engine) }
     }
 
+    /// The statements that advance each sequence to its present value.
+    func sequenceValues(_ session: SQLSession) throws(SQLError) -> [NonTableSchemaObject] {
+        try tables.filter(\.isSequence).map { table throws(SQLError) in
+            // SETVAL ignores a value beyond the bounds, so an exhausted sequence gets its last value, marked as used.
+            let next: SQL = "GREATEST(minimum_value, LEAST(next_not_cached_value, maximum_value))"
+            let arguments: String? = try session.query(
+                "SELECT CONCAT_WS(', ', \(next), \(next) <> next_not_cached_value, cycle_count) FROM \(table.quoted)"
+            ).scalar
+            return NonTableSchemaObject(
+                name: "sequence \(table.description)", statement: "DO SETVAL(\(table.quoted), \(arguments ?? "1, 0"))")
+        }
+    }
+
     static func == (a: Self, b: Self) -> Bool {
         a.databases == b.databases && a.tables.map(\.identity) == b.tables.map(\.identity)
             && a.creations.elementsEqual(b.creations, by: isSameTable)

@@ -127,11 +127,23 @@ struct ResyncTable {
     func forEachRow(
         in buckets: ResyncBuckets, withValues: Bool = true, _ session: SQLSession, _ body: (ResyncRow) throws -> Void
     ) throws {
-        let list: SQL = ([digest] + (withValues ? selections : [])).joined(separator: ", ")
         let selected: SQL = buckets.selected.map { "\($0)" }.joined(separator: ",")
-        try session.forEachRow(
-            "SELECT \(list) \(rows(in: buckets.range)) AND \(bucket(of: buckets.count)) IN (\(selected))"
-        ) { values in
+        try forEachRow(
+            selecting: withValues ? selections : [],
+            "\(rows(in: buckets.range)) AND \(bucket(of: buckets.count)) IN (\(selected))", session, body)
+    }
+
+    /// Reads all rows of a range. Each has one more value at its end, which is the number of its bucket.
+    func forEachRow(
+        in range: ResyncKeyRange, withBucketOf count: Int, _ session: SQLSession, _ body: (ResyncRow) throws -> Void
+    ) throws {
+        try forEachRow(selecting: selections + [bucket(of: count)], rows(in: range), session, body)
+    }
+
+    private func forEachRow(
+        selecting list: [SQL], _ source: SQL, _ session: SQLSession, _ body: (ResyncRow) throws -> Void
+    ) throws {
+        try session.forEachRow("SELECT \(([digest] + list).joined(separator: ", ")) \(source)") { values in
             guard let digest = values[0].flatMap({ Int64(String(decoding: $0, as: UTF8.self)) }) else {
                 throw DataTransferError("the server cannot hash a row of \(name); raise max_allowed_packet")
             }

@@ -171,3 +171,29 @@ struct SchemaDifference {
         return Set((lost + primary.accounts.filter { !common.contains($0.statement.exact) }).map { $0.user?.exact })
     }
 }
+
+extension SchemaDifference {
+    /// Changes the site's definitions, and calls `writeRows` when its tables exist and their triggers do not.
+    func write(with writer: SiteCopyWriter, _ session: SQLSession, writeRows: () throws -> Void) throws {
+        // Reading the definitions has selected a database, which may be dropped now.
+        try session.query("USE mysql")
+        for statement in removals { try remove(by: statement, session) }
+        for objects in beforeRows { try writer.write(.objects(objects)) }
+        try writeRows()
+        for objects in afterRows { try writer.write(.objects(objects)) }
+    }
+
+    /// Galera opens a table before it replicates a DROP, and gives up if that fails. So a damaged table is first dropped
+    /// on this node alone.
+    private func remove(by statement: SQL, _ session: SQLSession) throws {
+        do throws(SQLError) { try session.query(statement) } catch {
+            guard error.isUnreadableTable else { throw error }
+            var login: SQLConfiguration = session.configuration
+            login.initStatements.append("SET SESSION wsrep_on = OFF, sql_log_bin = 0")
+            let local: SQLSession = try SQLSession(login)
+            defer { local.close() }
+            try local.query(statement)
+            try session.query(statement)
+        }
+    }
+}

@@ -44,16 +44,23 @@ final class SiteResync: @unchecked Sendable {
         _ logins: [SQLConfiguration], writer: SiteCopyWriter, domain: UInt32?, distrusted: VolatileTables,
         scratchDirectory: String, completesCopy: Bool = false
     ) throws {
+        (self.writer, self.domain, self.distrusted, self.completesCopy) = (writer, domain, distrusted, completesCopy)
+        (readers, session) = try Self.connect(logins)
+        scratch = try ResyncScratchFile(in: scratchDirectory)
+    }
+
+    /// Opens a session for reading rows at each node, and one for changes at the first.
+    static func connect(_ logins: [SQLConfiguration]) throws -> (readers: [SQLSession], session: SQLSession) {
         func connect(_ login: SQLConfiguration, _ settings: [SQL]) throws -> SQLSession {
             var login: SQLConfiguration = login
             // The node must have applied what the others have committed.
             login.initStatements += settings + ["SET SESSION wsrep_sync_wait = 1, lock_wait_timeout = 60"]
             return try SQLSession(login)
         }
-        (self.writer, self.domain, self.distrusted, self.completesCopy) = (writer, domain, distrusted, completesCopy)
-        readers = try logins.map { try connect($0, TableRowDumper.settings) }
-        session = try connect(logins[0], [DataCopySessionSettings.statement, "SET SESSION foreign_key_checks = 0"])
-        scratch = try ResyncScratchFile(in: scratchDirectory)
+        return (
+            try logins.map { try connect($0, TableRowDumper.settings) },
+            try connect(logins[0], [DataCopySessionSettings.statement, "SET SESSION foreign_key_checks = 0"])
+        )
     }
 
     var progress: Progress { state.withLock { $0 } }
@@ -131,49 +138,17 @@ final class SiteResync: @unchecked Sendable {
         guard let difference, let schema else { preconditionFailure("the replaced rows were not exported") }
         try writer.finishRows()
         if !completesCopy { try writer.begin(difference.catalog.header) }
-        // Reading the definitions has selected a database, which may be dropped now.
-        try session.query("USE mysql")
-        for statement in schema.removals { try remove(by: statement) }
-        for objects in schema.beforeRows { try writer.write(.objects(objects)) }
-        for table in difference.tables { try write(table, over: difference.site.copies[table.header.name]?.first) }
-        for objects in schema.afterRows { try writer.write(.objects(objects)) }
+        try schema.write(with: writer, session) {
+            for table in difference.tables {
+                try table.write(
+                    over: difference.site.copies[table.header.name]?.first, with: writer, session,
+                    distrusting: distrusted)
+            }
+        }
         let lost: [String] = difference.site.unreadable.map {
             "the old rows of \($0) are unreadable, so the export may lack them: \($1)"
         }
         try writer.write(.end(notes: difference.catalog.notes + lost.sorted()))
         return difference.catalog.header.position.position
     }
-
-    /// Galera opens a table before it replicates a DROP, and gives up if that fails. So a damaged table is first dropped
-    /// on this node alone.
-    private func remove(by statement: SQL) throws {
-        do throws(SQLError) { try session.query(statement) } catch {
-            guard error.isUnreadableTable else { throw error }
-            var login: SQLConfiguration = session.configuration
-            login.initStatements.append("SET SESSION wsrep_on = OFF, sql_log_bin = 0")
-            let local: SQLSession = try SQLSession(login)
-            defer { local.close() }
-            try local.query(statement)
-            try session.query(statement)
-        }
-    }
-
-    private func write(_ table: StagedTable, over own: FencedSiteSurvey.TableCopy?) throws {
-        guard table.header.method == .patch, let own else { return try table.write(with: writer, session) }
-        var reason: String = "its checksums still differ"
-        do {
-            try table.write(with: writer, session)
-            if try table.isEqual(own.table, own.session) { return }
-        } catch let error as SQLError
-            where error.kind == .server && !error.isTransactionConflict && !Self.nodeFailures.contains(error.errno)
-        {
-            reason = error.redactedMessage
-        }
-        distrusted.insert(own.table.name)
-        throw DataTransferError(
-            "cannot replace single rows of \(own.table.name), so it will be copied whole: \(reason)")
-    }
-
-    /// The errors of a node that leaves its cluster or shuts down.
-    private static let nodeFailures: Set<UInt32> = [1047, 1053, 1317, 1927]
 }

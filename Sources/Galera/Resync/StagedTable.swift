@@ -26,10 +26,33 @@ struct StagedTable {
         try scratch.append(ResyncFrame.checksums(range, [checksum]).encoded(), to: checks)
     }
 
+    /// Writes the table, and checks a patched one. If that has failed, it is added to `distrusted`.
+    func write(
+        over own: FencedSiteSurvey.TableCopy?, with writer: SiteCopyWriter, _ session: SQLSession,
+        distrusting distrusted: VolatileTables
+    ) throws {
+        guard header.method == .patch, let own else { return try write(with: writer, session) }
+        var reason: String = "its checksums still differ"
+        do {
+            try write(with: writer, session)
+            if try isEqual(own.table, own.session) { return }
+        } catch let error as SQLError
+            where error.kind == .server && !error.isTransactionConflict && !Self.nodeFailures.contains(error.errno)
+        {
+            reason = error.redactedMessage
+        }
+        distrusted.insert(own.table.name)
+        throw DataTransferError(
+            "cannot replace single rows of \(own.table.name), so it will be copied whole: \(reason)")
+    }
+
+    /// The errors of a node that leaves its cluster or shuts down.
+    private static let nodeFailures: Set<UInt32> = [1047, 1053, 1317, 1927]
+
     /// All deletions come first, so that no new row meets an old one with the same unique key.
     ///
     /// - Parameter session: Has `foreign_key_checks` off, so that nothing cascades.
-    func write(with writer: SiteCopyWriter, _ session: SQLSession) throws {
+    private func write(with writer: SiteCopyWriter, _ session: SQLSession) throws {
         try scratch.forEach(in: deletions) { try session.query(unchecked: $0) }
         try scratch.forEach(in: insertions) { frame in
             guard case .insert(let statement) = try ResyncFrame(decoding: frame) else { return }
@@ -39,7 +62,7 @@ struct StagedTable {
     }
 
     /// Whether each patched range has the primary site's checksum.
-    func isEqual(_ table: ResyncTable, _ session: SQLSession) throws -> Bool {
+    private func isEqual(_ table: ResyncTable, _ session: SQLSession) throws -> Bool {
         var isEqual: Bool = true
         try scratch.forEach(in: checks) { frame in
             guard isEqual, case .checksums(let range, let expected) = try ResyncFrame(decoding: frame) else { return }

@@ -73,11 +73,12 @@ struct GaleraNodeSessions {
     private mutating func listMembers() -> (ConnectedNode, [GaleraMember])? {
         let noSuchTable: UInt32 = 1146
         var failure: SQLError?
-        for node in nodes {
+        // A server that once ran with Galera still lists its former cluster.
+        for node in nodes where (try? node.session.isOrdinaryServer) != true {
             do throws(SQLError) {
                 if let members = try GaleraProbe.membership(node.session)?.members { return (node, members) }
             } catch {
-                // A server without Galera lacks the table, and is refused with a better message later.
+                // A server with `wsrep_on = OFF` may lack the table, and is refused with a better message later.
                 if error.errno != noSuchTable { failure = error }
             }
         }

@@ -90,7 +90,7 @@ public final class BridgeOperator {
             if !succeeded {
                 guard let advised = Self.numberOptions(in: output, at: site) else { throw Self.deadEnd(output) }
                 options = advised
-            } else if let list = output.firstMatch(of: /restart these, one after the other: (.*?)\. Then/) {
+            } else if let list = output.firstMatch(of: /and restart (?:these, one after the other: )?(.*?)\. Then/) {
                 try installOptionFile(site)
                 for address in list.1.components(separatedBy: ", ") { try restart(server(at: address), of: site) }
             } else {
