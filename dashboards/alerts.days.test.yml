@@ -10,6 +10,7 @@ tests:
       - {series: 'wolfscale_disk_takes_writes{job="wolfscale", instance="db1:8080"}', values: '0x1000'}
       - {series: 'wolfscale_guarantee_broken{job="wolfscale", instance="db1:8080"}', values: '1x1000'}
       - {series: 'wolfscale_orphans{job="wolfscale", instance="db1:8080"}', values: '2x1000'}
+      - {series: 'wolfscale_delay_held{job="wolfscale", instance="db1:8080"}', values: '1x1000'}
       - {series: 'wolfscale_log_apply_lag_seconds{job="wolfscale", instance="db1:8080"}', values: '300x1000'}
       - {series: 'wolfscale_tls_certificate_end_seconds{job="wolfscale", instance="db1:8080"}', values: '864000x1000'}
       - {series: 'wolfscale_tls_listener_certificate_end_seconds{job="wolfscale", instance="db1:8080", listener="proxy"}', values: '864000x1000'}
@@ -32,6 +33,7 @@ tests:
           - {labels: '{alertname="ClientsRefused", severity="critical"}', value: 1}
           - {labels: '{alertname="CommitWithoutQuorum", severity="warning"}', value: 1}
           - {labels: '{alertname="DatabaseDiverged", severity="warning"}', value: 1}
+          - {labels: '{alertname="DelayedMemberHeld", severity="warning"}', value: 1}
           - {labels: '{alertname="DiskFull", severity="critical"}', value: 1}
           - {labels: '{alertname="FollowerBehind", severity="warning"}', value: 1}
           - {labels: '{alertname="LinkDown", severity="warning"}', value: 1}

@@ -69,6 +69,13 @@ groups:
         annotations:
           summary: "The database of {{ $labels.instance }} is {{ $value | humanizeDuration }} behind."
           runbook: /usr/share/doc/wolfscale/docs/run/tune.md#slow-followers
+      - alert: DelayedMemberHeld
+        expr: 'wolfscale_delay_held == 1'
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The delayed member {{ $labels.instance }} is held, so its log keeps growing."
+          runbook: /usr/share/doc/wolfscale/docs/run/delayed.md#bring-a-table-back
       - alert: SlowDisk
         expr: 'histogram_quantile(0.99, rate(wolfscale_log_sync_duration_seconds_bucket[5m])) > 0.1'
         for: 5m
@@ -85,6 +92,7 @@ groups:
           and on (job, instance) wolfscale_log_size_bytes / wolfscale_log_size_max_bytes > 0.9
           and on (job, instance) wolfscale_raft_is_leader == 1
           unless on (job) wolfscale_bridge_channel_running
+          unless on (job, instance, member) wolfscale_member_delayed == 1
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -80,9 +80,14 @@ public struct MemberStatus: Sendable, Hashable, Codable {
     public var copiedAt: String?
     /// The member's software versions; omitted if it runs an earlier release or has not reported yet.
     public var software: MemberSoftwareVersions?
+    /// Omitted unless the member has a delay, and has reported.
+    public var delay: ApplyDelayStatus?
+
+    /// Whether the member keeps its database behind the log.
+    public var isDelayed: Bool { delay?.state.isInForce == true }
 
     enum CodingKeys: String, CodingKey {
-        case id, number, role, site, address, api, state, condition, rebuild, software, writable
+        case id, number, role, site, address, api, state, condition, rebuild, software, writable, delay
         case mayBeWritable = "may_be_writable"
         case lagSeconds = "lag_s"
         case copiedAt = "copied_at"

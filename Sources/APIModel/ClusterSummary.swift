@@ -14,7 +14,8 @@ extension ClusterStatus {
             return nil
         }
         let others = Dictionary(
-            grouping: members.filter { $0.role == .learner && !["", leader.site].contains($0.site) }, by: \.site)
+            grouping: members.filter { $0.role == .learner && !$0.isDelayed && !["", leader.site].contains($0.site) },
+            by: \.site)
         guard !others.isEmpty, !members.contains(where: { $0.role == .voter && others[$0.site] != nil }) else {
             return nil
         }
@@ -96,7 +97,7 @@ extension ClusterStatus {
     }
 
     private func isAtLostSite(_ member: MemberStatus) -> Bool {
-        let hosts = members.filter { $0.site == member.site && $0.role.hasDatabase }
+        let hosts = members.filter { $0.site == member.site && $0.role.hasDatabase && !$0.isDelayed }
         return hosts.count > 1 && 2 * hosts.count { $0.state == .offline } > hosts.count
     }
 

@@ -30,10 +30,12 @@ public struct NodeStatus: Sendable, Hashable, Codable {
     @ExplicitJSONNull public var backup: BackupStatus?
     /// The result of the leader's last comparison of the members' data.
     @ExplicitJSONNull public var verification: DataVerificationStatus?
+    /// Omitted unless this member is delayed.
+    public var delay: ApplyDelayStatus?
 
     enum CodingKeys: String, CodingKey {
         case node, cluster, raft, log, database, lag, version, warnings, events, orphans, links, tls, bridge, backup,
-            verification, problems
+            verification, problems, delay
         case catchUp = "catch_up"
     }
 
@@ -42,7 +44,7 @@ public struct NodeStatus: Sendable, Hashable, Codable {
         problems: [Problem] = [], events: [ClusterEventRecord] = [], orphans: [OrphanExportRecord] = [],
         links: [MemberLinkStatus] = [],
         catchUp: CatchUpProgress? = nil, tls: TLS? = nil, bridge: BridgeStatus? = nil, backup: BackupStatus? = nil,
-        verification: DataVerificationStatus? = nil
+        verification: DataVerificationStatus? = nil, delay: ApplyDelayStatus? = nil
     ) {
         self.node = node
         self.cluster = cluster
@@ -61,6 +63,7 @@ public struct NodeStatus: Sendable, Hashable, Codable {
         self.bridge = bridge
         self.backup = backup
         self.verification = verification
+        self.delay = delay
     }
 }
 

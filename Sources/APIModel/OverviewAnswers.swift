@@ -85,8 +85,13 @@ struct BridgeAnswers: OverviewAnswers {
     }
 
     var takeover: String {
-        guard let first = standbys.first else { return "Not possible, because there is no other site." }
-        let ready: [MemberStatus] = standbys.filter { details[$0.id]?.site?.state == "replica" && $0.state != .offline }
+        guard let first = standbys.first(where: { !$0.isDelayed }) else {
+            guard let delayed = standbys.first else { return "Not possible, because there is no other site." }
+            return "Manual, because \(delayed.siteName) is delayed. It must first apply its backlog."
+        }
+        let ready: [MemberStatus] = standbys.filter {
+            details[$0.id]?.site?.state == "replica" && $0.state != .offline && !$0.isDelayed
+        }
         guard let next = ready.min(by: { details[$0.id]?.lagSeconds ?? 0 < details[$1.id]?.lagSeconds ?? 0 }) else {
             if let rising = standbys.first(where: { details[$0.id]?.site?.state == "promoting" && $0.state != .offline }
             ) {

@@ -34,8 +34,8 @@ package final class PrefetchService: NodeComponent {
     /// Starts and stops prefetchers. Called twice a second.
     package func reconcile(servers logins: [SQLConfiguration], applied: LSN) {
         guard configuration.replication.prefetchConnections > 0 else { return }
-        recentlyCommitted = recentlyCommitted.suffix(3) + [cluster.committed]
-        if applied < recentlyCommitted[0] || applied + Self.backlogEntriesMin <= cluster.committed {
+        recentlyCommitted = recentlyCommitted.suffix(3) + [applyDelay.released]
+        if applied < recentlyCommitted[0] || applied + Self.backlogEntriesMin <= applyDelay.released {
             neededUntil = clock.now + Self.linger
         }
         let isNeeded: Bool = clock.now < neededUntil
@@ -50,7 +50,8 @@ package final class PrefetchService: NodeComponent {
                     metadata: ["server": "\(address)", "reason": "\(denial)"])
             }
             // A Galera node can still be busy long after the node with the channel has caught up.
-            let isBusy: Bool = isNeeded || server.statistics.values.windowPages > 0
+            // At a delayed member, the window never empties, because the log continues with what is not due.
+            let isBusy: Bool = isNeeded || server.statistics.values.windowPages > 0 && !applyDelay.isInForce
             if isBusy, logins.contains(where: { $0.address == address }) { continue }
             server.job.cancel()
             server.job.reset()

@@ -37,6 +37,15 @@ extension Log {
         try position.gtids.compactMap { try locate($0) }.max() ?? .zero
     }
 
+    /// The last entry that a database at `position` has applied. Entries without a transaction count as applied if the
+    /// database has everything that is committed, or everything that a delay has released.
+    package func appliedLSN(at position: GTIDPosition, committed: LSN, released: LSN) throws -> LSN {
+        if try position.covers(state(through: committed).position) { return committed }
+        let last: LSN = try lastLSN(of: position)
+        guard released < committed, released > last, released >= first.previous else { return last }
+        return try position.covers(state(through: released).position) ? released : last
+    }
+
     /// The entry at which a replica at `position` continues, or the error if it has been purged. Throws other errors.
     package func retainedStart(for position: GTIDPosition) throws(WALError) -> Result<LSN, WALError> {
         do { return .success(try start(for: position)) } catch {

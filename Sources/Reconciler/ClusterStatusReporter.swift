@@ -67,7 +67,7 @@ package final class ClusterStatusReporter: NodeComponent {
         var status: MemberStatus
         if member.number == identity.number {
             let state: MemberHealthState = cluster.ownState(
-                database: report?.database ?? .down, applied: report?.applied ?? .zero)
+                database: report?.database ?? .down, applied: report?.applied ?? .zero, released: applyDelay.released)
             status = MemberStatus(member, state: state, matchLSN: cluster.durable, lastContactMS: 0)
         } else {
             let progress = cluster.progress(of: member.number)
@@ -77,6 +77,7 @@ package final class ClusterStatusReporter: NodeComponent {
                 matchLSN: progress?.match, lastContactMS: contact.map { UInt64($0 / .milliseconds(1)) })
         }
         (status.appliedLSN, status.copiedAt, status.software) = (report?.applied, report?.copiedAt, report?.software)
+        status.delay = report?.delay
         guard status.state != .offline else {
             let since = clock.date.addingTimeInterval(-Double(status.lastContactMS ?? 0) / 1_000).formatted(.iso8601)
             var condition: MemberHealthProblem = MemberHealthProblem(offlineProblem(of: member), since: since)
@@ -116,7 +117,8 @@ package final class ClusterStatusReporter: NodeComponent {
         if progress?.state == .needsProvision { return .needsProvision }
         if isJoining { return .joining }
         if member.role == .witness { return .active }
-        return MemberHealthState(database: report.content.database, behind: cluster.committed - report.content.applied)
+        let due: LSN = report.content.delay.flatMap { $0.state.isInForce ? $0.releasedLSN : nil } ?? cluster.committed
+        return MemberHealthState(database: report.content.database, behind: due - report.content.applied)
     }
 
     private func offlineProblem(of member: Member) -> Problem {
@@ -168,7 +170,10 @@ package final class ClusterStatusReporter: NodeComponent {
         }
         guard leads, !failsOver, let next = forcedSuccessor else { return condition }
         condition.advice? += ". If only that host is lost, let a new one join as \(member.id)"
-        condition.advice? += ". If the whole site is lost, run `wolfscale switchover --force` on \(next.id)"
+        let suspension: String =
+            cluster.report(of: next.number)?.delay?.state.isInForce == true ? "`wolfscale delay suspend` and then " : ""
+        condition.advice? +=
+            ". If the whole site is lost, run \(suspension)`wolfscale switchover --force` on \(next.id)"
         return condition
     }
 
@@ -182,15 +187,16 @@ package final class ClusterStatusReporter: NodeComponent {
             else { return nil }
             return (member, report.last)
         }
-        return sites.max { $0.last < $1.last }?.member
+        // Among equals, a site without a delay takes over.
+        return sites.max { ($0.last, $0.member.isDelayed ? 0 : 1) < ($1.last, $1.member.isDelayed ? 0 : 1) }?.member
     }
 }
 
 extension ClusterView {
     /// The state of this member, whose database is in the given state.
-    package func ownState(database: DatabaseServingState, applied: LSN) -> MemberHealthState {
+    package func ownState(database: DatabaseServingState, applied: LSN, released: LSN) -> MemberHealthState {
         if isLeftBehind, database != .rebuilding { return .needsProvision }
-        return MemberHealthState(database: database, behind: committed - applied)
+        return MemberHealthState(database: database, behind: released - applied)
     }
 }
 

@@ -131,6 +131,9 @@ package final class PrimarySiteMigration: NodeComponent {
         let membership = cluster.membership
         let there = membership.hosts(at: site)
         guard !there.isEmpty else {
+            if let delayed = membership.members.first(where: { $0.site == site && $0.isDelayed }) {
+                throw .refused(reason: delayed.delayObstacle)
+            }
             let known = Set(membership.members.map(\.site)).subtracting([""]).sorted().joined(separator: ", ")
             throw .notFound(
                 reason: "no member with a database has node.site = \"\(site)\""

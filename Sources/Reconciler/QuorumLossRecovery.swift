@@ -74,6 +74,9 @@ package final class QuorumLossRecovery: NodeComponent {
         guard configuration.node.role.hasDatabase else {
             throw .refused(reason: "this node has no database; run the command on one that has")
         }
+        if applyDelay.isInForce, let own = cluster.knownMembership[identity.number] {
+            throw .refused(reason: own.delayObstacle)
+        }
         guard cluster.divergedAt == nil else {
             throw .refused(reason: "this node's log differs from the cluster's; run the command on another member")
         }

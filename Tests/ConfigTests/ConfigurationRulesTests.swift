@@ -28,6 +28,8 @@ import Testing
             "[node]\nid = \"a\"\n[replication]\nmode = \"async\"\n[[galera.endpoint]]\nhost = \"g1\"\n",
             "relay.advertise_address is missing"
         ),
+        ("[node]\nid = \"a\"\n[replication]\ndelay_seconds = 60\n", "cannot be used on a voter"),
+        ("[node]\nid = \"a\"\nrole = \"witness\"\n[replication]\ndelay_seconds = 60\n", "cannot be used on a witness"),
         (bridge + "[database]\ndurability = \"log\"\n", "a Galera cluster confirms a commit before"),
         (
             "[node]\nid = \"a\"\n[database]\nmanaged = false\ndurability = \"log\"\n",

@@ -91,6 +91,47 @@ import Testing
         try await threads.shutdownGracefully()
     }
 
+    /// Entries 1 to 3 are one batch, and 4 to 6 are the fragments of one transaction.
+    @Test(arguments: [0, 1 << 20])
+    func onlyWholeTransactionsThatAreReleasedAreSent(cacheBytesMax: Int) async throws {
+        let (log, remove) = try Self.makeLog(cacheBytesMax: cacheBytesMax)
+        defer { remove() }
+        let entries: [RaftLogEntry] = (1...3).map {
+            .transaction(GTID(domain: 1, server: 1, sequence: $0), events: ByteBuffer(string: "\($0)"))
+        }
+        try log.append(try LogBatch.encode(entries, first: LSN(1), term: Term(1), codec: .none), wakes: false)
+        for (lsn, part) in zip(UInt64(4)..., FragmentPosition.allCases) {
+            try log.append(try Self.fragment(lsn, part), wakes: false)
+        }
+        _ = log.writeInline(bytesMax: .max)
+        let threads = NIOThreadPool(numberOfThreads: 1)
+        threads.start()
+        let session = Session()
+        let feed = await NodeLoop.run {
+            let feed = RelayBinlogSender(session: session, log: log, threads: threads, position: GTIDPosition()) {
+                Issue.record($0)
+            }
+            feed.released = .zero
+            feed.begin(committed: LSN(6))
+            return feed
+        }
+        let all: [String] = ["1", "2", "3", "first", "middle", "last"]
+        for (released, count): (UInt64, Int) in [(0, 0), (1, 1), (2, 2), (4, 3), (5, 3), (6, 6)] {
+            await NodeLoop.run {
+                feed.released = LSN(released)
+                feed.advance(committed: LSN(6))
+            }
+            // Each turn of the only thread would let one more read through.
+            for _ in 0..<50 {
+                try await threads.runIfActive {}
+                await NodeLoop.run {}
+            }
+            #expect(await NodeLoop.run { session.received } == Array(all.prefix(count)), "through \(released)")
+        }
+        #expect(await NodeLoop.run { feed.diskReads } <= 10)
+        try await threads.shutdownGracefully()
+    }
+
     /// It used to read the first fragment again and again until the last one had come.
     @Test func unfinishedFragmentsAreNotReadInALoop() async throws {
         let (log, remove) = try Self.makeLog(cacheBytesMax: 0)

@@ -29,6 +29,13 @@ import Testing
         Issue.record("no seed cut the power of a database that skipped syncs")
     }
 
+    @Test func aDelayedSiteAppliesNothingEarlyAndStopsWhereItIsTold() async throws {
+        for seed: UInt64 in 1...8 {
+            if try await DelayedBridgeSimulation.run(seed: seed, rounds: 2).forwards > 0 { return }
+        }
+        Issue.record("no seed rolled a delayed site forward")
+    }
+
     @Test func databasesRestartAtAnyTime() async throws {
         for seed: UInt64 in 1...8 {
             if try await SimulatedSystem.runDatabases(seed: seed, restarts: true).restarts > 0 { return }

@@ -20,6 +20,8 @@ enum SimulatedSystem: String, CaseIterable, Sendable {
     case leases
     /// A bridge of either kind, whose faults are nearly all power cuts.
     case blackouts
+    /// A bridge whose standby site is delayed, and is held and rolled forward.
+    case delays
     /// Hosts that form a cluster without a manual bootstrap, and lose their disks.
     case formation
 
@@ -39,6 +41,7 @@ enum SimulatedSystem: String, CaseIterable, Sendable {
         case .leases: "\(try await BridgeSimulation.run(seed: seed, hasWitness: true, isTracing: tracing))"
         case .blackouts:
             "\(try await BridgeSimulation.run(seed: seed, hasWitness: seed.isMultiple(of: 2), powerCutWeights: [50], isTracing: tracing))"
+        case .delays: "\(try await DelayedBridgeSimulation.run(seed: seed, isTracing: tracing))"
         case .formation: "\(try Self.runFormation(seed: seed))"
         }
     }

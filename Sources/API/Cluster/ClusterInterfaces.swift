@@ -122,6 +122,12 @@ public protocol ClusterAdministration: Sendable {
     func perform(_ command: AdminAPIOperation) async throws(AdministrationError) -> any Encodable & Sendable
 }
 
+/// What `wolfscale delay` asks of a delayed member.
+public enum ApplyDelayOperation: Sendable {
+    case show, hold, resume, suspend
+    case forward(DelayForwardRequest)
+}
+
 /// A decoded administrative request. Members are named by their `node.id`.
 public enum AdminAPIOperation: Sendable {
     case addMember(AddMemberRequest)
@@ -144,6 +150,8 @@ public enum AdminAPIOperation: Sendable {
 
     /// Suspends automatic repairs cluster-wide for the given seconds; 0 resumes them.
     case pause(AutoRepairPauseRequest)
+    /// Shows or changes how this delayed member applies the log.
+    case delay(ApplyDelayOperation)
     /// Restarts this node's database to run another MariaDB release. Returns when the restart has begun.
     case restartDatabase
     /// Accepts this node's possibly incomplete database when no other can be copied.

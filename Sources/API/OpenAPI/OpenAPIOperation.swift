@@ -277,6 +277,26 @@ extension OpenAPIOperation {
             body: "Switchover", needsBody: false, response: "SwitchoverResult",
             errorCodes: [404, 409, 413, 415, 503, 504]),
         OpenAPIOperation(
+            method: "GET", path: "/delay", access: .status, summary: "How far this delayed member has applied the log",
+            response: "Delay", errorCodes: [409, 503]),
+        OpenAPIOperation(
+            method: "POST", path: "/delay/hold", access: .administer,
+            summary: "Stop applying the log at this delayed member", response: "Delay",
+            errorCodes: [409, 413, 415, 503]),
+        OpenAPIOperation(
+            method: "POST", path: "/delay/forward", access: .administer,
+            summary:
+                "Let this delayed member apply the log up to just before a transaction or a time, and hold it there",
+            body: "DelayForward", response: "Delay", errorCodes: [404, 409, 413, 415, 503]),
+        OpenAPIOperation(
+            method: "POST", path: "/delay/resume", access: .administer,
+            summary: "End this delayed member's hold or suspension", response: "Delay",
+            errorCodes: [409, 413, 415, 503]),
+        OpenAPIOperation(
+            method: "POST", path: "/delay/suspend", access: .administer,
+            summary: "Let this delayed member apply its whole backlog, so that it can be promoted", response: "Delay",
+            errorCodes: [409, 413, 415, 503]),
+        OpenAPIOperation(
             method: "POST", path: "/bridge/nodes", access: .administer,
             summary: "Take a Galera node of this site out of service, or put it back",
             body: "NodeService", response: "GaleraNode", errorCodes: [404, 409, 413, 415, 503]),

@@ -169,6 +169,15 @@ enum OpenAPISchemas {
             "behind_seconds":{"type":"number"},"failure":{"type":"string"},
             "notes":{"type":"array","items":{"type":"string"}}}},
         "Rebuild": {"type":"object","properties":{"from":{"type":"string"},"rate_mb":{"type":"number"}}},
+        "DelayForward": {"type":"object","description":"Exactly one of the fields.","properties":{
+            "before_gtid":{"type":"string"},"before_time":{"type":"string","format":"date-time"}},
+            "examples":[{"before_gtid":"0-1-42"}]},
+        "Delay": {"type":"object","required":["state","delay_s","applied_lsn","released_lsn","stored_lsn"],"properties":{
+            "state":{"type":"string","enum":["scheduled","held","suspended","inactive"]},"delay_s":{"type":"integer"},
+            "since":{"type":"string"},"applied_lsn":{"type":"integer"},"stored_lsn":{"type":"integer"},
+            "released_lsn":{"type":"integer","description":"A roll forward is complete when applied_lsn has reached this."},
+            "behind_s":{"type":"number"},"endpoint":{"type":"string"},
+            "next":{"type":"object","properties":{"gtid":{"type":"string"},"time":{"type":"string"}}}}},
         "NodeService": {"type":"object","required":["node","in_service"],"properties":{"node":{"type":"string"},
             "in_service":{"type":"boolean"}}},
         "GaleraNode": {"type":"object","properties":{"endpoint":{"type":"string"},"name":{"type":"string"},

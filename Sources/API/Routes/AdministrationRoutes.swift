@@ -41,6 +41,10 @@ struct AdministrationRoutes {
         router.post("/bridge/resync", use: handler { .resyncSite($0) })
         router.post("/bridge/nodes", use: handler(needsBody: true) { .setNodeService($0) })
         router.post("/bridge/retry", use: handler { .retryBridge($0) })
+        router.post("/delay/hold", use: handler(for: .delay(.hold)))
+        router.post("/delay/forward", use: handler(needsBody: true) { .delay(.forward($0)) })
+        router.post("/delay/resume", use: handler(for: .delay(.resume)))
+        router.post("/delay/suspend", use: handler(for: .delay(.suspend)))
         addOrphans(to: router)
     }
 
@@ -48,6 +52,7 @@ struct AdministrationRoutes {
     func addStatus(to router: RouterGroup<APIRequestContext>) {
         router.get("/bridge/adopt", use: handler(for: .showSiteAdoption))
         router.get("/bridge/reload", use: handler(for: .showSiteReload))
+        router.get("/delay", use: handler(for: .delay(.show)))
         router.get("/cluster/import", use: handler(for: .importData(ImportRequest(.status))))
     }
 

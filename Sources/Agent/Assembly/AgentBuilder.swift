@@ -171,6 +171,7 @@ extension AgentBuilder {
         let ownDatabase = configuration.hasDatabase(that: \.controlsServer) ? try administration() : nil
         let accounts = ProxyAccountLoader(
             database: { [weak node] in if let ownDatabase { ownDatabase } else { await node?.backend.administration } },
+            isOutdated: { [weak node] in await node?.applyDelay.isInForce == true },
             waitUntilApplied: { [weak node] in await node?.backend.learnAccounts() },
             elsewhere: { [weak node] user in try await node?.backend.leadersAccounts(named: user) ?? [] })
         var settings = try ProxyConfigurationFactory.make(
@@ -224,6 +225,7 @@ extension AppliedLSNProvider {
 
     /// Waits briefly for replication, because an unknown account may just have been created on the leader.
     fileprivate func learnAccounts() async {
+        if applyDelay.isInForce { return }
         do { _ = try await waitUntilApplied(cluster.last, within: .seconds(1)) } catch {
             logger.debug("stopping while a login waits for the database")
         }

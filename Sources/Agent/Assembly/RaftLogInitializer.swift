@@ -135,6 +135,11 @@ struct RaftLogInitializer: Sendable {
     private func bootstrap(_ log: LogIncarnationID) async throws -> MemberIdentity {
         // With an empty log, a new member's empty database could later replace the existing data.
         if hasDatabase { throw Self.databaseWithoutLog(directory) }
+        guard configuration.replication.delaySeconds == 0 else {
+            throw AgentError(
+                "the first member takes the writes, so it cannot be delayed. Remove replication.delay_seconds here, or "
+                    + "bootstrap at another member and let this one join")
+        }
         // The summary is refused for a Galera cluster that is not prepared.
         if try await configuration.summarizeGaleraCluster() != nil {
             for failure in try GaleraRestoreTarget.prepareForBootstrap(configuration, clock: clock) {

@@ -52,6 +52,7 @@ struct AdminAPIHandler: ClusterAdministration {
             let result = node.peers.setPause(seconds: request.seconds)
             await node.history.drain()
             return result
+        case .delay(let operation): return try await delay(operation)
         case .restartDatabase:
             try server().restart()
             return try ownStatus()
@@ -83,6 +84,20 @@ struct AdminAPIHandler: ClusterAdministration {
         case .discardOrphans(let export, let request):
             return try await node.orphanService.discard(export, isDryRun: request.dryRun == true)
         }
+    }
+
+    private func delay(_ operation: ApplyDelayOperation) async throws -> ApplyDelayStatus {
+        let commands: ApplyDelayCommands = ApplyDelayCommands(node.environment)
+        var status: ApplyDelayStatus =
+            switch operation {
+            case .show: try await commands.status()
+            case .hold: try await commands.hold()
+            case .forward(let request): try await commands.forward(request)
+            case .resume: try await commands.resume()
+            case .suspend: try await commands.suspend()
+            }
+        status.endpoint = node.backend.status.endpoint
+        return status
     }
 
     private func ownStatus() throws(AdministrationError) -> MemberStatus {

@@ -84,6 +84,7 @@ final class MembershipCommands: NodeComponent {
         let membership = cluster.membership
         let member = try member(named: id)
         if let reason = rules.roleChangeObstacle { throw .refused(reason: reason) }
+        if role.votes, cluster.isDelayed(member) { throw .refused(reason: member.delayObstacle) }
         if role == .voter, membership.isStandbySite(member.site) {
             throw .refused(
                 reason:

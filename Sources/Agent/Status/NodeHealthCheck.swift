@@ -74,5 +74,7 @@ final class NodeHealthCheck: NodeComponent {
         return backend.health
     }
 
-    var ownState: MemberHealthState { cluster.ownState(database: backend.state, applied: backend.appliedLSN) }
+    var ownState: MemberHealthState {
+        cluster.ownState(database: backend.state, applied: backend.appliedLSN, released: applyDelay.released)
+    }
 }

@@ -133,6 +133,9 @@ final class NodeMetrics: NodeComponent {
             ) { member in
                 member.appliedLSN.map { (["member": member.id], Double($0.rawValue)) }
             },
+            .each(.gauge, "wolfscale_member_delayed", "1 while the member is delayed, and online.", members) { member in
+                (["member": member.id], member.isDelayed && member.state != .offline ? 1 : 0)
+            },
             .each(
                 .gauge, "wolfscale_member_last_contact_seconds", "Time since the member's last report.", members
             ) { member in member.lastContactMS.map { (["member": member.id], Double($0) / 1_000) } },
@@ -155,6 +158,13 @@ final class NodeMetrics: NodeComponent {
             .gauge(
                 "wolfscale_log_apply_lag_seconds", "Age of the oldest entry that is not applied yet.",
                 status.lag.seconds),
+            .gauge(
+                "wolfscale_delay_seconds", "replication.delay_seconds while the delay is in force; otherwise 0.",
+                UInt64(applyDelay.isInForce ? configuration.replication.delaySeconds : 0)),
+            .gauge("wolfscale_delay_held", "1 while this delayed member is held.", applyDelay.isHeld),
+            .gauge(
+                "wolfscale_delay_backlog_entries", "Entries that a delay or a hold keeps from the database.",
+                cluster.committed - (status.delay?.releasedLSN ?? cluster.committed)),
             .gauge("wolfscale_log_size_bytes", "Size of the log's files.", cluster.log.sizeBytes),
             .gauge("wolfscale_log_size_max_bytes", "wal.max_size_mb.", UInt64(configuration.wal.maxSizeMB) << 20),
             .counter("wolfscale_log_written_bytes_total", "Bytes written to the log.", statistics.bytes),

@@ -53,12 +53,12 @@ final class NodeStatusReporter: NodeComponent {
                 first: log.first, last: cluster.last, durable: cluster.durable, committed: cluster.committed,
                 applied: applied),
             database: backend.status,
-            lag: .init(entries: cluster.committed - applied, seconds: health.lagSeconds), version: AgentVersion.text,
+            lag: .init(entries: applyDelay.released - applied, seconds: health.lagSeconds), version: AgentVersion.text,
             problems: problems.all, events: recentEvents,
             orphans: orphans.unresolved, links: links.records, catchUp: links.ownCatchUp,
             tls: credentials.certificates?.status() ?? .off, bridge: backend.details.bridge,
             backup: backups.status ?? backups.lastKnown,
-            verification: comparison?.status)
+            verification: comparison?.status, delay: applyDelay.status)
     }
 
     var galeraEndpoints: [GaleraNodeHealthSummary] { backend.details.endpoints }

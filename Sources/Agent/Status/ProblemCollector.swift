@@ -64,7 +64,7 @@ final class ProblemCollector: NodeComponent {
             problems.add(
                 .repairsPaused, "repairs are paused until \(cluster.pause.until); `wolfscale resume` ends that")
         }
-        problems += links.warnings + hooks.warnings
+        problems += applyDelay.warnings + links.warnings + hooks.warnings
         problems.add(.settingsDiffer, settings.warnings)
         for one in comparison?.status.differences ?? [] {
             problems.add(

@@ -78,6 +78,9 @@ struct BridgeAdoptCommand: AsyncParsableCommand {
     /// A comparison needs a standby site that is at most a few seconds behind.
     private func compare(_ api: LocalAgentClient) async throws {
         var progress = ProgressPrinter(isQuiet: json)
+        if try await api.status().delay?.state.isInForce == true {
+            return progress.show("the sites are not compared, because this one is delayed")
+        }
         let goal = try await api.status().log.committed
         while case let status = try await api.status(), status.log.applied < goal {
             guard ["replica", "recovering"].contains(status.database.state) else {

@@ -81,7 +81,8 @@ enum MemberListFormatter {
         for member in cluster.members {
             let leads = member.id == cluster.leaderID
             table.add([
-                member.id, "\(member.number)", leads ? "leader" : member.role.rawValue, member.state.rawValue,
+                member.id, "\(member.number)", leads ? "leader" : member.isDelayed ? "delayed" : member.role.rawValue,
+                member.state.rawValue,
                 member.site.isEmpty ? "-" : member.site, member.address, member.api.isEmpty ? "-" : member.api,
                 member.matchLSN.map { "\($0)" } ?? "-", member.appliedLSN.map { "\($0)" } ?? "-",
                 member.lastContactMS.map { "\($0) ms" } ?? "-",

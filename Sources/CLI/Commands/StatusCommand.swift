@@ -50,7 +50,7 @@ struct StatusCommand: AsyncParsableCommand {
                 + (verbose ? "\n" + MemberListFormatter.leader(cluster) : ""))
         parts.append(NodeStatusFormatter.render(status, isVerbose: verbose))
         if let bridge = status.bridge {
-            parts.append(BridgeStatusFormatter.render(bridge, unapplied: status.log.committed - status.log.applied))
+            parts.append(BridgeStatusFormatter.render(bridge, unapplied: status.lag.entries))
         }
         return parts.joined(separator: "\n\n")
     }
@@ -82,6 +82,7 @@ enum NodeStatusFormatter {
         rows += [
             ("database", database(status.database)), ("lag", status.raft.leaderID == nil ? "unknown" : lag(status.lag)),
         ]
+        if let delay = status.delay { rows.append(("delay", delay.summary)) }
         if let catchUp = status.catchUp { rows.append(("catching up", PeerLinkStatusFormatter.progress(catchUp))) }
         rows += status.links.map { ("link", PeerLinkStatusFormatter.line($0)) }
         if let tls = status.tls { rows.append(("tls", Self.tls(tls))) }

@@ -36,7 +36,12 @@ struct VerifyCommand: AsyncParsableCommand {
             defer { group.cancelAll() }
             return try await group.next() ?? nil
         }
-        if let status { return try finish(status, ofBridge: await api.status().bridge != nil) }
+        if let status {
+            for member in try await api.cluster().members where member.isDelayed && !json {
+                print("not compared: \(member.id.escapingControlCharacters()), because it is delayed")
+            }
+            return try finish(status, ofBridge: await api.status().bridge != nil)
+        }
         do { try await api.send(.delete, "/cluster/verify") } catch {
             throw CLIError("the comparison continues, because the leader does not stop it: \(error)")
         }

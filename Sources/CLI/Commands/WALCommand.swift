@@ -31,7 +31,10 @@ struct WALCommand: AsyncParsableCommand {
             }
             let cipher = try KeyRing(configuration).logCipher()
             let inspector = LogInspector(directory: directory, cipher: cipher)
-            if let find { return try WALStatementSearch(find).run(inspector, json: json) }
+            if let find {
+                return try WALStatementSearch(find, isDelayed: configuration.replication.delaySeconds > 0).run(
+                    inspector, json: json)
+            }
             var table = TextTable(
                 ["FIRST", "LAST", "TERM", "KIND", "ENTRIES", "BYTES", "GTIDS"], rightAligned: [0, 1, 2, 4, 5])
             let segments = try inspector.visitBatches { batch in
@@ -133,8 +136,10 @@ struct WALStatementSearch {
     private let words: [String]
     /// The search words for row events, which have no SQL text: `DELETE FROM orders WHERE …` becomes `DELETE orders`.
     private let rowWords: [String]
+    private let isDelayed: Bool
 
-    init(_ text: String) throws(CLIError) {
+    init(_ text: String, isDelayed: Bool = false) throws(CLIError) {
+        self.isDelayed = isDelayed
         words = Self.words(text)
         rowWords = Self.rowWords(words)
         if words.isEmpty { throw CLIError("--find takes words of a statement, as 'DROP TABLE orders'") }
@@ -173,6 +178,7 @@ struct WALStatementSearch {
             return try fields.printAsJSON()
         }
         print("\(time)  \(gtid)  \(line.prefix(200))")
+        if isDelayed { print("  to stop this member before it: wolfscale delay forward --before \(gtid)") }
         if let previous { print("  the moment before it: wolfscale restore --to-gtid \(previous)") }
     }
 

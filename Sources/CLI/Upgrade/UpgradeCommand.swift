@@ -152,7 +152,8 @@ struct HostUpgradeRunner {
             let (status, cluster) = (try await api.status(), try await api.cluster())
             let member = cluster.members.first { $0.id == own }
             let serves = status.database.state == (status.raft.state == "leader" ? "primary" : "replica")
-            if serves, member?.state == .active, member?.software?.mariadb != nil, status.log.applied >= lsn { return }
+            let due: LSN = min(lsn, status.delay?.releasedLSN ?? lsn)
+            if serves, member?.state == .active, member?.software?.mariadb != nil, status.log.applied >= due { return }
             if let reason = member?.condition?.sentence { progress.show("\(own): \(reason)") }
             try await Task.sleep(for: .milliseconds(200))
         }

@@ -45,14 +45,17 @@ public struct LeaderSuccessionPolicy {
 
     /// The member that would lead at `site`. Voters are preferred.
     public func host(at site: String?) -> Member? {
-        let ready = membership.members.filter { $0.site == site && $0.role.hasDatabase && isRunningReplica($0) }
+        let ready = membership.members.filter {
+            $0.site == site && $0.role.hasDatabase && !$0.isDelayed && isRunningReplica($0)
+        }
         return mostApplied(ready.filter(\.role.votes)) ?? mostApplied(ready)
     }
 
     /// The standby site of a bridge that could take writes soonest, or any other site if none is ready.
     public var nextSite: Member? {
         let sites = membership.members.filter { $0.number != node && !$0.isWitness && !membership.isOfWrongKind($0) }
-        return mostApplied(sites.filter(isRunningReplica)) ?? sites.first
+        let undelayed = sites.filter { !$0.isDelayed }
+        return mostApplied(undelayed.filter(isRunningReplica)) ?? undelayed.first ?? sites.first
     }
 
     private func mostApplied(_ members: [Member]) -> Member? {
@@ -71,6 +74,7 @@ public struct LeaderSuccessionPolicy {
             return voter == nil ? "no other voter is caught up and has a database that could lead" : nil
         }
         guard target != node else { return "\(membership[node]?.id ?? "this node") leads already" }
+        if let member = membership[target], member.isDelayed { return member.delayObstacle }
         guard let member = membership[target], member.role.mayLead else {
             if let member = membership[target], membership.isStandbySite(member.site) {
                 return "\(member.id) has no vote, because another site is primary. To move the leader and all votes: "

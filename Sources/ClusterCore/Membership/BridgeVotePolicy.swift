@@ -2,6 +2,7 @@
 ///
 /// With a witness and two sites or more, all of them vote. Otherwise only the primary site's agent does. Two voters are
 /// only ever a step between one and three, because the loss of either one would fence the primary site.
+/// A delayed site cannot take over, so it neither counts nor votes.
 public struct BridgeVotePolicy: Sendable {
     private let membership: Membership
     private let leader: NodeNumber
@@ -14,8 +15,11 @@ public struct BridgeVotePolicy: Sendable {
     }
 
     private var allowsFailover: Bool {
-        membership.members.contains(where: \.isWitness) && membership.members.count { $0.galera != nil } > 1
+        membership.members.contains(where: \.isWitness)
+            && membership.members.count { $0.galera != nil && !isDelayed($0) } > 1
     }
+
+    private func isDelayed(_ member: Member) -> Bool { member.isDelayed && member.number != leader }
 
     /// The next membership to propose, which changes at most one vote; nil if none is due. Do not call this while
     /// leadership is being transferred: it would take back the target's vote.
@@ -27,7 +31,7 @@ public struct BridgeVotePolicy: Sendable {
     public func nextStep(answering: Set<NodeNumber>, caughtUp: Set<NodeNumber>, isPrimary: Bool) -> Membership? {
         let ready: Set<NodeNumber> = answering.intersection(caughtUp)
         let eligible: [Member] = membership.members.filter {
-            !membership.isOfWrongKind($0) && ($0.role.votes || ready.contains($0.number))
+            !membership.isOfWrongKind($0) && !isDelayed($0) && ($0.role.votes || ready.contains($0.number))
         }
         let wanted: Set<NodeNumber> = allowsFailover && eligible.count > 2 ? Set(eligible.map(\.number)) : [leader]
 
@@ -56,6 +60,7 @@ public struct BridgeVotePolicy: Sendable {
 
     /// Why `wolfscale members role` contradicts this policy; nil if it agrees.
     public func obstacle(toGiving member: Member, _ role: Role) -> String? {
+        if isDelayed(member) { return role.votes ? member.delayObstacle : nil }
         guard member.galera != nil, member.number != leader, role.votes != allowsFailover else { return nil }
         return allowsFailover
             ? "with a witness, every site of a bridge votes. To end automatic failover, remove the witness with "

@@ -40,6 +40,8 @@ public struct Member: Sendable, Hashable, Codable {
     public var lease: SiteLeaseRecord?
     /// The id of the member's log, to which its vote is tied; nil if an older release added the member.
     public var log: LogIncarnationID?
+    /// Set while the member keeps its database behind the log. It then gets no vote, and is not promoted.
+    public var delayed: Bool?
 
     public init(
         id: String, number: NodeNumber, role: Role, site: String = "", address: String, api: String = "",

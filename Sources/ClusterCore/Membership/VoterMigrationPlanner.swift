@@ -64,16 +64,20 @@ extension Membership {
         return changed
     }
 
-    /// The members at `site` that have a database. Excludes a witness that is still catching up as a learner.
+    /// The members at `site` that could take writes. Excludes delayed members, and a witness that is still catching up as
+    /// a learner.
     public func hosts(at site: String) -> [Member] {
-        members.filter { $0.site == site && ($0.promoteTo ?? $0.role).hasDatabase }
+        members.filter { $0.site == site && ($0.promoteTo ?? $0.role).hasDatabase && !$0.isDelayed }
     }
 
     /// The sorted names of the non-primary sites that have non-Galera learners and no voting database.
     public var standbySites: [String] {
-        Set(members.lazy.filter { $0.role == .learner && $0.promoteTo != .witness && $0.galera == nil }.map(\.site))
-            .filter { site in !site.isEmpty && site != primarySite && !hosts(at: site).contains { $0.role == .voter } }
-            .sorted()
+        Set(
+            members.lazy.filter { $0.role == .learner && $0.promoteTo != .witness && $0.galera == nil && !$0.isDelayed }
+                .map(\.site)
+        )
+        .filter { site in !site.isEmpty && site != primarySite && !hosts(at: site).contains { $0.role == .voter } }
+        .sorted()
     }
 
     /// The membership after a forced recovery: `survivor` is the only voter, and the others regain their votes once
@@ -88,6 +92,7 @@ extension Membership {
             let isSurvivor = member.number == survivor
             member.role = isSurvivor ? .voter : .learner
             member.promoteTo = isSurvivor || role == .learner ? nil : role
+            if isSurvivor { member.delayed = nil }
             changed = changed.setting(member)
         }
         return changed

@@ -104,6 +104,8 @@ package struct Configuration: Sendable, Equatable {
         package var maxApplyLagSeconds = 0
         package var maxApplyBlockSeconds = 30
         package var prefetchConnections: Int = 32
+        /// How long after its commit a transaction is applied here; 0 for at once.
+        package var delaySeconds: Int = 0
     }
 
     struct TLS: Sendable, Equatable {

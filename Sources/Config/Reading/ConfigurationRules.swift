@@ -33,6 +33,7 @@ struct ConfigurationRules {
             checkNode()
             checkAPI()
             checkDatabase()
+            checkDelay()
             checkCluster()
             checkNetwork()
             checkProxy()
@@ -177,6 +178,19 @@ struct ConfigurationRules {
                         + "because a server with waiting commits must be killed, not stopped")
             }
         case (.quorum, true), (.async, false): break
+        }
+    }
+
+    private mutating func checkDelay() {
+        guard configuration.replication.delaySeconds > 0 else { return }
+        let key: String = "replication.delay_seconds"
+        if !configuration.node.role.hasDatabase {
+            report(key, "\(key) cannot be used on a witness, which has no database; remove it")
+        } else if configuration.node.role.votes, !configuration.capabilities.assignsVotes {
+            report(
+                key,
+                "\(key) cannot be used on a voter, which must be able to take over at once; set node.role = \"learner\""
+            )
         }
     }
 

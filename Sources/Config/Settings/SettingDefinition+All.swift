@@ -122,6 +122,10 @@ extension SettingDefinition {
             "replication.prefetch_connections", \.replication.prefetchConnections, 0...128,
             "The most sessions on each server that read pages ahead of an applier that waits for the disk. 0: no prefetching."
         ),
+        .integer(
+            "replication.delay_seconds", \.replication.delaySeconds, 0...2_592_000,
+            "Makes a learner or a standby site a delayed copy, which applies each transaction this long after its commit. 0: no delay."
+        ),
     ]
 
     private static let wal: [SettingDefinition] = [

@@ -61,6 +61,7 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
     package func start() { bridge.start() }
 
     package func reconcile() {
+        applyDelay.reconcile(applied: appliedLSN)
         bridge.reconcile()
         verification.reconcile()
         adoption.runIfNeeded()
@@ -147,6 +148,7 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
     package func fill(_ report: inout PeerStatusReport) {
         report.sql = writableNode?.description
         report.site = siteStatus
+        report.delay = applyDelay.status
         report.topology = site.topology
         report.atRiskSeconds = bridge.unshipped.atRiskSeconds
         report.captureWatermark = bridge.capture.watermark
@@ -258,7 +260,8 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
     package var writableAddress: BackendAddress? { writableNode.map { .tcp(host: $0.host, port: $0.port) } }
 
     package var readableAddress: (address: BackendAddress, secondsBehind: Int)? {
-        (readableNode?.address).map {
+        if applyDelay.isInForce { return nil }
+        return (readableNode?.address).map {
             (.tcp(host: $0.host, port: $0.port), Int(bridge.channel.status?.secondsBehind ?? 0))
         }
     }

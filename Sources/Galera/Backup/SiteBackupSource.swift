@@ -36,7 +36,7 @@ final class SiteBackupSource: BackupCapableDatabase, StreamedBackupSource, UsesB
     var isFitForBackup: Bool {
         // An alarm at a standby site means that its data may differ from the primary's.
         site.isSource
-            || site.state.isRunning && bridge.monitor.problem?.isAlarm != true
+            || site.state.isRunning && !applyDelay.isInForce && bridge.monitor.problem?.isAlarm != true
                 && bridge.channel.lagSeconds < Self.lagSecondsMax
     }
 

@@ -113,7 +113,10 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
 
     // MARK: Executing the state machine's effects
 
-    var vetoesLeadership: Bool { site.lease.awaitsRestart }
+    var vetoesLeadership: Bool {
+        // A delayed site may still lead on behalf of a primary site whose agent is being replaced.
+        site.lease.awaitsRestart || applyDelay.isInForce && cluster.resumingPrimary == nil
+    }
     func handOver(to target: NodeNumber?) { switchover.handOver(to: target) }
     func willApply(_ effects: BridgeEffects) { if site.state.isRunning { attempts = BridgeRetryPolicy() } }
 
@@ -210,12 +213,15 @@ extension BridgeActionExecutor: GaleraSiteDelegate {
 
     /// Translates the chosen node's GTID position to an LSN in the background, and then checks for stray writes.
     private func updateApplied(_ position: GTIDPosition) {
-        let committed = cluster.committed
+        let (committed, released) = (cluster.committed, applyDelay.released)
         let own = site.ownDomain.flatMap { position[$0] }
         measuring.startIfDue { [self] in
             let (found, logged) = try await readLog { log in
                 let logged = try log.state(through: committed).position
-                return (position.covers(logged) ? committed : try log.lastLSN(of: position), logged)
+                return (
+                    position.covers(logged)
+                        ? committed : try log.appliedLSN(at: position, committed: committed, released: released), logged
+                )
             }
             channel.applied = max(channel.applied, found)
             strayWrites.check(own, logged: logged)

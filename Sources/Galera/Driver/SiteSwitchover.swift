@@ -86,6 +86,9 @@ final class SiteSwitchover: GaleraSiteComponent {
         }
         let isForced = request.force == true
         let target = try moveTarget(request.to, leads: leads, isForced: isForced)
+        if target.number == identity.number ? applyDelay.isInForce : cluster.isDelayed(target) {
+            throw .refused(reason: target.delayObstacle)
+        }
         let move = siteMove(to: target, leads: leads)
         if isForced, move.source == .running, move.target == .silent {
             throw .refused(

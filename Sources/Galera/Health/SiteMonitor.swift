@@ -72,7 +72,7 @@ final class SiteMonitor: GaleraSiteComponent {
         -> SiteProblem.HealthFacts
     {
         let membership = cluster.membership
-        let other = membership.members.first { $0.number != identity.number && $0.role.hasDatabase }
+        let other = cluster.undelayedDatabases.first ?? cluster.others.first(where: \.role.hasDatabase)
         return SiteProblem.HealthFacts(
             state: site.state, isSource: cluster.leadsForOwnSite,
             noNodeReason: site.choice.id == nil

@@ -30,7 +30,7 @@ final class AutomaticResync: UsesBridgeActionExecutor {
     /// A site first applies what the log has, and resolves the orphans that its binlogs show.
     private var isReady: Bool {
         switch site.state {
-        case .following(.running): continuity.doubt != nil || !bridge.channel.hasBacklog
+        case .following(.running): continuity.doubt != nil || bridge.channel.applied >= cluster.committed
         case .following(.faulted), .needsCopy: true
         case .diverged: bridge.exporter.isResolvedWithoutUndo
         case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .stopped: false
@@ -83,6 +83,13 @@ final class AutomaticResync: UsesBridgeActionExecutor {
         }
         if let obstacle = reload.obstacle {
             return Problem(.needsResync, reason: reason, action: "waiting, because \(obstacle)")
+        }
+        if applyDelay.isInForce, !isReady {
+            return Problem(
+                .needsResync, reason: reason, action: "applying its backlog first, as the delay allows",
+                advice:
+                    "run `wolfscale delay suspend` on \(identity.nodeID) to resynchronise now, and `wolfscale delay resume` afterwards"
+            )
         }
         let lastingFailure = starting.consecutiveFailures >= Self.quietFailuresMax ? starting.failure : nil
         if let failure = status.state == .failed ? status.failure : lastingFailure {

@@ -120,6 +120,7 @@ final class SiteDataReload: UsesBridgeActionExecutor {
         guard !cluster.isLeader else {
             return "this site leads. Let the other one lead first: wolfscale switchover"
         }
+        if let held = applyDelay.obstacleToReplacingData { return held }
         guard let report = cluster.recentReport(of: other.number) else {
             return "\(other.id) does not answer; see `wolfscale status` there"
         }

@@ -218,13 +218,14 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
     /// Whether the agent has chosen the node's parallel appliers over batches.
     var isParallel: Bool { holder != nil && modes.mode == .parallel }
 
-    /// Whether the log holds transactions that the cluster has not applied.
-    var hasBacklog: Bool { applied < cluster.committed }
+    /// Whether the log holds transactions that are due, and that the cluster has not applied.
+    var hasBacklog: Bool { applied < applyDelay.released }
 
     /// The age of the primary site's oldest write that this site lacks. It grows whether the link, the channel or the
-    /// applier is stalled.
+    /// applier is stalled. A delayed site reports how far it is behind its schedule.
     var lagSeconds: Double {
         if site.isSource { return 0 }
+        if let late = applyDelay.lagSeconds { return late }
         let waited = cluster.isLeader ? .zero : lagTracker.lag(applied: applied, now: clock.now)
         guard hasBacklog else { return waited / .seconds(1) }
         // The lag tracker misses any backlog from before this agent started.
@@ -278,7 +279,7 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
         guard configuration.galera.batchApply, seen.parallelThreads > 0 else { return }
         let mayStartTrial: Bool = site.state == .following(.running(endpoint.id)) && !cluster.isPaused
         let reason: String? = modes.observe(
-            applied: applied, committed: cluster.committed, at: clock.now, mayStartTrial: mayStartTrial)
+            applied: applied, committed: applyDelay.released, at: clock.now, mayStartTrial: mayStartTrial)
         guard let reason else { return }
         startedAt = nil
         site.reconciler.handle(.channelLost(endpoint.id, reason: reason))

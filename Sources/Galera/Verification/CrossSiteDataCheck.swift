@@ -51,9 +51,12 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
         bridge.capture.intake.onDefinition = { [weak self] in self?.note($0) }
     }
 
+    /// The sites that can be compared. A delayed site never holds the rows that this one has.
+    private var standbys: [Member] { cluster.otherSites.filter { !cluster.isDelayed($0) } }
+
     /// Each node numbers the rows for a new AUTO_INCREMENT column in the order in which it has them, for example.
     private func note(_ statement: BinlogDDLStatement) {
-        guard !cluster.otherSites.isEmpty,
+        guard !standbys.isEmpty,
             let found = NondeterministicDDL(statement.text, dialect: SQLDialect(sqlMode: statement.sqlMode))
         else { return }
         let table: String = "\(found.schema ?? statement.schema).\(found.table)"
@@ -67,7 +70,7 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
     }
 
     /// The interval of scheduled verifications; 0 if there are none.
-    var intervalHours: Int { cluster.otherSites.isEmpty ? 0 : configuration.database.verifyHours }
+    var intervalHours: Int { standbys.isEmpty ? 0 : configuration.database.verifyHours }
 
     /// Starts a scheduled verification when it is due, and all standby sites replicate. Called periodically.
     func reconcile() {
@@ -76,7 +79,7 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
         let hasSuspects: Bool = !suspects.isEmpty && !verifier.isRunning && clock.now >= suspectsDueAt
         guard !cluster.isPaused, continuity.doubt == nil,
             hasSuspects || isRequested && !verifier.isRunning || verifier.isDue(everyHours: intervalHours),
-            cluster.otherSites.allSatisfy({ cluster.recentReport(of: $0.number)?.database == .replica })
+            standbys.allSatisfy({ cluster.recentReport(of: $0.number)?.database == .replica })
         else { return }
         start(
             DataVerificationRequest(allNodes: hasSuspects), isScheduled: !hasSuspects,
@@ -87,7 +90,13 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
     func scheduleNow() { isRequested = true }
 
     func begin(_ request: DataVerificationRequest) throws(AdministrationError) -> DataVerificationStatus {
-        guard !cluster.otherSites.isEmpty else {
+        if standbys.isEmpty, let delayed = cluster.otherSites.first {
+            throw .refused(
+                reason:
+                    "there is nothing to compare: \(delayed.id) is delayed. To compare it, run `wolfscale delay suspend` "
+                    + "there first, and `wolfscale delay resume` afterwards")
+        }
+        guard !standbys.isEmpty else {
             throw .refused(
                 reason: "there is nothing to compare: `wolfscale verify` compares sites, and this is the only one")
         }
@@ -122,7 +131,7 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
             let places: [String] = others.map { $0.place(primary: identity.nodeID) }
             run.places = request.allNodes == true ? Set(places) : rotation.choose(from: places, advances: isScheduled)
             defer { saveState(rotation, as: Self.rotationKey) }
-            for other in cluster.otherSites {
+            for other in standbys {
                 verifier.status.tables = 0
                 for only in selection {
                     try await compare(only: only, with: other, and: others.filter { $0.standby == other }, run)
@@ -161,10 +170,10 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
     private func otherNodes() async throws -> [ComparedNodes] {
         var found: [(nodes: ComparedNodes, obstacle: String)] = []
         for node in site.managedNodes where node.id != bridge.inUse {
-            guard let standby = cluster.otherSites.first else { break }
+            guard let standby = standbys.first else { break }
             found.append((ComparedNodes(standby: standby, replacement: .primary(node)), node.comparisonObstacle ?? ""))
         }
-        for other in cluster.otherSites {
+        for other in standbys {
             do {
                 found += try await snapshots.ask(.otherNodes, other).map {
                     (ComparedNodes(standby: other, replacement: .standby($0.item)), $0.rows)

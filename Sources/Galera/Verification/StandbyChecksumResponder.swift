@@ -87,6 +87,7 @@ final class StandbyChecksumResponder: UsesBridgeActionExecutor {
         guard case .following(.running) = site.state else {
             throw ServerControlError.wrongState("the site is \(site.state.name)")
         }
+        guard !applyDelay.isInForce else { throw ServerControlError.wrongState("the site is delayed") }
         consensus.relay.limit = consensus.relay.committed
         pauseCount += 1
         resumeApplier(after: Self.holdMax)

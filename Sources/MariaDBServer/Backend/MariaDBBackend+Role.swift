@@ -145,7 +145,9 @@ extension MariaDBBackend {
     /// member is eligible, and its server is then fenced. If none is, as when all disks hang, its database keeps
     /// running.
     package var vetoesLeadership: Bool {
-        cluster.isLeader ? stall != nil && !cluster.isPaused : environment.logDisk.isSuspect || disk?.isSuspect == true
+        if applyDelay.isInForce { return true }
+        return cluster.isLeader
+            ? stall != nil && !cluster.isPaused : environment.logDisk.isSuspect || disk?.isSuspect == true
     }
 
     package func willBecomeIneligible() {

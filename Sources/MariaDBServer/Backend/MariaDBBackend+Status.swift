@@ -20,7 +20,9 @@ extension MariaDBBackend {
         return stall != nil ? .stalled : earlyStart.isCatchingUp ? .recovering : .replica
     }
 
-    package var lagSeconds: Double? { cluster.committed <= appliedLSN ? 0 : driver.monitor?.channel?.lagSeconds }
+    package var lagSeconds: Double? {
+        applyDelay.lagSeconds ?? (cluster.committed <= appliedLSN ? 0 : driver.monitor?.channel?.lagSeconds)
+    }
     package var details: BackendSpecificStatus {
         var details = BackendSpecificStatus()
         details.isGuaranteeBroken = guaranteeBroken != nil

@@ -76,6 +76,7 @@ package final class MariaDBBackend: DatabaseBackend, UsesLocalDatabase {
     }
 
     package func reconcile() {
+        applyDelay.reconcile(applied: appliedLSN)
         saveProgress()
         driver.health.assessDamage()
         driver.reconcileDurability()
@@ -149,6 +150,7 @@ package final class MariaDBBackend: DatabaseBackend, UsesLocalDatabase {
         )
         report.rebuildRequest = rebuild.lastRequestID
         report.doubt = driver.doubt
+        report.delay = applyDelay.status
         report.replicaCheckpoint = driver.durability.machine.replicaCheckpoint
         report.trustedAt = records.trustedAt.flatMap { $0 <= cluster.committed ? $0 : nil }
         let damaged = driver.health.damages.all.map(\.object)
@@ -189,7 +191,7 @@ package final class MariaDBBackend: DatabaseBackend, UsesLocalDatabase {
     package var readableAddress: (address: BackendAddress, secondsBehind: Int)? {
         // New reads would wait behind an applier that waits for a lock, or miss what it cannot apply.
         guard role.state == .replica, !earlyStart.isCatchingUp, driver.damage == nil, stall == nil,
-            driver.monitor?.applier.waitsForLock != true
+            driver.monitor?.applier.waitsForLock != true, !applyDelay.isInForce
         else { return nil }
         return (local, Int(driver.monitor?.channel?.secondsBehind ?? 0))
     }
@@ -214,7 +216,8 @@ extension MariaDBBackend: BackupCapableDatabase, PhysicalBackupSource, ImportCap
     }
 
     package var isFitForBackup: Bool {
-        let follows = role.state == .replica && !cluster.isLeftBehind && driver.stoppedAt == nil
+        let follows =
+            role.state == .replica && !cluster.isLeftBehind && driver.stoppedAt == nil && !applyDelay.isInForce
         return driver.health.deviation == nil && (isPrimary || follows)
     }
 

@@ -194,7 +194,7 @@ final class DatabaseFaultTracker: UsesLocalDatabase {
 
     /// Decides, from the other members' reports, whether a copy would repair the damage found here.
     func assessDamage() {
-        let donors = cluster.others.compactMap { cluster.recentReport(of: $0.number) }
+        let donors = cluster.undelayedDatabases.compactMap { cluster.recentReport(of: $0.number) }
             .filter { $0.database == .primary || $0.database == .replica }.map { Set($0.damaged ?? []) }
         damages.expire(at: clock.date)
         repairableDamage = damages.repairable(from: donors)

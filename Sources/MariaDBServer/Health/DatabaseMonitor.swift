@@ -152,15 +152,14 @@ final class DatabaseMonitor: UsesLocalDatabase {
         if let channels { channel = channels.first }
         if let locked { lockedSeconds = role == .primary ? locked : 0 }
         commits.checkAcknowledged(seen.semiSync.unacknowledged)
-        let committed = cluster.committed
+        let (committed, released) = (cluster.committed, applyDelay.released)
         if seen.position != observation?.position || applied < committed {
             applied = try await readLog { log in
-                try seen.position.covers(log.state(through: committed).position)
-                    ? committed : log.lastLSN(of: seen.position)
+                try log.appliedLSN(at: seen.position, committed: committed, released: released)
             }
             if role == .primary { advanceCrashSafePosition(try await cluster.position(through: committed)) }
         }
-        let isBehind = role == .replica && applied < committed
+        let isBehind = role == .replica && applied < released
         let hasAdvanced = seen.position != observation?.position
         applier.recordProgress(isBehind: isBehind, hasAdvanced: hasAdvanced)
         observation = seen

@@ -54,6 +54,12 @@ package final class RebuildPermits: NodeComponent {
             guard let donor = membership[id: from], donor.role.hasDatabase, from != id else {
                 throw .refused(reason: "\(from) is not another member with a database")
             }
+            guard !cluster.isDelayed(donor) else {
+                throw .refused(reason: "\(from) is delayed, so it cannot be copied; choose another member")
+            }
+        }
+        if cluster.recentReport(of: member.number)?.delay?.state == .held {
+            throw .refused(reason: ApplyDelay.heldObstacle(at: id))
         }
         guard cluster.recentReport(of: member.number) != nil else {
             throw .unavailable(reason: "\(id) does not answer; start its agent first", retryAfterSeconds: 5)
@@ -90,7 +96,12 @@ package final class RebuildPermits: NodeComponent {
             return .tryLater(reason: "the leader has changed")
         }
         grants = grants.filter { clock.now - $0.value < Self.grantLifetime }
-        switch RebuildPolicy.decide(asking.number, isWanted: isWanted, databases) {
+        // A delayed member is no donor, but its rebuild counts.
+        let delayed: [NodeNumber] = cluster.others.filter { $0 != asking && cluster.isDelayed($0) }.map(\.number)
+        let relevant: [RebuildPolicy.MemberDatabaseState] = databases.filter {
+            $0.isRebuilding || !delayed.contains($0.number)
+        }
+        switch RebuildPolicy.decide(asking.number, isWanted: isWanted, relevant) {
         case .yes:
             grants[asking.number] = clock.now
             return .done

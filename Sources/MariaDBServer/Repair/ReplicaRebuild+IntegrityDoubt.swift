@@ -11,12 +11,15 @@ extension ReplicaRebuild {
         DatabaseTrustDecision(
             cluster.membership.members.filter(\.role.hasDatabase).map { member in
                 guard member.number != identity.number else {
-                    return .init(number: member.number, doubt: database.doubt, applied: database.appliedLSN)
+                    return .init(
+                        number: member.number, doubt: database.doubt, applied: database.appliedLSN,
+                        isOnline: !applyDelay.isInForce)
                 }
+                // A delayed member cannot be copied until an administrator suspends its delay, so it counts as offline.
                 let report = cluster.recentReport(of: member.number)
                 return .init(
                     number: member.number, doubt: report?.doubt, applied: report?.applied ?? .zero,
-                    isOnline: report != nil)
+                    isOnline: report != nil && !cluster.isDelayed(member))
             })
     }
 
@@ -46,8 +49,14 @@ extension ReplicaRebuild {
     /// Advice for the administrator if no member can be a donor; nil otherwise.
     var adviceOnDoubt: String? {
         let offline = cluster.others.filter { $0.role.hasDatabase && cluster.recentReport(of: $0.number) == nil }
-        let first =
+        let delayed: [Member] = cluster.others.filter {
+            cluster.isDelayed($0) && cluster.recentReport(of: $0.number)?.doubt == nil
+        }
+        var first: String =
             offline.isEmpty ? "" : "start \(offline.map(\.id).joined(separator: " or ")); if that is impossible, "
+        if let donor = delayed.first {
+            first += "run `wolfscale delay suspend` on \(donor.id), so that it can be copied; if that is impossible, "
+        }
         switch resolution {
         case .awaitCopy, .trust: return nil
         case .ask(let number):

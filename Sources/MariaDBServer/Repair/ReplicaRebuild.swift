@@ -108,6 +108,7 @@ final class ReplicaRebuild: NodeComponent {
         if case .primary = database.roleState { requested = nil }
         guard let reason = reasonToRebuild else { return obstacle = nil }
         guard !cluster.isStopping, permit.isDue else { return }
+        if let held = applyDelay.obstacleToReplacingData { return obstacle = held }
         if requested == nil, let found = obstacleToAutomaticRebuild(for: reason) { return obstacle = found }
         guard cluster.leaderMember != nil else { return }
         peers.sendReport()
@@ -188,7 +189,7 @@ final class ReplicaRebuild: NodeComponent {
         }
         let donors = membership.members.compactMap { member -> RebuildPolicy.Donor? in
             guard member.number != identity.number, let report = cluster.recentReport(of: member.number),
-                [.replica, .primary].contains(report.database),
+                [.replica, .primary].contains(report.database), !cluster.isDelayed(member),
                 // A donor that is not ahead of a stopped applier may stop at the same transaction.
                 database.stoppedAt == nil || report.applied > database.appliedLSN
             else { return nil }
@@ -251,7 +252,7 @@ final class ReplicaRebuild: NodeComponent {
     /// Deletes the replaced data directory once the new database has caught up with the log.
     private func removeOldData() {
         guard mayHaveOldData, database.roleState == .replica, database.stoppedAt == nil,
-            database.appliedLSN >= cluster.committed, cluster.committed > .zero
+            database.appliedLSN >= applyDelay.released, cluster.committed > .zero
         else { return }
         mayHaveOldData = false
         cleanup.start { [files = database.files] in

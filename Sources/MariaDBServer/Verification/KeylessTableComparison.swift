@@ -25,9 +25,7 @@ final class KeylessTableComparison: UsesMariaDBSupervisor {
 
     /// - Returns: For each follower, whether it has the leader's rows, or why that is unknown.
     func run() async throws -> [String: Result<Bool, any Error>] {
-        let followers: [Member] = cluster.membership.members.filter {
-            $0.number != identity.number && $0.role.hasDatabase
-        }
+        let followers: [Member] = cluster.undelayedDatabases
         let held: [String: Result<[ChecksumResult], any Error>] = await onEach(followers) { [self] member in
             // Waiting for a member that is offline would prolong the pause of the others.
             guard cluster.recentReport(of: member.number)?.database == .replica else {

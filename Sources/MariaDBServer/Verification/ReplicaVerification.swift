@@ -138,7 +138,7 @@ final class ReplicaVerification: DataVerificationBackend, UsesMariaDBSupervisor 
 
     /// Requests rebuilds of the members whose rows differ, and of `others`, whose definitions need one.
     private func repair(_ repairs: RepairPolicy, _ others: Set<String>) {
-        let members = cluster.membership.members.filter(\.role.hasDatabase)
+        let members = cluster.membership.members.filter { $0.role.hasDatabase && !cluster.isDelayed($0) }
         var differing = others.union(status.differences.map(\.node))
         guard !differing.isEmpty else { return }
         var (request, reason) = (MemberRebuildRequest(), nil as String?)
@@ -174,6 +174,7 @@ final class ReplicaVerification: DataVerificationBackend, UsesMariaDBSupervisor 
     /// Returns this member's checksums of a run, once its database has applied the log through `lsn`.
     func checks(_ run: String, through lsn: LSN) async -> PeerAnswer {
         guard let control else { return .tryLater(reason: "the database does not run") }
+        if applyDelay.isInForce { return .refused(reason: "the database is delayed") }
         do {
             guard try await driver.waitUntilApplied(lsn, within: Self.catchUpMax) else {
                 return .tryLater(reason: "the database is behind")

@@ -92,7 +92,7 @@ final class ReplicatedChecksums: UsesMariaDBSupervisor {
         }
         var answers = MemberResults(own: Set(own))
         let lsn = cluster.committed
-        for member in cluster.membership.members where member.number != identity.number && member.role.hasDatabase {
+        for member in cluster.undelayedDatabases {
             let request = PeerRequest.checks(id: identity.nodeID, run: run, through: lsn)
             if case .success(.checks(let checks)) = await peers.client.ask(request, member.address) {
                 answers.members[member.id] = Set(checks)

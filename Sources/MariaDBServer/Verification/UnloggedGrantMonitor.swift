@@ -87,7 +87,7 @@ final class UnloggedGrantMonitor: UsesMariaDBSupervisor {
     /// Replicates the recently changed accounts that differ on other members. Older differences stay, because the
     /// leader may be the one that is wrong.
     private func compare() async throws {
-        let others = cluster.membership.members.count(where: \.role.hasDatabase) - 1
+        let others = cluster.undelayedDatabases.count
         // Members that join later get the accounts with their copy.
         guard others > 0 else { return changed = [] }
         let checks = ReplicatedChecksums(driver, name: "accounts")

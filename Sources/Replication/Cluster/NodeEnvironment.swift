@@ -23,6 +23,7 @@ package final class NodeEnvironment {
     package let history: NodeEventAndStateWriter
     package let jobs: JobRunner
     package let logDisk: DiskStallMonitor
+    package let applyDelay: ApplyDelay
 
     package init(
         configuration: Configuration, identity: MemberIdentity, replica: ReplicatedLog, store: NodeStateStore,
@@ -39,6 +40,7 @@ package final class NodeEnvironment {
         }
         peers = PeerMessenger(cluster, transport: transport, history: history, logger: logger)
         jobs = JobRunner(clock: clock, logger: logger)
+        applyDelay = ApplyDelay(cluster, configuration: configuration, history: history, jobs: jobs, logger: logger)
         logDisk = DiskStallMonitor(
             directory: configuration.node.dataDirectory + "/wal", marker: ".wal", limit: configuration.stallLimit,
             logger: logger)
@@ -61,6 +63,7 @@ extension NodeComponent {
     package var peers: PeerMessenger { environment.peers }
     package var history: NodeEventAndStateWriter { environment.history }
     package var jobs: JobRunner { environment.jobs }
+    package var applyDelay: ApplyDelay { environment.applyDelay }
 }
 
 extension NodeEnvironment {

@@ -109,7 +109,8 @@ package struct PeerStatusReport: Codable, Sendable {
     package var drain: UInt32?
     /// The last drain that the member's proxy completed; nil if it has no proxy that can drain.
     package var drained: UInt32?
-
+    /// Nil unless the sender has a delay or a hold.
+    package var delay: ApplyDelayStatus?
 }
 
 /// Evidence that at `time`, a bridge's primary site held exactly the log through `position`.

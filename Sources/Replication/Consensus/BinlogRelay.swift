@@ -28,14 +28,23 @@ package final class BinlogRelay: NodeComponent {
     private var endedEntries: UInt64 = 0
     private var endedBytes: UInt64 = 0
 
-    init(_ environment: NodeEnvironment) { self.environment = environment }
+    init(_ environment: NodeEnvironment) {
+        self.environment = environment
+        applyDelay.onChange = { [weak self] in self?.advance() }
+    }
 
     func committed(through lsn: LSN) {
         committed = lsn
         advance()
     }
 
-    private func advance() { for feed in feeds.values { feed.advance(committed: end) } }
+    private func advance() {
+        let released: LSN = applyDelay.limit ?? .limit
+        for feed in feeds.values {
+            feed.released = released
+            feed.advance(committed: end)
+        }
+    }
 
     /// Continues with a transaction that ``barrier`` or ``ddlBarrier`` has held back.
     package func resume() { for feed in feeds.values { feed.resume() } }
@@ -68,6 +77,7 @@ package final class BinlogRelay: NodeComponent {
             self?.failed(session, error)
         }
         (feed.barrier, feed.ddlBarrier) = (barrier, ddlBarrier)
+        (feed.delay, feed.released) = (applyDelay, applyDelay.limit ?? .limit)
         feeds[ObjectIdentifier(session)] = feed
         logger.debug("the local server asks for the log", metadata: ["position": "\(position)"])
         feed.begin(committed: end)

@@ -1,3 +1,4 @@
+import APIModel
 import ClusterCore
 import Config
 import Foundation
@@ -27,7 +28,10 @@ package final class LogPurger: NodeComponent {
         let (log, wal) = (cluster.log, configuration.wal)
         let policy = WALRetentionPolicy(
             keepSeconds: UInt64(wal.retentionHours) * 3_600, sizeMaxBytes: UInt64(wal.maxSizeMB) << 20)
-        let reported = cluster.others.compactMap { cluster.reports[$0.number]?.content.applied }
+        // A delayed member applies from its own log, so its backlog must not fill the logs of the others.
+        let reported: [LSN] = cluster.others.compactMap { cluster.reports[$0.number]?.content }.map {
+            $0.delay?.storedLSN ?? $0.applied
+        }
         let through = policy.purgeable(
             log.segments.map { .init(last: $0.last, fileBytes: $0.fileBytes, sealed: $0.sealed) }, applied: applied,
             everywhere: reported.count == cluster.others.count ? reported.reduce(applied, min) : nil,

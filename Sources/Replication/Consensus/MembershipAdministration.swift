@@ -167,6 +167,7 @@ package final class MembershipAdministration: NodeComponent {
 
     /// Promotes one learner that has caught up to its designated role, except on a bridge. Called periodically.
     package func promoteLearners() {
+        recordDelays()
         let membership = cluster.membership
         guard cluster.isLeader, cluster.noOpCommitted, !cluster.capabilities.assignsVotes else { return }
         let sites: [Member] = cluster.others.filter { $0.galera != nil && $0 != $0.withoutVote }
@@ -190,6 +191,26 @@ package final class MembershipAdministration: NodeComponent {
         }
     }
 
+    /// Records one member whose report shows that it has become delayed, or no longer is. Call this before any vote is given.
+    private func recordDelays() {
+        guard cluster.isLeader, cluster.noOpCommitted, cluster.transferTarget == nil else { return }
+        for member in cluster.membership.members {
+            let isOwn: Bool = member.number == identity.number
+            let report: PeerStatusReport? = cluster.recentReport(of: member.number)
+            guard isOwn || report != nil else { continue }
+            let state: ApplyDelayStatus.State? = isOwn ? applyDelay.state : report?.delay?.state
+            let isDelayed: Bool = state != nil && state != .suspended
+            guard let next = cluster.membership.recording(member.number, asDelayed: isDelayed, leader: identity.number)
+            else { continue }
+            do {
+                _ = try consensus.propose(next)
+                logger.notice(
+                    "\(member.id) is \(isDelayed ? "delayed, and will not be promoted" : "no longer delayed")")
+            } catch { logger.debug("a member's delay is recorded later", metadata: ["reason": "\(error)"]) }
+            return
+        }
+    }
+
     /// Proposes a change of votes that the caller derives again on its next tick, so a failure is only logged.
     package func proposeVotes(_ membership: Membership) {
         do {
@@ -204,6 +225,12 @@ package final class MembershipAdministration: NodeComponent {
         let membership: Membership = cluster.membership
         return membership.members.compactMap { member in
             if member.isWitness, !member.role.votes, cluster.capabilities.assignsVotes, membership.voters.count == 1 {
+                if membership.members.count(where: { $0.galera != nil && !$0.isDelayed }) == 1,
+                    membership.members.contains(where: \.isDelayed)
+                {
+                    return "failover is not automatic, because every standby site is delayed. Add a site without a "
+                        + "delay, or run `wolfscale members remove \(member.id)`"
+                }
                 return "failover is not automatic until \(member.id) and a standby site's agent are both online and "
                     + "have caught up"
             }

@@ -45,6 +45,9 @@ final class RelayBinlogSender {
     private static let batchDelayMax = Duration.milliseconds(200)
     private var next: LSN?
     private var committed: LSN = .zero
+    /// The last entry that a delay lets this sender send. It may be in the middle of a batch, and a hold lowers it.
+    var released: LSN = .limit
+    weak var delay: ApplyDelay?
     private var pause: PauseReason?
     weak var barrier: (any DurabilityBarrier)?
     weak var ddlBarrier: (any DDLBarrier)?
@@ -93,7 +96,9 @@ final class RelayBinlogSender {
     func advance(committed: LSN) {
         self.committed = max(self.committed, committed)
         var sent = false
-        while let next, pause == nil, !isTurnOver, next <= self.committed, session.isWritable, !awaitsFragments() {
+        while let next, pause == nil, !isTurnOver, next <= min(self.committed, released), session.isWritable,
+            !awaitsFragments()
+        {
             guard let batches = log.cached(from: next, bytesMax: Self.readBytesMax) else {
                 readFromDisk(from: next)
                 break
@@ -120,9 +125,10 @@ final class RelayBinlogSender {
         }
     }
 
-    /// Whether a large transaction begins at `next` whose last fragment is not known to be committed.
+    /// Whether a large transaction begins at `next` whose last fragment is not known to be committed, or is not released.
     private func awaitsFragments() -> Bool {
-        guard let run, run.first == next, !run.isDecided else { return false }
+        guard let run, run.first == next else { return false }
+        if run.isDecided { return run.isWhole && run.scanned > released }
         scan(run)
         return true
     }
@@ -155,7 +161,12 @@ final class RelayBinlogSender {
         var passed = false
         for batch in batches {
             guard batch.last <= committed, session.isWritable && !isTurnOver || !passed else { break }
-            guard serve(batch) else { break }
+            guard batch.first <= released, serve(batch) else { break }
+            guard passedEntries == 0 else {
+                // The rest of this batch is not released yet.
+                (next, passed) = (batch.first + passedEntries, true)
+                break
+            }
             next = batch.last.next
             passed = true
         }
@@ -186,18 +197,22 @@ final class RelayBinlogSender {
             switch batch.kind {
             case .noOp, .membership: break
             case .transactions:
-                let entries = try batch.entries()
-                guard admits(entries, through: batch.last) else { return false }
+                let end: LSN = min(batch.last, released)
+                let entries: [RaftLogEntry] = try Array(batch.entries().prefix(Int(end.next - batch.first)))
+                guard admits(entries, through: end) else { return false }
                 for entry in entries.dropFirst(passedEntries) {
                     guard passesDDLBarrier(entry) else { return false }
                     send(entry)
+                    delay?.didSend(through: batch.first + passedEntries)
                     passedEntries += 1
                 }
-                passedEntries = 0
+                if end == batch.last { passedEntries = 0 }
             case .fragmentFirst:
-                guard knowsFate(of: batch), let run, case let entries = try batch.entries(),
+                guard knowsFate(of: batch), let run, !run.isWhole || run.scanned <= released,
+                    case let entries = try batch.entries(),
                     admits(entries, through: run.scanned), entries.allSatisfy(passesDDLBarrier)
                 else { return false }
+                if run.isWhole { delay?.didSend(through: run.scanned) }
                 try serveFragment(batch)
             case .fragmentMiddle, .fragmentLast:
                 try serveFragment(batch)

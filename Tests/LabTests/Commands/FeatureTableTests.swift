@@ -79,6 +79,7 @@ private struct FeatureTour {
         try failovers()
         try orphans()
         try imports()
+        try delay()
         try maintenance()
         try survey(administrator())
         try galera()
@@ -207,6 +208,19 @@ private struct FeatureTour {
         for name in ["GET /orphans/{name}", "POST /orphans/{name}/apply", "POST /orphans/{name}/discard"] {
             try column.route(name, parameter: "none", unless: "no such export")
         }
+    }
+
+    /// No member here is delayed. `DelayedCopyTests` runs these commands on one that is.
+    private func delay() throws {
+        for (action, arguments) in [
+            ("status", ""), ("hold", ""), ("forward", "--before 0-1-1"), ("resume", ""), ("suspend", "--yes"),
+        ] {
+            try column.command("delay " + action, arguments, unless: "is not delayed")
+        }
+        for name in ["GET /delay", "POST /delay/hold", "POST /delay/resume", "POST /delay/suspend"] {
+            try column.route(name, unless: "is not delayed")
+        }
+        try column.route("POST /delay/forward", #"{"before_gtid": "0-1-1"}"#, unless: "is not delayed")
     }
 
     private func imports() throws {
