@@ -38,6 +38,18 @@ tests:
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 11m, exp_samples: []}
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 90m, exp_samples: []}
 
+  - name: a drill, during which the standby site is writable and falls behind
+    interval: 1m
+    input_series:
+      - {series: 'wolfscale_bridge_drill{job="wolfscale", instance="b"}', values: '1x30'}
+      - {series: 'wolfscale_bridge_channel_lag_seconds{job="wolfscale", instance="b"}', values: '0+60x30'}
+      - {series: 'wolfscale_galera_verdict{job="wolfscale", instance="a", endpoint="a1", verdict="healthy"}', values: '1x30'}
+      - {series: 'wolfscale_galera_verdict{job="wolfscale", instance="b", endpoint="b1", verdict="healthy"}', values: '1x30'}
+      - {series: 'wolfscale_galera_read_only{job="wolfscale", instance="a", endpoint="a1"}', values: '0x30'}
+      - {series: 'wolfscale_galera_read_only{job="wolfscale", instance="b", endpoint="b1"}', values: '0x30'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30m, exp_samples: []}
+
   - name: the applier stops, and catches up after a repair
     interval: 1m
     input_series:

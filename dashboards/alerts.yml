@@ -209,6 +209,7 @@ groups:
           wolfscale_bridge_channel_lag_seconds > 60
           unless on (job, instance) wolfscale_database_state{state=~"faulted|diverged"} == 1
           unless on (job, instance) wolfscale_raft_is_leader == 1
+          unless on (job, instance) wolfscale_bridge_drill == 1
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -231,7 +232,8 @@ groups:
       - alert: BridgeTwoWritableSites
         expr: >-
           count by (job) (group by (job, instance) (wolfscale_galera_read_only == 0
-          and on (job, instance, endpoint) wolfscale_galera_verdict{verdict=~"healthy|degraded|donor|desynced"} == 1)) > 1
+          and on (job, instance, endpoint) wolfscale_galera_verdict{verdict=~"healthy|degraded|donor|desynced"} == 1
+          unless on (job, instance) wolfscale_bridge_drill == 1)) > 1
         for: 30s
         labels: {severity: critical}
         annotations:

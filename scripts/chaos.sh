@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Faults at random on a cluster under load; nothing acknowledged may be missing, nothing refused may be there.
-#   scripts/chaos.sh [bridge | install | copies | backup | hostile] [--faults N] [--seed S] [--acts] [--json] [--only a,b] [--through-proxy [--pool N]] [--tls] [--no-build]
+#   scripts/chaos.sh [bridge | drills | install | copies | backup | hostile] [--faults N] [--seed S] [--acts] [--json] [--only a,b] [--through-proxy [--pool N]] [--tls] [--no-build]
 #   bridge            two Galera clusters and the bridge between them; --witness adds automatic failover.
 #                     The standby site is kept behind, so that faults hit batches; --no-backlog lets it keep up
 #                     --cold adds order entry and DDL on tables larger than memory
@@ -9,6 +9,7 @@
 #                     --ordinary a or b makes that site one server without Galera, also with --power; repeatable
 #   bridge --power    power cuts of nodes, agents and sites, with the sync settings that the seed picks; needs root.
 #                     --seeds N runs N seeds from --seed on, and --list only prints them
+#   drills            --drills N drills under load, of which every fourth is interrupted; takes --witness and --ordinary
 #   install           no faults: adds a bridge to somebody else's clusters under load. --seeds N runs N seeds from --seed on
 #   copies            no faults: copies a site at a random point of a history, and compares each node and a restore afterwards.
 #                     --seeds N runs N seeds; --mariadb-tests takes the histories from MariaDB's own test files
@@ -28,7 +29,7 @@ set -euo pipefail
 arguments=()
 wants_build=yes
 what=chaos
-case "${1:-}" in bridge | install | copies | backup | hostile) what=chaos-$1; shift ;; esac
+case "${1:-}" in bridge | drills | install | copies | backup | hostile) what=chaos-$1; shift ;; esac
 [ "$what" != chaos-backup ] || need_minio || die "this needs MinIO: install micromamba, or set WOLFSCALE_MINIO to the program"
 series=
 run=()

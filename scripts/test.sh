@@ -173,7 +173,9 @@ slow_tests_beside_build() {
     job "the seeds that once found a bug" "$quick_build/Simulator" --regressions
     job "simulated bridges" "$quick_build/Simulator" --only bridges --seed 2 --seeds 8
     job "simulated bridges with a witness" "$quick_build/Simulator" --only leases --seed 2 --seeds 4
-    job "simulated power cuts of bridges" "$quick_build/Simulator" --only blackouts --seed 2 --seeds 8
+        job "simulated power cuts of bridges" "$quick_build/Simulator" --only blackouts --seed 2 --seeds 8
+    job "simulated bridges with ordinary servers" "$quick_build/Simulator" --only servers --seed 1 --seeds 6
+    job "simulated drills" "$quick_build/Simulator" --only drills --seed 1 --seeds 5
 }
 
 slow_server_tests() {
@@ -250,6 +252,7 @@ faults() {
 topologies() {
     job "topology two-sites" topologies/two-sites/run-local.sh --no-build
     job "topology galera-bridge" topologies/galera-bridge/run-local.sh --demo --no-build
+    job "topology galera-and-server" topologies/galera-and-server/run-local.sh --demo --no-build
     job "topology standard-ha" topologies/standard-ha/run-local.sh --demo --no-build
     root_job "topology remote-follower" topologies/remote-follower/run-local.sh --demo --no-build
 }

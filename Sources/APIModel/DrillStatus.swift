@@ -3,16 +3,20 @@ public struct DrillStartRequest: Sendable, Hashable, Codable {
     /// After how many seconds the drill ends automatically. For a drill in progress, this sets a new limit.
     public var seconds: Int?
     public var dryRun: Bool?
+    /// False skips the comparison of the sites at the end.
+    public var compare: Bool?
 
     public static let defaultSeconds: Int = 3_600
     public static let secondsRange: ClosedRange<Int> = 1...(7 * 86_400)
 
     enum CodingKeys: String, CodingKey {
-        case seconds
+        case seconds, compare
         case dryRun = "dry_run"
     }
 
-    public init(seconds: Int? = nil, dryRun: Bool? = nil) { (self.seconds, self.dryRun) = (seconds, dryRun) }
+    public init(seconds: Int? = nil, dryRun: Bool? = nil, compare: Bool? = nil) {
+        (self.seconds, self.dryRun, self.compare) = (seconds, dryRun, compare)
+    }
 }
 
 /// The body of `POST /drill/end`.

@@ -98,6 +98,10 @@ struct BridgeAnswers: OverviewAnswers {
                 return "In progress at \(rising.siteName)."
             }
             if first.state == .offline { return "Unknown, because \(first.siteName) does not answer." }
+            if details[first.id]?.site?.state == BridgeRoleState.drillingName {
+                return
+                    "\(hasWitness ? "Automatic" : "Manual"), after \(first.siteName) has discarded its drill's writes and applied its backlog."
+            }
             return "Not ready: \(first.siteName) is \(details[first.id]?.site?.state ?? first.state.rawValue)."
         }
         // While the primary is offline, the standby's lag only counts the time since then.

@@ -39,6 +39,7 @@ public struct ProblemCode: RawRepresentable, Sendable, Hashable, Codable {
     public static let diverged: Self = Self(rawValue: "diverged")
     public static let needsCopy: Self = Self(rawValue: "needs_copy")
     public static let needsResync: Self = Self(rawValue: "needs_resync")
+    public static let drill: Self = Self(rawValue: "drill")
     public static let delayHeld: Self = Self(rawValue: "delay_held")
     public static let delayOff: Self = Self(rawValue: "delay_off")
     public static let delayBacklogLarge: Self = Self(rawValue: "delay_backlog_large")

@@ -48,6 +48,9 @@ package protocol SiteRepairOperations: AnyObject, Sendable {
     var reloadStatus: SiteDataReloadStatus { get }
     func adoptSite(_ request: SiteAdoptionRequest) async throws(AdministrationError) -> SiteAdoptionStatus
     var adoptionStatus: SiteAdoptionStatus { get }
+    func startDrill(_ request: DrillStartRequest) async throws(AdministrationError) -> DrillStatus
+    func endDrill(_ request: DrillEndRequest) throws(AdministrationError) -> DrillStatus
+    var drillStatus: DrillStatus { get }
     /// The transaction at which the applier has stopped; otherwise nil.
     func conflict() async throws -> BridgeApplyConflict?
 

@@ -90,6 +90,8 @@ package final class ClusterStatusReporter: NodeComponent {
             return status
         }
         (status.condition, status.rebuild) = (report?.condition, report?.rebuild)
+        // A site in a drill does what it is meant to do: it stores the log.
+        if report?.site?.state == BridgeRoleState.drillingName { status.state = .active }
         status.lagSeconds = report.flatMap(secondsBehind)
         (status.writable, status.mayBeWritable) = (report?.site?.writable, report?.site?.mayBeWritable)
         if !cluster.capabilities.holdsCommits, status.condition != nil,

@@ -57,11 +57,23 @@ struct BridgeLocal: ParsableCommand {
             )
             try lab.a.restart(source)
         }
-        say("switching over to B")
+        try drill(lab, workload)
+ say("switching over to B")
         try lab.switchOver(to: lab.agentB, at: lab.agentA)
         try goOn(workload)
         let status = try Lab.run(Lab.agent, ["status", "--config", lab.agentB.configuration]).output
         printLine(status)
+    }
+
+    private func drill(_ lab: BridgeLab, _ workload: BridgeWorkload) throws {
+        try lab.waitUntilEqualPositions(from: lab.a)
+        let configuration: [String] = ["--config", lab.agentB.configuration]
+        say("starting a drill at B, which deletes rows and drops a table there while A keeps writing")
+        printLine(try Lab.run(Lab.agent, ["drill", "start", "--yes"] + configuration).output)
+        try lab.b.nodes[0].execute("DELETE FROM shop.appends LIMIT 50", "DROP TABLE shop.counters")
+        try goOn(workload)
+        say("ending the drill")
+        printLine(try Lab.run(Lab.agent, ["drill", "end"] + configuration).output)
     }
 
     private func goOn(_ workload: BridgeWorkload) throws {

@@ -16,6 +16,8 @@ struct SiteCopyBenchmark: ParsableCommand {
     @Option(help: "The size of a row.") var rowBytes: Int = 1_000
     @Option(help: "Then changes this many rows at the standby site, evenly spread, and resynchronises it.") var resync:
         Int = 0
+    @Option(help: "Then runs two drills that change this many rows, evenly spread. The second also runs DDL.")
+    var drill: Int = 0
     @Flag(help: "One JSON object a line.") var json = false
 
     func run() throws {
@@ -52,7 +54,30 @@ struct SiteCopyBenchmark: ParsableCommand {
         try printFigures(
             [("compressed_mb", bytes / 1e6), ("copy_s", seconds), ("line_s", line), ("ratio", seconds / line)],
             json: json)
+        if drill > 0 { for hasDDL in [false, true] { try measureDrill(lab, hasDDL: hasDDL, reloadSeconds: seconds) } }
         if resync > 0 { try measureResync(lab, reloadBytes: bytes) }
+    }
+
+    private func measureDrill(_ lab: BridgeLab, hasDDL: Bool, reloadSeconds: Double) throws {
+        let step: Int = max(1, Int(gigabytes * 1e9) / rowBytes / drill)
+        try Lab.run(Lab.agent, ["drill", "start", "--yes", "--config", lab.agentB.configuration])
+        try lab.b.nodes[0].execute("UPDATE \(LabNode.schema).big SET v = REVERSE(v) WHERE id MOD \(step) = 0")
+        if hasDDL { try lab.b.nodes[0].execute("CREATE TABLE \(LabNode.schema).scratch (id INT PRIMARY KEY)") }
+        let output: String = try Lab.run(Lab.agent, ["drill", "end", "--json", "--config", lab.agentB.configuration])
+            .output
+        try requireEqual(lab)
+        let report: [String: Any]? = try JSONSerialization.jsonObject(with: Data(output.utf8)) as? [String: Any]
+        let times: [String: NSNumber] = report?["seconds"] as? [String: NSNumber] ?? [:]
+        func time(_ step: String) throws -> Double {
+            guard let seconds = times[step] else { throw LabError("the report lacks \(step): \(output)") }
+            return seconds.doubleValue
+        }
+        let ending: Double = try time("discarding") + time("catching_up")
+        try printFigures(
+            [
+                ("ddl", hasDDL ? 1 : 0), ("drill_start_s", time("preparing")), ("drill_end_s", ending),
+                ("percent_of_reload", 100 * ending / reloadSeconds), ("comparing_s", time("comparing")),
+            ], json: json)
     }
 
     private func measureResync(_ lab: BridgeLab, reloadBytes: Double) throws {

@@ -20,6 +20,10 @@ enum SimulatedSystem: String, CaseIterable, Sendable {
     case leases
     /// A bridge of either kind, whose faults are nearly all power cuts.
     case blackouts
+    /// A bridge of either kind, in which one site or both are ordinary servers.
+    case servers
+    /// A bridge of any kind, whose standby site has drills during the faults.
+    case drills
     /// A bridge whose standby site is delayed, and is held and rolled forward.
     case delays
     /// Hosts that form a cluster without a manual bootstrap, and lose their disks.
@@ -41,6 +45,10 @@ enum SimulatedSystem: String, CaseIterable, Sendable {
         case .leases: "\(try await BridgeSimulation.run(seed: seed, hasWitness: true, isTracing: tracing))"
         case .blackouts:
             "\(try await BridgeSimulation.run(seed: seed, hasWitness: seed.isMultiple(of: 2), powerCutWeights: [50], isTracing: tracing))"
+        case .servers:
+            "\(try await BridgeSimulation.run(seed: seed, hasWitness: seed.isMultiple(of: 2), ordinaryServers: [[0], [1], [0, 1]][Int(seed % 3)], isTracing: tracing))"
+        case .drills:
+            "\(try await BridgeSimulation.run(seed: seed, hasWitness: seed.isMultiple(of: 2), ordinaryServers: [[], [], [], [0], [1]][Int(seed % 5)], hasDrills: true, isTracing: tracing))"
         case .delays: "\(try await DelayedBridgeSimulation.run(seed: seed, isTracing: tracing))"
         case .formation: "\(try Self.runFormation(seed: seed))"
         }

@@ -16,7 +16,7 @@ struct SimulatorCommand: AsyncParsableCommand {
     @Flag(help: "Run the seeds that once found a bug.") var regressions = false
 
     func validate() throws {
-        if sabotage, [.bridges, .leases, .blackouts, .delays].contains(only) {
+        if sabotage, [.bridges, .leases, .blackouts, .servers, .drills, .delays].contains(only) {
             throw ValidationError("the bugs of a bridge are in its source code; run scripts/inject-bridge-bugs.sh")
         }
         guard sabotage || regressions || seed != nil || minutes != nil || seeds != nil else {

@@ -171,6 +171,9 @@ public enum AdminAPIOperation: Sendable {
     /// Starts replacing only what differs from the other site.
     case resyncSite(SiteReloadRequest)
     case showSiteReload
+    case startDrill(DrillStartRequest)
+    case endDrill(DrillEndRequest)
+    case showDrill
     /// Starts taking over from native replication at this node's bridge site.
     case adoptSite(SiteAdoptionRequest)
     case showSiteAdoption

@@ -277,6 +277,19 @@ extension OpenAPIOperation {
             body: "Switchover", needsBody: false, response: "SwitchoverResult",
             errorCodes: [404, 409, 413, 415, 503, 504]),
         OpenAPIOperation(
+            method: "GET", path: "/drill", access: .status,
+            summary: "This site's drill in progress, or the report of its last one",
+            response: "Drill", errorCodes: [409]),
+        OpenAPIOperation(
+            method: "POST", path: "/drill/start", access: .administer,
+            summary: "Make this standby site writable for a test, or set a new time limit", body: "DrillStart",
+            needsBody: false,
+            response: "Drill", errorCodes: [409, 413, 415, 503]),
+        OpenAPIOperation(
+            method: "POST", path: "/drill/end", access: .administer,
+            summary: "Discard the drill's writes, catch up, and compare the sites", body: "DrillEnd", needsBody: false,
+            response: "Drill", errorCodes: [409, 413, 415, 503]),
+        OpenAPIOperation(
             method: "GET", path: "/delay", access: .status, summary: "How far this delayed member has applied the log",
             response: "Delay", errorCodes: [409, 503]),
         OpenAPIOperation(

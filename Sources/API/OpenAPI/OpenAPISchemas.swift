@@ -169,6 +169,17 @@ enum OpenAPISchemas {
             "behind_seconds":{"type":"number"},"failure":{"type":"string"},
             "notes":{"type":"array","items":{"type":"string"}}}},
         "Rebuild": {"type":"object","properties":{"from":{"type":"string"},"rate_mb":{"type":"number"}}},
+        "DrillStart": {"type":"object","properties":{"seconds":{"type":"integer"},"dry_run":{"type":"boolean"},"compare":{"type":"boolean"}}},
+        "DrillEnd": {"type":"object","properties":{"compare":{"type":"boolean"}}},
+        "Drill": {"type":"object","required":["state","endpoints","seconds","notes"],"properties":{
+            "state":{"type":"string","enum":["none","preparing","open","discarding","catching_up","comparing","finished"]},
+            "started_at":{"type":"string"},"expires_at":{"type":"string"},"finished_at":{"type":"string"},
+            "endpoints":{"type":"array","items":{"type":"string"}},"position":{"type":"string"},"end_reason":{"type":"string"},
+            "seconds":{"type":"object","properties":{"preparing":{"type":"number"},"open":{"type":"number"},
+                "discarding":{"type":"number"},"catching_up":{"type":"number"},"comparing":{"type":"number"}}},
+            "discarded":{"type":"object","properties":{"row_changes":{"type":"integer"},"statements":{"type":"integer"},
+                "tables_scanned":{"type":"integer"},"tables_reloaded":{"type":"integer"}}},
+            "sites_equal":{"type":"boolean"},"notes":{"type":"array","items":{"type":"string"}},"failure":{"type":"string"}}},
         "DelayForward": {"type":"object","description":"Exactly one of the fields.","properties":{
             "before_gtid":{"type":"string"},"before_time":{"type":"string","format":"date-time"}},
             "examples":[{"before_gtid":"0-1-42"}]},

@@ -41,6 +41,8 @@ struct AdministrationRoutes {
         router.post("/bridge/resync", use: handler { .resyncSite($0) })
         router.post("/bridge/nodes", use: handler(needsBody: true) { .setNodeService($0) })
         router.post("/bridge/retry", use: handler { .retryBridge($0) })
+        router.post("/drill/start", use: handler { .startDrill($0) })
+        router.post("/drill/end", use: handler { .endDrill($0) })
         router.post("/delay/hold", use: handler(for: .delay(.hold)))
         router.post("/delay/forward", use: handler(needsBody: true) { .delay(.forward($0)) })
         router.post("/delay/resume", use: handler(for: .delay(.resume)))
@@ -52,6 +54,7 @@ struct AdministrationRoutes {
     func addStatus(to router: RouterGroup<APIRequestContext>) {
         router.get("/bridge/adopt", use: handler(for: .showSiteAdoption))
         router.get("/bridge/reload", use: handler(for: .showSiteReload))
+        router.get("/drill", use: handler(for: .showDrill))
         router.get("/delay", use: handler(for: .delay(.show)))
         router.get("/cluster/import", use: handler(for: .importData(ImportRequest(.status))))
     }

@@ -74,6 +74,9 @@ struct AdminAPIHandler: ClusterAdministration {
         case .resyncSite(let request): return try await site().resyncSite(request)
         case .reloadSite(let request): return try await site().reloadSite(request)
         case .adoptSite(let request): return try await site().adoptSite(request)
+        case .startDrill(let request): return try await site().startDrill(request)
+        case .endDrill(let request): return try site().endDrill(request)
+        case .showDrill: return try site().drillStatus
         case .showSiteAdoption: return try site().adoptionStatus
         case .showSiteReload: return try site().reloadStatus
         case .showBridgeConflict: return try await bridgeConflict()

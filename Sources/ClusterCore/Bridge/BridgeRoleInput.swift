@@ -24,6 +24,10 @@ public enum BridgeRoleInput: RoleMachineInput, Sendable, Hashable {
     case retry
     /// This site's data is being replaced with the other site's. It stays read-only until a ``retry``.
     case reload(reason: String)
+    /// This standby site is set aside for a drill. While that is open, its nodes are writable for test clients.
+    case drill(isOpen: Bool)
+    /// The drill's writes are discarded, so the site may follow or lead again.
+    case drillEnded
     case stop
 }
 

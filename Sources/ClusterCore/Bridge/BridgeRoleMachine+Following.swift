@@ -75,6 +75,7 @@ extension BridgeRoleMachine {
     mutating func logDiverged(at lsn: LSN) {
         guard divergedAt == nil else { return }
         divergedAt = lsn
+        if state == .drilling { return }
         let reason =
             "another site took over by force after LSN \(lsn.previous): it lacks this site's later writes"
         note(.diverged, reason)
@@ -110,14 +111,18 @@ extension BridgeRoleMachine {
         case .following(.running(id)), .promoting(.applying(id), _):
             note(.channelLost, reason)
             follow()
-        case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .diverged, .needsCopy, .stopped: break
+        case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .diverged, .needsCopy, .drilling,
+            .stopped:
+            break
         }
     }
 
     mutating func applierStopped(_ id: GaleraNodeID, _ reason: String) {
         switch state {
         case .following(.running(id)), .promoting(.applying(id), _): fault(id, reason)
-        case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .diverged, .needsCopy, .stopped: break
+        case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .diverged, .needsCopy, .drilling,
+            .stopped:
+            break
         }
     }
 
@@ -138,7 +143,7 @@ extension BridgeRoleMachine {
             isCompared = false
             isClosed = false
             close()
-        case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .stopped: break
+        case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .drilling, .stopped: break
         }
     }
 }

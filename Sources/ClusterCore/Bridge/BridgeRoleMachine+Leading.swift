@@ -102,7 +102,7 @@ extension BridgeRoleMachine {
             note(.drainFailed, "the capture was lost: \(reason)")
             connect(endpoint ?? id, promoting: term)
         case .draining(.handingOver, _, _): lostCaptureInHandover = true
-        case .waiting, .following, .promoting, .sourcing, .fenced, .diverged, .needsCopy, .stopped: break
+        case .waiting, .following, .promoting, .sourcing, .fenced, .diverged, .needsCopy, .drilling, .stopped: break
         }
     }
 
@@ -116,7 +116,7 @@ extension BridgeRoleMachine {
         case .sourcing: note(.drainFailed, "the capture does not run, so what was written can't be drained")
         case .needsCopy where !isClosed:
             note(.drainFailed, "not every node of this site is read-only yet; try again in a moment")
-        case .waiting, .following, .promoting, .fenced, .diverged, .needsCopy:
+        case .waiting, .following, .promoting, .fenced, .diverged, .needsCopy, .drilling:
             if leadership.isLeader { handOver(to: target) }
         case .draining, .stopped: break
         }

@@ -8,6 +8,7 @@
 /// - B4: A site that lost leadership is closed, and replicates only if its history is contained in the log.
 /// - B5: A handover requires a closed site with all writes committed in the log, unless an administrator forces it.
 /// - B6: A site that lost captured transactions takes no writes, because they would reuse those GTIDs.
+/// - B10: A site that may hold a drill's writes is neither captured, nor fed, nor promoted.
 ///
 /// ``SiteWriteLease`` keeps B7: with automatic failover, two sites are never writable at once.
 public struct BridgeRoleMachine: RoleMachine, EffectBufferingRoleMachine, Hashable {
@@ -41,7 +42,7 @@ public struct BridgeRoleMachine: RoleMachine, EffectBufferingRoleMachine, Hashab
     public init() {}
 
     public mutating func begin() -> BridgeEffects {
-        assumeRole()
+        if state == .waiting { assumeRole() }
         return output.flush()
     }
 
@@ -68,6 +69,8 @@ public struct BridgeRoleMachine: RoleMachine, EffectBufferingRoleMachine, Hashab
         case .logRejoined: divergedAt = nil
         case .retry: retry()
         case .reload(let reason): reload(reason)
+        case .drill(let isOpen): drill(isOpen: isOpen)
+        case .drillEnded: endDrill()
         case .stop: enter(.stopped)
         }
         output.setMayLead(mayLead)
@@ -90,7 +93,7 @@ public struct BridgeRoleMachine: RoleMachine, EffectBufferingRoleMachine, Hashab
             assumeRole()
         case .diverged: finishedDiverged(action, outcome)
         case .needsCopy: finishedNeedsCopy(action, outcome)
-        case .stopped: break
+        case .drilling, .stopped: break
         }
     }
 
@@ -116,7 +119,7 @@ public struct BridgeRoleMachine: RoleMachine, EffectBufferingRoleMachine, Hashab
         case .waiting: order(.pause)
         // Fencing is retried until every node is read-only.
         case .fenced: if !isClosed { order(.close) }
-        case .following, .promoting, .sourcing, .draining, .diverged, .needsCopy, .stopped: break
+        case .following, .promoting, .sourcing, .draining, .diverged, .needsCopy, .drilling, .stopped: break
         }
     }
 
@@ -145,7 +148,7 @@ public struct BridgeRoleMachine: RoleMachine, EffectBufferingRoleMachine, Hashab
             assumeRole()
         case .sourcing(_, let term), .draining(_, let term, _):
             if !leadership.isLeader(in: term) { fence("leadership of term \(term) ended") }
-        case .diverged, .needsCopy: resignIfLeader("this site can't serve")
+        case .diverged, .needsCopy, .drilling: resignIfLeader("this site can't serve")
         case .stopped: break
         }
     }
@@ -157,7 +160,9 @@ public struct BridgeRoleMachine: RoleMachine, EffectBufferingRoleMachine, Hashab
         case .following(.running(let id)):
             enter(.promoting(.applying(id), term: term), .awaitApplied(id, through: noOp))
         case .following(.faulted(_, let reason)): resignIfLeader("the applier stopped: \(reason)")
-        case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .diverged, .needsCopy, .stopped: break
+        case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .diverged, .needsCopy, .drilling,
+            .stopped:
+            break
         }
     }
 
@@ -186,7 +191,7 @@ public struct BridgeRoleMachine: RoleMachine, EffectBufferingRoleMachine, Hashab
         case .sourcing(.connecting(let id), let term), .sourcing(.running(let id), let term):
             if id != new { startCapture(term) }
         case .sourcing(.searching, let term): startCapture(term)
-        case .promoting(.clearing, _), .draining, .diverged, .needsCopy, .stopped: break
+        case .promoting(.clearing, _), .draining, .diverged, .needsCopy, .drilling, .stopped: break
         }
     }
 
@@ -223,7 +228,7 @@ public struct BridgeRoleMachine: RoleMachine, EffectBufferingRoleMachine, Hashab
         case .waiting, .promoting, .draining, .fenced: endpoint != nil
         case .following(.faulted): false
         case .following: endpoint != nil
-        case .diverged, .needsCopy, .stopped: false
+        case .diverged, .needsCopy, .drilling, .stopped: false
         }
     }
 }

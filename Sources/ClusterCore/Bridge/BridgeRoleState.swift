@@ -16,14 +16,18 @@ public enum BridgeRoleState: Sendable, Hashable {
     case diverged(reason: String)
     /// The site cannot catch up from the log, and needs a fresh copy of the data.
     case needsCopy(reason: String)
+    /// The site may hold the writes of a drill. Its agent stores the log, but applies nothing.
+    case drilling
     case stopped
 
     /// The name of the state in `/status`.
-    public var name: String { serving.rawValue }
+    public var name: String { self == .drilling ? Self.drillingName : serving.rawValue }
+    public static let drillingName: String = "drilling"
 
     public var serving: DatabaseServingState {
         switch self {
-        case .waiting: .recovering
+        // Earlier releases could not decode a state of its own.
+        case .waiting, .drilling: .recovering
         case .following(.running): .replica
         case .following(.faulted): .faulted
         case .following: .recovering
@@ -41,7 +45,9 @@ public enum BridgeRoleState: Sendable, Hashable {
     public var isRunning: Bool {
         switch self {
         case .following(.running), .sourcing(.running, _): true
-        case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .diverged, .needsCopy, .stopped: false
+        case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .diverged, .needsCopy, .drilling,
+            .stopped:
+            false
         }
     }
 
@@ -51,6 +57,7 @@ public enum BridgeRoleState: Sendable, Hashable {
         case .following(.faulted(_, let reason)), .following(.searching(let reason)), .fenced(let reason),
             .diverged(let reason), .needsCopy(let reason), .sourcing(.searching(let reason), _):
             reason
+        case .drilling: "a drill is in progress, which `wolfscale drill end` there ends"
         case .waiting, .following, .promoting, .sourcing, .draining, .stopped: nil
         }
     }

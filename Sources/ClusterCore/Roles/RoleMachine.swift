@@ -58,6 +58,8 @@ public enum SiteWritePolicy: String, Sendable, Hashable {
     /// resumes, because the site may have lost transactions.
     case asFound
     case closed
+    /// The nodes of a standby site are writable for test clients, whose writes will be discarded. Events stay off.
+    case drill
 
     public var takesWrites: Bool { self == .open || self == .asFound }
 }

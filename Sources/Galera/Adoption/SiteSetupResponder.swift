@@ -1,3 +1,4 @@
+import APIModel
 import ClusterCore
 import MariaDBClient
 import Platform
@@ -46,6 +47,7 @@ struct SiteSetupResponder {
                     try await site.retire(channel)
                 }
             case .verify: verification.scheduleNow()
+            case .verifyNow: _ = try verification.begin(DataVerificationRequest())
             }
             return .summary(try await site.summary())
         } catch { return .refused(reason: "\(error)") }

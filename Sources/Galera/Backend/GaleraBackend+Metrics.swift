@@ -56,6 +56,9 @@ extension GaleraBackend {
                 "wolfscale_bridge_capture_paused", "1 while the bridge waits for room in the log.",
                 own.capture?.paused ?? false),
             .gauge(
+                "wolfscale_bridge_drill", "1 while this site is in a drill, or catches up after one.",
+                drill.isSetAside || drill.status.state == .catchingUp),
+            .gauge(
                 "wolfscale_bridge_channel_running", "1 while the replica channel runs.", own.channel?.running ?? false),
             .gauge(
                 "wolfscale_bridge_channel_parallel",

@@ -15,6 +15,16 @@ import WANLink
 extension GaleraBackend: SiteRepairOperations {
     package var siteRepair: (any SiteRepairOperations)? { self }
     package var reloadStatus: SiteDataReloadStatus { reload.status }
+    package var drillStatus: DrillStatus { drill.status }
+
+    package func startDrill(_ request: DrillStartRequest) async throws(AdministrationError) -> DrillStatus {
+        try await drill.start(request)
+    }
+
+    package func endDrill(_ request: DrillEndRequest) throws(AdministrationError) -> DrillStatus {
+        try drill.end(request)
+    }
+
     package var catalogLogin: SQLConfiguration? { site.endpoints.first?.login }
     package func conflict() async throws -> BridgeApplyConflict? { try await bridge.channel.conflict() }
 
@@ -110,7 +120,9 @@ extension GaleraBackend: SiteRepairOperations {
 
     package func reloadSite(_ request: SiteReloadRequest) async throws(AdministrationError) -> SiteDataReloadStatus {
         // A full reload would erase writes that no binlog shows. A resynchronisation exports them. (I19)
-        if site.chosen != nil, !site.state.isRunning, !cluster.isLeader, reload.status.state != .running {
+        if site.chosen != nil, !site.state.isRunning, !drill.isSetAside, !cluster.isLeader,
+            reload.status.state != .running
+        {
             _ = try await administer { try await continuity.checkFencedSite(through: cluster.committed) }
         }
         return try await replaceData(
@@ -126,6 +138,9 @@ extension GaleraBackend: SiteRepairOperations {
     {
         await cluster.awaitFirstReports()
         if reload.status.state == .running { return reload.status }
+        guard !drill.isSetAside || drill.isStuck else {
+            throw .refused(reason: "this site is in a drill; run `wolfscale drill end` first")
+        }
         if let obstacle = reload.obstacle { throw .refused(reason: obstacle) }
         if let name = request.replace, name != identity.nodeID {
             throw .refused(reason: "this is the site of \(identity.nodeID), not of \(name); nothing was changed")

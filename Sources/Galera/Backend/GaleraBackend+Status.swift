@@ -34,7 +34,7 @@ extension GaleraBackend {
     }
 
     package var warnings: [Problem] {
-        var warnings: [Problem] = []
+        var warnings: [Problem] = [drill.warning].compactMap(\.self)
         warnings += site.unreachableMembers.map {
             Problem(
                 .nodeUnreachable, reason: $0,
@@ -59,7 +59,7 @@ extension GaleraBackend {
     package var problem: Problem? {
         if let problem = environment.logProblem(leads: false) { return problem }
         if let problem = bridge.monitor.problem, problem.blocksReload { return problem }
-        if let problem = resync.problem { return problem }
+        if let problem = drill.problem ?? resync.problem { return problem }
         guard let problem = bridge.monitor.problem else { return nil }
         if reload.status.state == .running {
             return Problem(problem.code, reason: problem.reason, action: "loading the other site's data")

@@ -22,6 +22,7 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
     /// Loads the other site's data.
     let reload: SiteDataReload
     let adoption: SiteAdoption
+    let drill: SiteDrill
     private lazy var setup: SiteSetupResponder = SiteSetupResponder(verification: verification)
     private(set) lazy var resync: AutomaticResync = AutomaticResync(reload)
     let rebuiltSite: RebuiltSiteLoader
@@ -41,12 +42,13 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
             threads: leadership.threads, logger: leadership.logger)
         try self.init(
             leadership, connector: connector, relayServer: relayServer,
-            copies: LogicalCopyReceiver(leadership.environment, login: connector.login))
+            copies: LogicalCopyReceiver(leadership.environment, login: connector.login),
+            drillSnapshots: FileDrillSnapshotStore(leadership.configuration, login: connector.login))
     }
 
     package init(
         _ leadership: LeadershipCoordinator, connector: any SiteConnector, relayServer: any RelayListener,
-        copies: any SiteCopyReceiver
+        copies: any SiteCopyReceiver, drillSnapshots: any DrillSnapshotStore
     ) throws {
         environment = leadership.environment
         bridge = try BridgeActionExecutor(leadership, connector: connector, relayServer: relayServer)
@@ -54,11 +56,15 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
         apiAccount = GaleraAPIAccount(environment, drain: leadership.drain)
         reload = SiteDataReload(bridge, copies: copies)
         adoption = SiteAdoption(reload)
+        drill = SiteDrill(reload, snapshots: drillSnapshots, verification: verification)
         rebuiltSite = RebuiltSiteLoader(reload)
         cluster.subscribe { [weak self] in self?.handle($0) }
     }
 
-    package func start() { bridge.start() }
+    package func start() {
+        bridge.start()
+        drill.resume()
+    }
 
     package func reconcile() {
         applyDelay.reconcile(applied: appliedLSN)
@@ -68,6 +74,7 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
         if !adoption.isRunning { reload.runIfNeeded() }
         resync.reconcile()
         rebuiltSite.reconcile()
+        drill.reconcile()
         bridge.switchover.reconcileVotes()
         if site.state.isRunning, let node = readableNode ?? site.chosen {
             apiAccount.reconcile(at: node, isWritable: writableNode == node.address)

@@ -61,6 +61,8 @@ final class SiteBackupSource: BackupCapableDatabase, StreamedBackupSource, UsesB
     }
 
     private func openLogical(containing lsn: LSN) async throws -> BackupStream {
+        let drill: Int = bridge.drillCount
+        try requireNoDrill(since: drill)
         let node: MonitoredGaleraNode = try await snapshotNode()
         let required: GTIDPosition = try await awaitApplied(lsn, at: node)
         let survey: CopiedNodeSurvey = try await survey(node, isPhysical: false)
@@ -70,7 +72,9 @@ final class SiteBackupSource: BackupCapableDatabase, StreamedBackupSource, UsesB
         var stream: BackupStream = BackupStream(
             isPhysical: false, dataBytes: survey.dataBytes, settings: survey.settings.values,
             dump: { consume in try reader.run { try consume($0.encoded()) } },
-            end: { [position = reader.position] in try await self.lastEntry(in: position, orIn: required, atLeast: lsn)
+            end: { [position = reader.position] in
+                try await self.requireNoDrill(since: drill)
+                return try await self.lastEntry(in: position, orIn: required, atLeast: lsn)
             },
             close: reader.interrupt)
         stream.notes = survey.notes + reader.notes.map { "it lacks \($0)" }
@@ -78,6 +82,8 @@ final class SiteBackupSource: BackupCapableDatabase, StreamedBackupSource, UsesB
     }
 
     private func openPhysical(containing lsn: LSN) async throws -> BackupStream {
+        let drill: Int = bridge.drillCount
+        try requireNoDrill(since: drill)
         let (node, accepted): (MonitoredGaleraNode, String) = (try await donorNode(), unloggedWrites)
         let required: GTIDPosition = try await awaitApplied(lsn, at: node)
         let survey: CopiedNodeSurvey = try await survey(node, isPhysical: true)
@@ -92,11 +98,18 @@ final class SiteBackupSource: BackupCapableDatabase, StreamedBackupSource, UsesB
                 }
             },
             end: {
+                try await self.requireNoDrill(since: drill)
                 try await self.requireUnchanged(accepted: accepted)
                 return try await self.lastEntry(in: copy.position, orIn: required, atLeast: lsn)
             }, close: copy.interrupt)
         stream.notes = survey.notes
         return stream
+    }
+
+    /// A drill's writes must never be restored. (B10)
+    private func requireNoDrill(since count: Int) throws {
+        guard site.state == .drilling || bridge.drillCount != count else { return }
+        throw DataTransferError("this site has begun a drill, so the backup is made again")
     }
 
     /// A reload or a repair writes outside the log, and nothing in a physical copy shows how far that had come.

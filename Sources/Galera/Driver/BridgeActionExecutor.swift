@@ -31,6 +31,8 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
     private lazy var measuring = jobs.makeJob("finding the applied position")
     /// Whether a reload or a resynchronisation is at work, so that the site must not start to follow.
     var isReplacingData: Bool = false
+    /// How many drills have begun since the agent started.
+    var drillCount: Int = 0
     private var attempts = BridgeRetryPolicy()
     private var retriedTerm: Term?
     private var lastNotice: BridgeNotice?
@@ -106,7 +108,8 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
         switch site.state {
         case .sourcing(.running(let id), _), .sourcing(.connecting(let id), _): id
         case .draining(.closing(let id), _, _), .draining(.settling(let id), _, _): id
-        case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .diverged, .needsCopy, .stopped:
+        case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .diverged, .needsCopy, .drilling,
+            .stopped:
             channel.holder
         }
     }
@@ -164,7 +167,7 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
         if case .follower(let term, _) = view, site.lease.isRecorded {
             switch site.state {
             case .waiting, .promoting, .sourcing, .fenced: return .unknown(term: term)
-            case .following, .draining, .diverged, .needsCopy, .stopped: break
+            case .following, .draining, .diverged, .needsCopy, .drilling, .stopped: break
             }
         }
         return replacement.effectiveLeadership(view)
@@ -196,7 +199,7 @@ extension BridgeActionExecutor: GaleraSiteDelegate {
         switch site.state {
         case .promoting(.connecting, _), .promoting(.opening, _), .sourcing, .draining:
             (capture.isAttached ? capture.captured : capture.resumePosition).map(site.need)
-        case .waiting, .following, .promoting, .fenced, .diverged, .needsCopy, .stopped: nil
+        case .waiting, .following, .promoting, .fenced, .diverged, .needsCopy, .drilling, .stopped: nil
         }
     }
 

@@ -122,7 +122,7 @@ final class SiteAgentReplacement: NodeComponent {
     /// Ends the replacement once the site has been compared with the log.
     private func finish() {
         switch reconciler.machine.state {
-        case .waiting, .fenced, .promoting(.comparing, _), .stopped: return
+        case .waiting, .fenced, .promoting(.comparing, _), .drilling, .stopped: return
         case .following, .promoting, .sourcing, .draining, .diverged, .needsCopy: break
         }
         run { [self] in

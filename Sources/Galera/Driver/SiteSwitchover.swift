@@ -150,7 +150,7 @@ final class SiteSwitchover: GaleraSiteComponent {
             return .troubled(reason: "the other site has yet to be resynchronised with it")
         case .sourcing(.running, _) where monitor.problem == nil:
             return fencingObstacle.map { .troubled(reason: $0) } ?? .running
-        case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .diverged, .stopped:
+        case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .diverged, .drilling, .stopped:
             return monitor.problem.map { .troubled(reason: $0.reason) } ?? .busy(state: state.name)
         }
     }
@@ -158,7 +158,7 @@ final class SiteSwitchover: GaleraSiteComponent {
     /// This site's condition as the target of a takeover while no leader answers.
     private var asTarget: SiteSwitchoverPolicy.TargetSiteCondition {
         switch state {
-        case .needsCopy where isWholeButUncompared: .ready(behind: 0)
+        case .needsCopy where isWholeButUncompared, .drilling: .ready(behind: 0)
         case .needsCopy(let reason): .troubled(reason: site.named(reason))
         case .stopped: .troubled(reason: "its agent is stopping")
         // A faulted or diverged site can be repaired only under a leader, so it must be allowed to take over.
@@ -235,7 +235,9 @@ final class SiteSwitchover: GaleraSiteComponent {
                 risk: "This makes the site of \(identity.nodeID) the primary without asking \(other), \(heard).\n"
                     + "What that site wrote after LSN \(cluster.committed) is not here: it will be missing, and is exported there as "
                     + "orphans when it comes back. Writes that clients still make there now belong to it."
-                    + (needsRepair ? trouble ?? "" : "") + (mayDiffer ? Self.differenceRisk : ""))
+                    + (needsRepair ? trouble ?? "" : "") + (mayDiffer ? Self.differenceRisk : "")
+                    + (state == .drilling
+                        ? "\nThis ends the drill. Its writes are discarded before this site takes any others." : ""))
         }
         let membership = cluster.membership.takenOver(by: own)
         history.record("switchover", "forced: this node is the only voter from now on, after LSN \(cluster.last)")

@@ -93,7 +93,8 @@ final class GaleraStallMonitor: GaleraSiteComponent {
             nodes: (explained.map { [$0] } ?? stalled).map(\.node.label),
             silentNodes: site.unreachedMembers.map(\.name),
             cause: explained?.state.cause?.kind,
-            blocksWrites: paused != nil || stalled.contains { $0.node === site.chosen }, duration: duration)
+            blocksWrites: paused != nil || stalled.contains { $0.node === site.chosen }, duration: duration,
+            isOrdinaryServer: site.galeraIdentity?.isOrdinaryServer == true)
     }
 }
 
@@ -107,6 +108,7 @@ struct GaleraStall: Sendable, Equatable {
     /// Whether applications wait already. Otherwise they will, once flow control sets in.
     var blocksWrites: Bool
     var duration: Duration
+    var isOrdinaryServer: Bool = false
 
     /// Whether `/health` fails. Load balancers would only drop the sessions that wait for a large transaction or DDL.
     var isFailure: Bool {
@@ -121,6 +123,8 @@ struct GaleraStall: Sendable, Equatable {
             + "host off, so that Galera continues without it"
         let (reason, advice): (String, String) =
             switch cause {
+            case _ where isOrdinaryServer:
+                ("\(names) cannot write its redo log", "check the disk and the kernel log (dmesg) of \(names)")
             case .ddl(let verb, let thread)?:
                 (
                     "Galera runs DDL alone, and \(names) is still running the \(verb) statement of thread \(thread)",

@@ -94,7 +94,8 @@ final class SiteMonitor: GaleraSiteComponent {
             quarantined: site.nodesWithLostBinlog.map(\.name), inconsistent: site.inconsistentNodes.map(\.name),
             filters: filters, unshipped: unshipped,
             strayWrite: strayWrite, hasCorrections: site.memory.isApplierStopped == true,
-            hasSharedData: continuity.record.hasLed || continuity.record.standby != nil)
+            hasSharedData: continuity.record.hasLed || continuity.record.standby != nil,
+            isOrdinaryServer: site.galeraIdentity?.isOrdinaryServer == true)
     }
 
     /// The nodes that answer from the primary component of this site's cluster, whether or not they can be used.
@@ -158,7 +159,8 @@ final class SiteMonitor: GaleraSiteComponent {
             }
             guard channel.hasBacklog, still >= Self.applierPauseMax else { return nil }
             return still >= Self.applierStallMax ? .applierStalled : .applierPaused
-        case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .diverged, .needsCopy, .stopped:
+        case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .diverged, .needsCopy, .drilling,
+            .stopped:
             _ = stallTimer.observe(nil, now: now)
             return nil
         }

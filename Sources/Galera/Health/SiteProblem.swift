@@ -72,6 +72,7 @@ enum SiteProblem {
         var hasCorrections = false
         /// Whether the site has had the bridge's data, so that comparing is cheaper than copying.
         var hasSharedData: Bool = false
+        var isOrdinaryServer: Bool = false
     }
 
     enum ReplicationStall: Sendable, Equatable {
@@ -94,6 +95,12 @@ enum SiteProblem {
     /// - Returns: Nil while the site is healthy.
     static func find(_ view: HealthFacts) -> Problem? {
         let retry = "trying again"
+        if view.isOrdinaryServer, view.noNodeReason != nil, !view.otherCluster.isEmpty {
+            return Problem(
+                .clusterUUIDChanged,
+                reason: "this site's server has a new id, as after it was rebuilt, so nothing crosses the bridge",
+                advice: "run `wolfscale bridge retry` there; it discards no writes")
+        }
         if view.noNodeReason != nil, !view.otherCluster.isEmpty {
             return Problem(
                 .clusterUUIDChanged,
@@ -171,6 +178,7 @@ enum SiteProblem {
             return Problem(
                 .captureInterrupted, reason: "what is written at this site does not reach \(view.other) yet",
                 action: "connecting")
+        case .drilling: return nil
         case .waiting, .following, .promoting, .draining, .stopped:
             guard let lease = view.awaitedLease else {
                 return Problem(
@@ -298,13 +306,16 @@ enum SiteProblem {
             } else if !view.quarantined.isEmpty {
                 "fix the cause (see the error log), restart MariaDB on the nodes, and run `wolfscale bridge retry` at that site. "
                     + "Then run `wolfscale verify`, and if the sites differ, `wolfscale bridge reload` at the standby site"
+            } else if view.isOrdinaryServer {
+                "start MariaDB on this site's server, or restore the network to it"
             } else {
                 bootstrapAdvice(view.bootstrapCandidate)
             }
         guard view.isSource else {
             return Problem(
                 .noUsableNode,
-                reason: "nothing arrives at this site, because no Galera node can be used: \(noNodeReason)",
+                reason:
+                    "nothing arrives at this site, because \(view.isOrdinaryServer ? "its server cannot" : "no Galera node can") be used: \(noNodeReason)",
                 advice: repair)
         }
         if view.mayTakeUnseenWrites, !view.hasNonPrimaryNode {
@@ -318,7 +329,7 @@ enum SiteProblem {
                     + (view.hasWitness || !view.canOtherTakeOver ? "" : ". If the nodes are lost, \(force)"))
         }
         let reason =
-            "applications cannot write, because no Galera node of the primary site can be used: \(noNodeReason)"
+            "applications cannot write, because \(view.isOrdinaryServer ? "the server of the primary site cannot" : "no Galera node of the primary site can") be used: \(noNodeReason)"
         guard view.canOtherTakeOver else { return Problem(.noUsableNode, reason: reason, advice: repair) }
         if view.hasWitness {
             return Problem(.noUsableNode, reason: reason, action: "handing over to \(view.other)", advice: repair)

@@ -75,6 +75,8 @@ package protocol NodeFencing: AnyObject, Sendable {
     /// - Parameter requiresLease: Fails unless a lease timer is running to fence the node again, however late the
     ///   request arrives.
     func makeWritable(runsEvents: Bool, requiresLease: Bool) async throws(SQLError)
+    /// Ends the connections of applications, which rolls their transactions back.
+    func disconnectClients() async throws(SQLError)
     /// The time since 1970 on the node's clock.
     func readClock() async throws(SQLError) -> Duration
     /// Returns when the timer is running on the node.

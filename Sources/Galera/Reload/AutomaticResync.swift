@@ -33,7 +33,7 @@ final class AutomaticResync: UsesBridgeActionExecutor {
         case .following(.running): continuity.doubt != nil || bridge.channel.applied >= cluster.committed
         case .following(.faulted), .needsCopy: true
         case .diverged: bridge.exporter.isResolvedWithoutUndo
-        case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .stopped: false
+        case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .drilling, .stopped: false
         }
     }
 

@@ -225,6 +225,13 @@ package final class SQLGaleraNode: SiteNode {
         }
     }
 
+    package func disconnectClients() async throws(SQLError) {
+        try await withNewSession(deadline: Self.fenceDeadline) { session throws(SQLError) in
+            try session.query("SET SESSION sql_mode = 0")
+            try session.query("BEGIN NOT ATOMIC \(ClientSessions.kill) END")
+        }
+    }
+
     package func readClock() async throws(SQLError) -> Duration { try await fences.readClock() }
     package func start(_ timer: LeaseTimer) async throws(SQLError) { try await fences.start(timer) }
 

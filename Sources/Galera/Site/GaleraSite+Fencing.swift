@@ -45,6 +45,8 @@ extension GaleraSite {
         switch policy {
         case .untouched, .asFound: return nil
         case .closed: return true
+        // A fence stops events that a test client has started.
+        case .drill: return seen.runsEvents || !isInCapturedCluster(endpoint)
         case .open:
             switch lease.status {
             case .heldBy: return true
@@ -145,16 +147,19 @@ extension GaleraSite {
     }
 
     private func makeWritable(_ endpoint: MonitoredGaleraNode) async throws {
-        let runsEvents = events?.run == true
+        let wanted: SiteWritePolicy = policy
+        let runsEvents = events?.run == true && wanted == .open
         var isLeased = false
-        if case .held(let expiry) = lease.status {
+        if wanted == .drill {
+            // Test clients need no lease, because nobody keeps their writes.
+        } else if case .held(let expiry) = lease.status {
             try await endpoint.watchdog.enforce(expiry, tolerance: SiteWriteLease.durationMin / 2)
             isLeased = true
         } else if lease.status != .notRequired {
             throw ServerControlError.wrongState("the lease has expired")
         }
         // The site may have been fenced while the node's watchdog was being armed.
-        guard policy == .open else { return }
+        guard policy == wanted, wanted == .open || wanted == .drill else { return }
         endpoint.drift.forget()
         try await endpoint.connection.makeWritable(runsEvents: runsEvents, requiresLease: isLeased)
         endpoint.drift.settle(isReadOnly: false, at: clock.now)

@@ -170,6 +170,8 @@ package enum SiteSetupRequest: Codable, Sendable {
     case retireChannels(from: SiteTopology)
     /// Compares the sites in the background.
     case verify
+    /// Starts comparing the sites at full speed.
+    case verifyNow
 }
 
 /// A request from the primary site to a standby site while their rows and schemas are compared.

@@ -110,6 +110,8 @@ package final class ModelSite: ModelAgent {
     package let galera: ModelGaleraCluster
     /// While this is set, a resynchronisation of this site does not get past its comparison.
     package var isComparisonStalled: Bool = false
+    /// The rows that a drill has saved on the agent's disk.
+    package var drillSnapshot: [Int: Int]?
     private var latest: (backend: GaleraBackend, relay: ModelRelayListener)?
 
     init(_ galera: ModelGaleraCluster, on host: TestHost, in bridge: ModelBridge) throws {
@@ -136,6 +138,7 @@ package final class ModelSite: ModelAgent {
     package var nodes: [ModelGaleraNode] { galera.nodes }
     /// Whether some node would confirm an application's write now.
     package var isWritable: Bool { nodes.contains(where: \.takesClientWrites) }
+    package var isInDrill: Bool { latest?.backend.drillStatus.state.isSetAside == true }
     /// The node that the agent captures from or applies to.
     package var nodeInUse: ModelGaleraNode? { nodes.first { "\($0.address)" == backend.status.endpoint } }
 
@@ -144,7 +147,8 @@ package final class ModelSite: ModelAgent {
         bridge.world.binlogSources[Self.relayAddress(of: galera)] = relay
         let backend = try GaleraBackend(
             node.leadership, connector: ModelSiteConnector(site: galera, agent: node.process), relayServer: relay,
-            copies: ModelCopyReceiver(into: galera, of: bridge, in: node.process))
+            copies: ModelCopyReceiver(into: galera, of: bridge, in: node.process),
+            drillSnapshots: ModelDrillSnapshotStore(of: self, in: node.process))
         latest = (backend, relay)
         return backend
     }

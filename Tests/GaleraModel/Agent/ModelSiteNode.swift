@@ -194,6 +194,8 @@ package final class ModelSiteNode: SiteNode {
         }
     }
 
+    package func disconnectClients() async throws(SQLError) { try await run { _ in } }
+
     package func readClock() async throws(SQLError) -> Duration {
         try await run(in: timers, deadline: Self.timerDeadline) { $0.time }
     }

@@ -40,6 +40,8 @@ final class FeatureColumn {
         #expect(Set(routes).symmetricDifference(cells.keys.filter { $0.contains("/") }) == [])
     }
 
+    func supports(_ name: String) -> Bool { cells[name] == .supported }
+
     /// Checks a supported feature that is more than one request. `body` throws if it does not work.
     func use(_ name: String, _ body: () throws -> Void) throws {
         unchecked.remove(name)

@@ -16,6 +16,9 @@ import Testing
         try check("two sites", hosts: [Self.home, Self.home, Self.remote, Self.remote])
     }
     @Test func theColumnOfABridge() throws { try check("bridge", galeraSites: 2) }
+    @Test func theColumnOfABridgeWithOrdinaryServers() throws {
+        try check("ordinary servers", galeraSites: 2, ordinary: ["a", "b"])
+    }
     @Test func theColumnOfASingleGaleraCluster() throws { try check("single Galera", galeraSites: 1) }
 
     private func check(_ topology: String, hosts: [(site: String, role: String)]) throws {
@@ -30,9 +33,10 @@ import Testing
         }
     }
 
-    private func check(_ topology: String, galeraSites count: Int) throws {
+    private func check(_ topology: String, galeraSites count: Int, ordinary: Set<String> = []) throws {
         try withSettings { settings in
-            let lab = try BridgeLab(name: "features", nodes: 1, settings: settings, timeouts: GaleraCluster.patient)
+            let lab = try BridgeLab(
+                name: "features", nodes: 1, settings: settings, timeouts: GaleraCluster.patient, ordinary: ordinary)
             try BridgeTests.run(lab) {
                 try lab.startClusters()
                 let tour = try FeatureTour(
@@ -83,6 +87,7 @@ private struct FeatureTour {
         try maintenance()
         try survey(administrator())
         try galera()
+        try drill()
         try membership()
         try credentials()
         if let newcomer {
@@ -247,7 +252,7 @@ private struct FeatureTour {
     }
 
     private func survey(_ session: SQLSession) throws {
-        let isGalera = try session.query("SELECT @@wsrep_on").scalar == "1"
+        let isGalera = try session.query("SELECT SUBSTRING_INDEX(USER(), '@', 1)").scalar == GaleraTemplate.user
         let port = try #require(try session.query("SELECT @@port").scalar)
         let password = node.folder + "/survey-password"
         try (isGalera ? GaleraTemplate.password : LabNode.password).write(
@@ -277,7 +282,18 @@ private struct FeatureTour {
         try column.route("POST /bridge/nodes", #"{"node": "none", "in_service": true}"#, unless: "names no single node")
         try FileManager.default.createDirectory(atPath: node.folder + "/seed", withIntermediateDirectories: true)
         try column.command(
-            "bridge seed", "\(node.address) --datadir \(node.folder)/seed", unless: "Ask the primary site")
+            "bridge seed", "\((column.supports("bridge seed") ? node : primary).address) --datadir \(node.folder)/seed",
+            unless: "Ask the primary site")
+        try waitUntilActive(members.count)
+    }
+
+    private func drill() throws {
+        try column.command("drill start", "--yes")
+        try column.route("POST /drill/start", #"{"seconds": 600}"#)
+        try column.command("drill status")
+        try column.route("GET /drill")
+        try column.command("drill end", unless: "has no drill")
+        try column.route("POST /drill/end", unless: "has no drill")
         try waitUntilActive(members.count)
     }
 

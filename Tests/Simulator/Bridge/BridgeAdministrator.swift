@@ -41,6 +41,7 @@ final class BridgeAdministrator {
         guard let site = agent as? ModelSite, site.isResponsive else { return }
         let named = site.nodes.filter { step.contains(" \($0.name)") || step.contains("\($0.address)") }
         switch command {
+        case "" where step.hasPrefix("Start MariaDB on this site's server"): site.nodes[0].start()
         case "" where step.hasPrefix("Start MariaDB"): for node in named { node.start() }
         case "" where step.contains("If the disk hangs, kill mariadbd"):
             for node in named where node.isDiskHung {

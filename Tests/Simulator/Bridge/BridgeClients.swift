@@ -55,7 +55,8 @@ final class BridgeClients {
     }
 
     func write() {
-        var writable = bridge.sites.filter(\.isWritable)
+        var writable = bridge.sites.filter { $0.isWritable && !$0.isInDrill }
+        for site in bridge.sites where site.isInDrill && site.isResponsive { checkRoutes(at: site) }
         for site in writable {
             guard let node = nodeThatMissedTheFence(of: site) else { continue }
             writeIgnoringFence(at: node)
@@ -128,8 +129,16 @@ final class BridgeClients {
         violation = Violation(text)
     }
 
+    private func checkRoutes(at site: ModelSite) {
+        guard let address = site.backend.writableAddress ?? site.backend.readableAddress?.address else { return }
+        report("B10: \(site.id) sends production clients to \(address) during a drill")
+    }
+
     private func check(_ writeSet: ModelWriteSet, at node: ModelGaleraNode) {
         guard let gtid = writeSet.sourceGTID else { return }
+        if writeSet.changes.contains(where: { $0.table == .application && $0.id < 0 }) {
+            report("B10: \(node.name) applies \(gtid), which a drill has written")
+        }
         if let conflict = node.disk.engine.firstConflict(in: writeSet.changes) {
             report(
                 "B4, I10: \(node.name) applies \(gtid), which follows row \(conflict.before ?? 0), after row \(node.rows[0] ?? 0)"

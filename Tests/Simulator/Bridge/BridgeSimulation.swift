@@ -20,6 +20,8 @@ final class BridgeSimulation {
         /// The rounds after which another site was the primary.
         var moves: Int = 0
         var exportedRows: Int = 0
+        /// The drills in which test clients wrote.
+        var drills: Int = 0
         var virtualMilliseconds: UInt64 = 0
     }
 
@@ -27,6 +29,7 @@ final class BridgeSimulation {
     private let clients: BridgeClients
     private let administrator: BridgeAdministrator
     private let powerCutWeights: [Int]
+    private let drills: BridgeDrills?
     /// Picks the faults that last. It is separate, so that they do not change the other faults of a seed.
     private var lastingChance: SplitMix64
     private var counts: Counts = Counts()
@@ -36,23 +39,26 @@ final class BridgeSimulation {
 
     /// - Parameter powerCutWeights: How much likelier a power cut is than another fault. Each round picks one.
     static func run(
-        seed: UInt64, hasWitness: Bool, rounds: Int = 6, powerCutWeights: [Int] = [0, 2], isTracing: Bool = false
+        seed: UInt64, hasWitness: Bool, rounds: Int = 6, powerCutWeights: [Int] = [0, 2],
+        ordinaryServers: Set<Int> = [], hasDrills: Bool = false, isTracing: Bool = false
     ) async throws -> Counts {
         var chance = SplitMix64(seed: seed)
         let layout = ModelBridge.Layout(
-            sizes: (0..<2).map { _ in chance.below(4) == 0 ? 1 : 3 }, hasWitness: hasWitness)
+            sizes: (0..<2).map { _ in chance.below(4) == 0 ? 1 : 3 }, hasWitness: hasWitness,
+            ordinaryServers: ordinaryServers)
         let batches = chance.below(4) > 0
         return try await ModelBridge.simulate(layout, seed: chance.next(), isTracing: isTracing) { configuration in
             configuration.galera.batchApply = batches
         } _: { bridge in
-            try await BridgeSimulation(bridge, powerCutWeights, seed: seed).run(rounds: rounds)
+            try await BridgeSimulation(bridge, powerCutWeights, hasDrills: hasDrills, seed: seed).run(rounds: rounds)
         }
     }
 
-    private init(_ bridge: ModelBridge, _ powerCutWeights: [Int], seed: UInt64) {
+    private init(_ bridge: ModelBridge, _ powerCutWeights: [Int], hasDrills: Bool, seed: UInt64) {
         (self.bridge, self.powerCutWeights) = (bridge, powerCutWeights)
         clients = BridgeClients(bridge)
         administrator = BridgeAdministrator(bridge, clients)
+        drills = hasDrills ? BridgeDrills(bridge, clients) : nil
         lastingChance = SplitMix64(seed: ~seed)
     }
 
@@ -66,6 +72,8 @@ final class BridgeSimulation {
         defer { syncing.cancel() }
         let writing = Task { try await clients.run() }
         defer { writing.cancel() }
+        let testing = Task { try await drills?.runTestClients() }
+        defer { testing.cancel() }
         for round in 1...rounds {
             world.transcript.record("ROUND", "\(round)")
             let before = bridge.primary
@@ -73,13 +81,16 @@ final class BridgeSimulation {
                 node.dumpDelayMax = world.pick([.milliseconds(40), .milliseconds(1_500)])
                 node.server?.fenceDelay = world.duration(upTo: .milliseconds(1_800))
             }
+            try await drills?.start()
             if world.happens(percent: 8) { try await restoreSite() } else { try await injectFaults() }
             try await injectLastingFault()
             try await recover()
             try clients.checkRows()
+            try drills?.checkRows()
             if bridge.primary !== before { counts.moves += 1 }
         }
         (counts.writes, counts.exportedRows) = (clients.writeCount, clients.exportedCount)
+        counts.drills = drills?.count ?? 0
         counts.virtualMilliseconds = bridge.clock.now.nanoseconds / millisecond
         return counts
     }
@@ -178,6 +189,7 @@ final class BridgeSimulation {
 
     private var isHealthy: Bool {
         bridge.isHealthy && bridge.agents.allSatisfy { $0.status.summary.hasPrefix("Healthy") }
+            && drills?.haveFinished != false
     }
 
     private func recover() async throws {
@@ -193,6 +205,7 @@ final class BridgeSimulation {
             }
             if bridge.isHealthy, !clients.isPaused { clients.write() }
             clients.isPaused = bridge.isHealthy
+            drills?.endSome()
             try await administrator.takeNextStep()
             try await advance(by: .seconds(1))
         }

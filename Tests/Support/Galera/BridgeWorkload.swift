@@ -73,6 +73,13 @@ public final class BridgeWorkload: @unchecked Sendable {
         finished.wait()
     }
 
+    public func whilePaused(_ body: () throws -> Void) rethrows {
+        stop()
+        lock.withLock { stopped = false }
+        defer { start() }
+        try body()
+    }
+
     public var lastAcknowledged: Double? { lock.withLock { confirmed.last?.confirmed } }
     public func lastAcknowledged(at site: String) -> Double? {
         lock.withLock { confirmed.last { $0.site == site }?.confirmed }

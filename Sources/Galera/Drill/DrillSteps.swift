@@ -1,0 +1,242 @@
+import APIModel
+import ClusterCore
+import Config
+import Foundation
+import Logging
+import MariaDBClient
+import MariaDBWire
+import Orphans
+import Platform
+import Probes
+import Reconciler
+import Replication
+import Verification
+
+/// Runs the steps of a ``SiteDrill``. Each can be repeated after a failure or a power cut, and records the next one.
+@NodeLoop
+final class DrillSteps: UsesBridgeActionExecutor {
+    let bridge: BridgeActionExecutor
+    private let reload: SiteDataReload
+    private let snapshots: any DrillSnapshotStore
+    private let verification: CrossSiteDataCheck
+    private(set) var record: DrillRecord = DrillRecord()
+
+    /// More transactions than a site can commit within the longest time limit.
+    private static let reservedGTIDs: UInt64 = 100_000_000_000
+    private static let pollInterval: Duration = .milliseconds(100)
+    /// How long the reports of the primary site may take to show a verification.
+    private static let reportDelayMax: Duration = .seconds(3)
+
+    init(_ reload: SiteDataReload, snapshots: any DrillSnapshotStore, verification: CrossSiteDataCheck) {
+        (self.reload, bridge, self.snapshots, self.verification) = (reload, reload.bridge, snapshots, verification)
+        do { record = try DrillRecord.load(from: configuration.node.dataDirectory) } catch {
+            logger.error("cannot read drill.json; if a drill was in progress, this site is reloaded: \(error)")
+        }
+    }
+
+    /// Returns when the change is on disk.
+    func update(_ change: (inout DrillRecord) -> Void) throws {
+        var changed: DrillRecord = record
+        change(&changed)
+        try changed.save(in: configuration.node.dataDirectory)
+        record = changed
+    }
+
+    /// Like ``update(_:)``, but a step that was cancelled meanwhile changes nothing.
+    private func commit(_ change: (inout DrillRecord) -> Void) throws {
+        try Task.checkCancellation()
+        try update(change)
+    }
+
+    func report(_ text: String) {
+        logger.notice("\(text)")
+        history.record("site.drill", text)
+    }
+
+    // MARK: Opening
+
+    func open() async throws {
+        let target: SiteDataReloadTarget = try await awaitCluster()
+        try await target.fence()
+        let last: GTID = try await target.lastWrite()
+        let isRepeated: Bool = record.reserved != nil
+        if !isRepeated { try await saveSnapshot(of: target, before: last) }
+        try await accept(GTID(domain: last.domain, server: last.server, sequence: record.reserved ?? 0))
+        // An agent that does not know of the drill, such as a replacement, must not follow with the test data.
+        let marking: [BookkeepingWrite] = [.createReloadTable, .setReloadMarker]
+        for write in marking { try await target.endpoint.connection.commit(write) }
+        try await site.syncToDisk(site.usableNodes)
+        var nodes: [String: DrillRecord.Node] = [:]
+        for node in site.usableNodes { nodes[node.name] = DrillRecord.Node(try await node.observe(inSync: true)) }
+        let isAsSaved: Bool = try await target.lastWrite().sequence <= last.sequence + UInt64(marking.count)
+        try commit {
+            if isAsSaved, !isRepeated { $0.nodes = nodes }
+            $0.advance(to: .open, at: clock.date)
+        }
+        site.reconciler.handle(.drill(isOpen: true))
+        report("this site is writable for a drill until \(record.status.expiresAt ?? "")")
+    }
+
+    /// - Parameter next: The GTID that the site's next write would get.
+    private func saveSnapshot(of target: SiteDataReloadTarget, before next: GTID) async throws {
+        let held: GTIDPosition = try await site.observe(target.endpoint, inSync: true).position
+        // The reserved GTIDs would hide such a write.
+        if let own = held[target.domain], try await !site.position(through: cluster.committed).covers(own) {
+            throw AgentError("transaction \(own) was written at this site, although only the primary site takes writes")
+        }
+        try await site.syncToDisk(site.usableNodes)
+        try await snapshots.save(from: target.endpoint.address)
+        guard try await target.lastWrite() == next else {
+            throw AgentError("somebody has written at this site while its data was being saved; stop that client")
+        }
+        try commit {
+            ($0.held, $0.reserved, $0.nodes) = (GTIDState(held.gtids), next.sequence + Self.reservedGTIDs, [:])
+            $0.status.position = held.restricted(to: site.otherDomains).description
+        }
+    }
+
+    /// After a restart, the nodes take a moment to be probed.
+    private func awaitCluster() async throws -> SiteDataReloadTarget {
+        try await clock.wait(upTo: .seconds(5)) { site.chosen != nil }
+        let target: SiteDataReloadTarget = try await SiteDataReloadTarget.find(bridge)
+        guard !target.isNew else {
+            throw AgentError("this site's cluster has a new UUID; run `wolfscale bridge retry`")
+        }
+        return target
+    }
+
+    private func accept(_ last: GTID) async throws {
+        guard var galera = site.galeraIdentity, !galera.acceptedState.position.covers(last) else { return }
+        galera.accepted = GTIDState(galera.acceptedState.gtids + [last]).description
+        try await reload.setGalera(galera, waits: true)
+    }
+
+    // MARK: Discarding
+
+    func discard() async throws {
+        if record.reserved != nil {
+            let target: SiteDataReloadTarget = try await awaitCluster()
+            if record.nodes != nil { try await restore(target) }
+            try await rejoin(target)
+        }
+        try commit { $0.advance(to: .catchingUp, at: clock.date) }
+        site.reconciler.handle(.drillEnded)
+        report("this site holds no test data any more, and applies the log again")
+    }
+
+    private func restore(_ target: SiteDataReloadTarget) async throws {
+        // A client's lock would delay the fence, and a transaction that outlives it would delay the restore.
+        try await disconnectClients()
+        try await target.fence()
+        try await disconnectClients()
+        let draft: OrphanExportFolder = bridge.exporter.makeDraft()
+        defer { try? FileManager.default.removeItem(atPath: draft.directory) }
+        let hasBinlog: Bool = try await exportBinlog(of: target.endpoint, to: draft.directory)
+        let (counts, notes) = try await snapshots.restore(
+            into: target.addresses, binlogs: hasBinlog ? draft.directory : nil)
+        try await site.syncToDisk(site.usableNodes)
+        // This throws if a crash may have taken back a part of the restore.
+        _ = try await target.lastWrite()
+        try commit {
+            ($0.nodes, $0.status.discarded) = (nil, counts)
+            $0.status.notes += notes.map { "not restored: \($0)" }
+        }
+    }
+
+    private func disconnectClients() async throws {
+        try site.requireNone(await site.failures(at: site.usableNodes) { try await $0.connection.disconnectClients() })
+    }
+
+    /// Returns false if the binlog may lack some of the drill's writes.
+    private func exportBinlog(of endpoint: MonitoredGaleraNode, to directory: String) async throws -> Bool {
+        guard let nodes = record.nodes, let start = nodes[endpoint.name]?.position.position,
+            Set(nodes.keys) == Set(site.usableNodes.map(\.name))
+        else { return false }
+        for node in site.usableNodes {
+            guard try await nodes[node.name]?.hasLoggedAll(node.observe(inSync: true)) == true else { return false }
+        }
+        try DurableFile.makeDirectory(directory)
+        do { try await endpoint.connection.exportBinlog(after: start, skipping: start, to: directory) } catch let error
+            as BinlogClientError
+        {
+            logger.notice("cannot read the drill's binlog, so all tables are compared with the snapshot: \(error)")
+            return false
+        }
+        return true
+    }
+
+    /// Ends the site's GTIDs where the membership expects that, and makes it a standby again.
+    private func rejoin(_ target: SiteDataReloadTarget) async throws {
+        guard let reserved = record.reserved else { return }
+        if try await target.lastWrite().sequence < reserved {
+            try await target.begin(above: reserved - 1 - MarkerTransactionTable.sequenceGap)
+        }
+        if try await target.endpoint.connection.hasReloadMarker() {
+            let last: GTID = try await target.lastWrite()
+            try await accept(last)
+            try await target.finish(at: record.held.position, domains: site.domains, with: last)
+        }
+        try await site.syncToDisk(site.usableNodes)
+        try await continuity.becomeStandby(holding: record.held.position)
+    }
+
+    // MARK: Afterwards
+
+    func catchUp() async throws {
+        try snapshots.remove()
+        let goal: LSN = cluster.committed
+        while !site.state.isRunning || !site.isSource && bridge.channel.applied < goal {
+            try await clock.sleep(for: Self.pollInterval)
+        }
+        if record.status.discarded == nil { return try finish(noting: nil) }
+        if site.isSource {
+            return try finish(noting: "the sites were not compared, because this one is the primary now")
+        }
+        guard record.compares else { return try finish(noting: nil) }
+        try commit { $0.advance(to: .comparing, at: clock.date) }
+    }
+
+    func compare() async throws {
+        let result: DataVerificationStatus
+        do { result = try await runVerification() } catch {
+            try Task.checkCancellation()
+            return try finish(noting: "the sites were not compared (\(error)); run `wolfscale verify` later")
+        }
+        try commit {
+            $0.status.sitesEqual = !result.differs
+            $0.status.notes += result.skipped.map { "not compared: \($0)" }
+        }
+        try finish(
+            noting: result.differs
+                ? "`wolfscale verify` shows the differences, and `wolfscale bridge resync` here removes them" : nil)
+    }
+
+    /// The primary site's agent compares the sites, and its reports bring the result.
+    private func runVerification() async throws -> DataVerificationStatus {
+        try await clock.wait(upTo: .seconds(10)) { site.state.isRunning && reload.obstacle == nil }
+        if let obstacle = reload.obstacle { throw AgentError(obstacle) }
+        let previous: String? = verification.status.finishedAt
+        try await site.askPrimary(.verifyNow)
+        let asked: ClusterCore.Instant = clock.now
+        while true {
+            try await clock.sleep(for: Self.pollInterval)
+            if let obstacle = reload.obstacle { throw AgentError(obstacle) }
+            let result: DataVerificationStatus = verification.status
+            guard result.table == nil else { continue }
+            if result.finishedAt != previous, result.failure == nil { return result }
+            if clock.now > asked + Self.reportDelayMax { throw AgentError(result.failure ?? "it was stopped") }
+        }
+    }
+
+    func finish(noting note: String?) throws {
+        try snapshots.remove()
+        try update {
+            $0.status.notes += [note].compactMap(\.self)
+            $0.advance(to: .finished, at: clock.date)
+        }
+        if record.status.sitesEqual == false {
+            logger.error("the sites differ after the drill; run `wolfscale bridge resync` at this site")
+        }
+        report("the drill is over" + (record.status.sitesEqual == true ? ", and the sites are equal" : ""))
+    }
+}

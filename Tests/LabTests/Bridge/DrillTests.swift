@@ -1,0 +1,62 @@
+import Foundation
+import LabSupport
+import MariaDBClient
+import Testing
+
+@Suite(.serialized) struct DrillTests {
+    @Test func aDrillIsInvisibleToProductionAndLeavesNothingBehind() throws {
+        let backups = try Lab.makeFolder("drill-backups")
+        defer { try? FileManager.default.removeItem(atPath: backups) }
+        try DrillLab.run(nodes: 2, settings: ["backup": ["destination = \"\(backups)\"", "check_days = 0"]]) { lab in
+            let (bridge, standby) = (lab.bridge, lab.bridge.agentB)
+            let report = try lab.drill([.rows, .sequences]) {
+                let query = "SELECT COUNT(*) FROM customers WHERE name = 'drill'"
+                #expect(try bridge.b.nodes[1].client().query(SQL(unchecked: query)).scalar == "1")
+                #expect(try standby.proxyClient().query(SQL(unchecked: query)).scalar == "0")
+                let read = try standby.http(
+                    "POST", "/query", body: #"{"sql": "SELECT name FROM customers", "consistency": "stale"}"#)
+                #expect(!String(decoding: read.body, as: UTF8.self).contains("\"drill\""))
+                for route in ["readable", "replica", "writable"] {
+                    #expect(try standby.http("GET", "/health/" + route).status == 503, "\(route)")
+                }
+                let stored = try bridge.agentA.status().log.committedLsn
+                try Lab.eventually("the standby site stores the log") { try standby.status().log.durableLsn > stored }
+                #expect(try lab.wolfscale("status", at: bridge.agentA).hasPrefix("Healthy"))
+                #expect(
+                    try lab.wolfscale("switchover --yes", at: standby, expecting: 1).contains("wolfscale drill end"))
+
+                try lab.wolfscale("backup now", at: standby)
+                try lab.wolfscale("restore --table shop.customers --as shop.restored", at: bridge.agentA)
+                #expect(
+                    try bridge.a.nodes[0].execute("SELECT COUNT(*), SUM(name = 'drill') FROM shop.restored").rows == [
+                        ["100", "0"]
+                    ])
+            }
+            #expect((report["discarded"] as? [String: Any])?["row_changes"] as? Int ?? 0 > 50, "\(report)")
+
+            try lab.drill([.cascades, .ddl], .agentKilledWhileDiscarding) {
+                try bridge.b.nodes[0].execute("SET GLOBAL event_scheduler = ON")
+                try Lab.eventually("events are off again") {
+                    try bridge.b.nodes[0].execute("SELECT @@event_scheduler").scalar == "OFF"
+                }
+            }
+            #expect(!FileManager.default.fileExists(atPath: standby.dataDirectory + "/drill.snapshot"))
+            #expect(bridge.resynchronisations == 0)
+        }
+    }
+
+    @Test func anOrdinaryServerDiscardsItsDrillBeforeItTakesOver() throws {
+        try DrillLab.run(witness: true, ordinary: ["b"]) { lab in
+            let server = lab.bridge.b.nodes[0]
+            let client = try server.client()
+            defer { client.close() }
+            try lab.drill([.rows]) {
+                try lab.execute(["XA START 'x'", "DELETE FROM keyless", "XA END 'x'", "XA PREPARE 'x'"], at: server)
+                try client.query("LOCK TABLES customers WRITE")
+            }
+            try lab.drill([.cascades], .agentKilledWhileOpen)
+            try lab.drill(DrillLab.Writes.allCases, .primarySiteLost)
+            #expect(try lab.bridge.primary().agent === lab.bridge.agentB)
+        }
+    }
+}
