@@ -16,7 +16,7 @@ import Testing
 @NodeLoop
 @Suite struct DelayedSiteTests {
     private func withDelay(
-        _ layout: ModelBridge.Layout = ModelBridge.Layout(),
+        _ layout: ModelBridge.Layout = ModelBridge.Layout(sizes: [1, 1]),
         _ test: @escaping @NodeLoop (ModelBridge, ModelSite, ModelSite) async throws -> Void
     ) async throws {
         try await ModelBridge.simulate(layout) { configuration in
@@ -142,7 +142,7 @@ import Testing
     }
 
     @Test func aWitnessNeverPromotesADelayedSite() async throws {
-        try await withDelay(ModelBridge.Layout(hasWitness: true)) { bridge, a, b in
+        try await withDelay(ModelBridge.Layout(sizes: [1, 1], hasWitness: true)) { bridge, a, b in
             #expect(a.voters == ["db1"] && a.node.consensus.members.warnings.first?.contains("is delayed") == true)
             try await bridge.commit(1, at: a)
             try await bridge.lose(a)
@@ -151,7 +151,7 @@ import Testing
     }
 
     @Test func aThirdSiteTakesOverInsteadOfTheDelayedOne() async throws {
-        try await withDelay(ModelBridge.Layout(sizes: [3, 1, 1], hasWitness: true)) { bridge, a, b in
+        try await withDelay(ModelBridge.Layout(sizes: [1, 1, 1], hasWitness: true)) { bridge, a, b in
             #expect(a.voters == ["db1", "db3", "db4"] && a.cluster.succession.nextSite?.id == "db3")
             try await bridge.commit(1, at: a)
             try await bridge.lose(a)
@@ -162,7 +162,7 @@ import Testing
     }
 
     @Test func aVotingSiteLosesItsVoteWhenItIsDelayed() async throws {
-        try await ModelBridge.with(ModelBridge.Layout(hasWitness: true)) { bridge, a, b in
+        try await ModelBridge.with(ModelBridge.Layout(sizes: [1, 1], hasWitness: true)) { bridge, a, b in
             for site in [b, a] {
                 await site.shutDown()
                 site.host.configuration.replication.delaySeconds = 100
@@ -216,6 +216,56 @@ import Testing
         }
     }
 
+    @Test func aResynchronisationWaitsForTheBacklogAndSaysSo() async throws {
+        try await withDelay { bridge, a, b in
+            try await bridge.commit(1, at: a)
+            try await bridge.sync(a, binlog: false, engine: true)
+            a.kill()
+            try a.insert(2)
+            a.nodes[0].syncEngine()
+            try await bridge.cyclePower(of: a)
+            try await bridge.wait("status gives the choice") {
+                b.backend.problem?.advice?.contains("delay suspend") == true
+            }
+            #expect(b.ids == [])
+            try await bridge.wait("b is resynchronised", within: .seconds(150)) { b.ids == [1, 2] && bridge.isHealthy }
+            try await bridge.commit(3, at: a)
+            #expect(try await !bridge.clock.wait(upTo: .seconds(90)) { b.ids != [1, 2] })
+            try await bridge.expectRows([1, 2, 3])
+        }
+    }
+
+    /// The other standby site is resynchronised at once, and the log continues after a gap that the delayed site lacks.
+    @Test func aDelayedSiteDoesNotSkipAGapThatAnotherSiteHasClosed() async throws {
+        try await withDelay(ModelBridge.Layout(sizes: [1, 1, 1])) { bridge, a, b in
+            try await bridge.commit(1, at: a)
+            try await bridge.sync(a, binlog: false, engine: true)
+            a.kill()
+            try a.insert(2)
+            a.nodes[0].syncEngine()
+            try await bridge.cyclePower(of: a)
+            try await bridge.wait("c is resynchronised") { bridge.sites[2].ids == [1, 2] }
+            try await bridge.insertWhenWritable(3, at: a)
+            let hasSkipped: Bool = try await bridge.clock.wait(upTo: .seconds(200), pollingEvery: .milliseconds(200)) {
+                b.ids == [1, 3] && b.backend.problem == nil
+            }
+            #expect(!hasSkipped && b.ids == [1, 2, 3], "\(bridge.summary)")
+        }
+    }
+
+    @Test func aHoldSurvivesAPowerCutOfTheWholeSite() async throws {
+        try await withDelay(ModelBridge.Layout(sizes: [1, 3])) { bridge, a, b in
+            var gtids: [String] = []
+            for id in 1...3 { gtids.append(try await bridge.commit(id, at: a).description) }
+            try await bridge.sync(b, binlog: false, engine: false)
+            _ = try await b.delay.forward(DelayForwardRequest(beforeGTID: gtids[2]))
+            try await bridge.wait("b has rolled forward") { b.ids == [1, 2] }
+            try await bridge.cyclePower(of: b)
+            try await bridge.clock.sleep(for: .seconds(120))
+            #expect(b.ids == [1, 2] && b.state == .replica, "\(bridge.summary)")
+        }
+    }
+
     /// The primary site's nodes have lost their binlogs in a power cut, so the sites must be compared.
     @Test func aResynchronisationWaitsForAHoldToEnd() async throws {
         try await withDelay { bridge, a, b in
@@ -225,6 +275,7 @@ import Testing
             try await bridge.sync(a, binlog: false, engine: true)
             a.kill()
             try a.insert(2)
+            a.nodes[0].syncEngine()
             try await bridge.cyclePower(of: a)
             try await bridge.clock.sleep(for: .seconds(200))
             #expect(

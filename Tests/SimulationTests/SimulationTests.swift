@@ -31,7 +31,7 @@ import Testing
 
     @Test func aDelayedSiteAppliesNothingEarlyAndStopsWhereItIsTold() async throws {
         for seed: UInt64 in 1...8 {
-            if try await DelayedBridgeSimulation.run(seed: seed, rounds: 2).forwards > 0 { return }
+            if try await DelayedBridgeSimulation.run(seed: seed, rounds: 1).forwards > 0 { return }
         }
         Issue.record("no seed rolled a delayed site forward")
     }

@@ -81,7 +81,11 @@ struct DelayCommand: AsyncParsableCommand {
                 valueName: "gtid-or-time"))
         var before: String
 
-        private static let pollInterval: Duration = .milliseconds(200)
+        private static let pollInterval: Duration = .milliseconds(500)
+        /// The problems that keep a database from applying the log until a person acts.
+        private static let stops: Set<ProblemCode> = [
+            .applierStopped, .diverged, .needsCopy, .databaseDown, .noUsableNode,
+        ]
 
         static func request(before text: String) throws(CLIError) -> DelayForwardRequest {
             if let gtid = GTID(text) {
@@ -108,11 +112,11 @@ struct DelayCommand: AsyncParsableCommand {
                         "this member is no longer held just before \(before); see `wolfscale delay status`")
                 }
                 guard status.appliedLSN < goal else { break }
-                let problem: Problem? = try await api.status().problems?.first { $0.code != .delayHeld }
-                if let problem, [.applierStopped, .diverged, .needsCopy].contains(problem.code) {
-                    throw CLIError("the database cannot get there: \(problem.sentence)")
+                let problem: Problem? = try await api.status().problems?.first { Self.stops.contains($0.code) }
+                if let problem {
+                    throw CLIError("the database cannot get there now: \(problem.sentence). The hold stays in force")
                 }
-                progress.show("\(goal - status.appliedLSN) entries to apply" + (problem.map { "; \($0.reason)" } ?? ""))
+                progress.show("entries to apply: \(goal - status.appliedLSN)")
             }
             // An agent that has just started may not have known how far its database was.
             if let gtid = request.beforeGTID, status.next?.gtid != gtid {

@@ -88,7 +88,8 @@ import Testing
         let documented = try ManualPages.read("docs/reference/problems.md").matches(of: /\n\| `([a-z_]+)` \|/)
         #expect(!declared.isEmpty && declared.map(\.2) == documented.map(\.1))
         #expect(Set(declared.map(\.2)).count == declared.count)
-        let reporters: [String] = ["APIModel", "Agent", "Galera", "MariaDBServer", "Reconciler"].flatMap {
+        let reporters: [String] = ["APIModel", "Agent", "Galera", "MariaDBServer", "Reconciler", "Replication"].flatMap
+        {
             ManualPages.files(in: "Sources/\($0)", ending: ".swift")
         }
         let code: Data = Data(try reporters.map(ManualPages.read).joined().utf8)

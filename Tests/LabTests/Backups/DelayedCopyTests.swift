@@ -121,7 +121,6 @@ private struct Drill {
         var found: Substring = ""
         for command in commands {
             let output: String = try shell(command.replacing(/\d+-\d+-\d+/, with: found))
-            print("$ \(command)\n\(output)")
             if let match = output.firstMatch(of: /delay forward --before (\S+)/) { found = match.1 }
             guard command.contains("delay forward") else { continue }
             // The position outlasts the agent, and the member cannot go back from it.

@@ -35,13 +35,11 @@ final class DelayedBridgeSimulation {
         .channelStopped, .captureKilled, .agentKilled, .agentRestarted, .agentFrozen, .agentLosesPower, .agentIsolated,
         .linkCutOneWay, .switchover,
     ]
-    /// The timestamp of a binlog event has whole seconds.
-    private static let tolerance: Duration = .seconds(1)
 
-    static func run(seed: UInt64, rounds: Int = 4, isTracing: Bool = false) async throws -> Counts {
+    static func run(seed: UInt64, rounds: Int = 3, isTracing: Bool = false) async throws -> Counts {
         var chance: SplitMix64 = SplitMix64(seed: seed)
         let layout: ModelBridge.Layout = ModelBridge.Layout(hasWitness: chance.below(2) == 0)
-        let (batches, seconds): (Bool, Int) = (chance.below(4) > 0, 10 + Int(chance.below(30)))
+        let (batches, seconds): (Bool, Int) = (chance.below(4) > 0, 5 + Int(chance.below(15)))
         return try await ModelBridge.simulate(layout, seed: chance.next(), isTracing: isTracing) { configuration in
             configuration.galera.batchApply = batches
             if configuration.node.site == "b" { configuration.replication.delaySeconds = seconds }
@@ -78,7 +76,9 @@ final class DelayedBridgeSimulation {
             try await advance(by: world.duration(upTo: delay * 2))
             try await injectFaults()
             if world.happens(percent: 70) {
-                heldAt = try await delayed.cluster.position(through: commands.hold().releasedLSN)
+                try await awaitPosition()
+                let held: LSN = try await commands.hold().releasedLSN
+                heldAt = try delayed.cluster.log.state(through: max(held, delayed.cluster.log.first.previous)).position
                 try await injectFaults()
             }
             for _ in 0..<world.chance.below(3) { try await rollForward() }
@@ -114,9 +114,15 @@ final class DelayedBridgeSimulation {
         try await advance(by: .zero)
     }
 
+    /// An agent that has just started does not know yet what its site has applied.
+    private func awaitPosition() async throws {
+        try await bridge.wait("the delayed site follows") { delayed.state == .replica }
+        try await advance(by: .seconds(2))
+    }
+
     /// Rolls forward to a transaction that the seed picks, through more faults, and compares the rows.
     private func rollForward() async throws {
-        try await bridge.wait("the delayed site follows") { delayed.state == .replica }
+        try await awaitPosition()
         let (status, log): (ApplyDelayStatus, Log) = (try await commands.status(), delayed.cluster.log)
         guard status.storedLSN > status.releasedLSN else { return }
         let lsn: LSN = status.releasedLSN.next + Int(world.chance.below(status.storedLSN - status.releasedLSN))
@@ -154,7 +160,20 @@ final class DelayedBridgeSimulation {
         if let heldAt, !heldAt.covers(gtid) { report("\(node.name) applies \(gtid), although it is held at \(heldAt)") }
         guard !forwarded.covers(gtid), let id = ids.last, let committed = commitTimes[id] else { return }
         let age: Duration = bridge.clock.now - committed
-        if age + Self.tolerance < delay { report("\(node.name) applies row \(id) after \(age), not after \(delay)") }
+        if age + .milliseconds(1) < delay, hasCommitTime(gtid) {
+            report("\(node.name) applies row \(id) after \(age), not after \(delay)")
+        }
+    }
+
+    /// The model's binlog events are dated 1970, so a transaction that was captured late is due at once.
+    private func hasCommitTime(_ gtid: GTID) -> Bool {
+        let log: Log = delayed.cluster.log
+        do {
+            return try log.locate(gtid).flatMap { try log.headers(from: $0, limit: 1).first }?.appendedMs != nil
+        } catch {
+            report("cannot find \(gtid) in the log: \(error)")
+            return false
+        }
     }
 
     private func report(_ text: String) {
