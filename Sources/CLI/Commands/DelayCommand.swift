@@ -112,11 +112,16 @@ struct DelayCommand: AsyncParsableCommand {
                         "this member is no longer held just before \(before); see `wolfscale delay status`")
                 }
                 guard status.appliedLSN < goal else { break }
-                let problem: Problem? = try await api.status().problems?.first { Self.stops.contains($0.code) }
+                let node: NodeStatus = try await api.status()
+                let problem: Problem? = node.problems?.first { Self.stops.contains($0.code) }
                 if let problem {
                     throw CLIError("the database cannot get there now: \(problem.sentence). The hold stays in force")
                 }
-                progress.show("entries to apply: \(goal - status.appliedLSN)")
+                let state: String = node.database.state
+                progress.show(
+                    state == "replica"
+                        ? "entries to apply: \(goal - status.appliedLSN)"
+                        : "waiting, because the database is \(state); see `wolfscale status`")
             }
             // An agent that has just started may not have known how far its database was.
             if let gtid = request.beforeGTID, status.next?.gtid != gtid {

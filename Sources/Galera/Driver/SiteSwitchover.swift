@@ -350,6 +350,7 @@ extension Membership {
             members.map { member in
                 var member: Member = member.withoutVote
                 if member.number == own.number { member.role = .voter }
+                if member.number == own.number, primary == nil { member.delayed = nil }
                 member.resumesAsPrimary = member.number == primary?.number ? true : nil
                 return member
             })

@@ -129,6 +129,7 @@ final class ReplicaRebuild: NodeComponent {
         // The leader may be this node: one whose database cannot serve stays leader while no other member can lead.
         switch try await peers.askLeader(.rebuild(id: identity.nodeID, isWanted: requested != nil)).get() {
         case .done:
+            if let held = applyDelay.obstacleToReplacingData { return obstacle = held }
             (obstacle, self.reason) = (nil, reason)
             database.handle(.rebuild(reason: reason))
         case .refused(let why), .tryLater(let why):

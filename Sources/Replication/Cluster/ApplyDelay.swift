@@ -113,7 +113,7 @@ package final class ApplyDelay {
         case .held(_, let since), .suspended(let since): status.since = since.formatted(.iso8601)
         case .scheduled: break
         }
-        status.behindSeconds = cluster.ageOfTransaction(after: applied)
+        if state.isInForce { status.behindSeconds = cluster.ageOfTransaction(after: applied) }
         return status
     }
 

@@ -23,6 +23,12 @@ extension LabTests {
                     ports: (primary.port, delayed.port))
                 try drill.run()
                 #expect(try drill.wolfscale("switchover --yes", expecting: 1).contains("wolfscale delay suspend"))
+
+                lab.agentB.endAgent()
+                try setDelay(3, at: lab.agentB)
+                try lab.agentB.start(.again)
+                try drill.awaitBacklog()
+                try drill.requireRowsArriveLate(by: .seconds(3))
                 try drill.suspendAndCompare()
                 try lab.switchOver(to: lab.agentB, at: lab.agentA)
             }
@@ -55,9 +61,8 @@ extension LabTests {
                 #expect(try drill.wolfscale("rebuild node-2 --yes", expecting: 1).contains("is held"))
                 #expect(try follower.client().query("SHOW TABLES LIKE 'later'").rows.isEmpty)
                 try drill.wolfscale("delay resume")
-                try Lab.eventually("the schedule releases the rest") {
-                    try follower.status().log.appliedLsn == leader.status().log.committedLsn
-                }
+                try drill.awaitBacklog()
+                try drill.requireRowsArriveLate(by: .seconds(1))
                 try drill.suspendAndCompare()
             }
         }
@@ -134,12 +139,26 @@ private struct Drill {
         }
     }
 
+    func awaitBacklog() throws {
+        try Lab.eventually("the member has applied its backlog") {
+            try member.status().log.appliedLsn == leader.status().log.committedLsn
+        }
+    }
+
+    func requireRowsArriveLate(by delay: Duration) throws {
+        let (begun, reader): (ContinuousClock.Instant, SQLSession) = (.now, try delayed())
+        try primary.query("INSERT INTO orders VALUES (1000, 'on schedule')")
+        try Lab.eventually("the row arrives") {
+            try !reader.query("SELECT id FROM orders WHERE id = 1000").rows.isEmpty
+        }
+        // The timestamp of a transaction that a bridge has captured late has whole seconds.
+        #expect(ContinuousClock.now - begun >= max(delay - .seconds(1), delay / 2))
+    }
+
     /// The member applies the mistake and its repair, and then has the primary's rows.
     func suspendAndCompare() throws {
         try wolfscale("delay suspend --yes")
-        try Lab.eventually("the member has caught up") {
-            try member.status().log.appliedLsn == leader.status().log.committedLsn
-        }
+        try awaitBacklog()
         #expect(try checksum(at: delayed()) == checksum(at: primary))
         #expect(try delayed().query("SELECT COUNT(*) FROM later").scalar == "1")
     }

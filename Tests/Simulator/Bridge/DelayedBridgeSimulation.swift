@@ -160,7 +160,9 @@ final class DelayedBridgeSimulation {
         if let heldAt, !heldAt.covers(gtid) { report("\(node.name) applies \(gtid), although it is held at \(heldAt)") }
         guard !forwarded.covers(gtid), let id = ids.last, let committed = commitTimes[id] else { return }
         let age: Duration = bridge.clock.now - committed
-        if age + .milliseconds(1) < delay, hasCommitTime(gtid) {
+        // The agent also measures the delay on its own monotonic clock, which may run fast.
+        let least: Duration = delay * 1_000 / Int(max(1_000, delayed.host.clockRatePerMille)) - .milliseconds(1)
+        if age < least, hasCommitTime(gtid) {
             report("\(node.name) applies row \(id) after \(age), not after \(delay)")
         }
     }
