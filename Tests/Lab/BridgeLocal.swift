@@ -58,7 +58,7 @@ struct BridgeLocal: ParsableCommand {
             try lab.a.restart(source)
         }
         try drill(lab, workload)
- say("switching over to B")
+        say("switching over to B")
         try lab.switchOver(to: lab.agentB, at: lab.agentA)
         try goOn(workload)
         let status = try Lab.run(Lab.agent, ["status", "--config", lab.agentB.configuration]).output

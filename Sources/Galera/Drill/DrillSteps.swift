@@ -115,6 +115,8 @@ final class DrillSteps: UsesBridgeActionExecutor {
 
     func discard() async throws {
         if record.reserved != nil {
+            // A client's lock would delay the fence, and all that waits behind it.
+            if record.nodes != nil { try await disconnectClients() }
             let target: SiteDataReloadTarget = try await awaitCluster()
             if record.nodes != nil { try await restore(target) }
             try await rejoin(target)
@@ -125,9 +127,9 @@ final class DrillSteps: UsesBridgeActionExecutor {
     }
 
     private func restore(_ target: SiteDataReloadTarget) async throws {
-        // A client's lock would delay the fence, and a transaction that outlives it would delay the restore.
-        try await disconnectClients()
         try await target.fence()
+        // A client may have reconnected, and its open transaction would delay the restore.
+
         try await disconnectClients()
         let draft: OrphanExportFolder = bridge.exporter.makeDraft()
         defer { try? FileManager.default.removeItem(atPath: draft.directory) }

@@ -4,6 +4,7 @@ import Config
 import Foundation
 import Jobs
 import Logging
+import MariaDBClient
 import Platform
 import Probes
 import Reconciler
@@ -20,8 +21,10 @@ final class SiteDrill: UsesBridgeActionExecutor {
     private let steps: DrillSteps
     private let reload: SiteDataReload
     private let job: Job
+    private var failedOpenings: Int = 0
     private var primaryLoss: StallTimer = StallTimer()
 
+    private static let openingsMax: Int = 3
     /// For how long the primary site must be lost before that ends the drill.
     private static let primaryLossMin: Duration = .seconds(5)
 
@@ -75,6 +78,7 @@ final class SiteDrill: UsesBridgeActionExecutor {
         bridge.drillCount += 1
         steps.report("a drill begins, so this site stops applying the log")
         site.reconciler.handle(.drill(isOpen: false))
+        failedOpenings = 0
         job.reset()
         job.start { try await self.runSteps() }
         return status
@@ -182,6 +186,11 @@ final class SiteDrill: UsesBridgeActionExecutor {
             case .preparing:
                 do { try await steps.open() } catch {
                     try Task.checkCancellation()
+                    // A node that is busy for a moment should not cost the drill.
+                    failedOpenings += 1
+                    if error is SQLError || error is ServerControlError, failedOpenings < Self.openingsMax {
+                        throw error
+                    }
                     try steps.update { $0.status.failure = "\(error)" }
                     return try end(because: "it could not begin")
                 }

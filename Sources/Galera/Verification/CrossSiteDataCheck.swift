@@ -100,6 +100,11 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
             throw .refused(
                 reason: "there is nothing to compare: `wolfscale verify` compares sites, and this is the only one")
         }
+        if let other = standbys.first(where: {
+            cluster.recentReport(of: $0.number)?.site?.state == BridgeRoleState.drillingName
+        }) {
+            throw .refused(reason: "\(other.id) is in a drill; `wolfscale drill end` there also compares the sites")
+        }
         guard case .sourcing(.running, _) = site.state else {
             throw .unavailable(reason: "the bridge does not run; see `wolfscale status`", retryAfterSeconds: 5)
         }
