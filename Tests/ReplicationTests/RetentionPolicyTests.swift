@@ -50,4 +50,14 @@ import Testing
     @Test func aClockBeforeTheRetentionIsNoTrap() {
         #expect(policy.purgeable(segments(3), applied: LSN(30), everywhere: LSN(30), now: 5) == nil)
     }
+
+    /// A purge used to end with the first segment, which freed nothing, so the full log of a bridge stayed full.
+    @Test func aPurgeContinuesToTheEndOfALargeTransaction() {
+        let segments: [WALRetentionPolicy.Segment] = (1...5).map { (number: UInt64) in
+            .init(last: LSN(number * 10), fileBytes: 100, sealed: 1_000, endsInTransaction: number < 3)
+        }
+        let policy: WALRetentionPolicy = WALRetentionPolicy(keepSeconds: 3_600, sizeMaxBytes: 450)
+        #expect(policy.purgeable(segments, applied: LSN(50), everywhere: LSN(50), now: 1_000) == LSN(30))
+        #expect(policy.purgeable(segments, applied: LSN(25), everywhere: LSN(25), now: 1_000) == nil)
+    }
 }

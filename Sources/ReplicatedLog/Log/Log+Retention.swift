@@ -13,6 +13,8 @@ extension Log {
         public let created: UInt64
         /// When the segment was sealed, in seconds since 1970; nil for the active segment.
         public let sealed: UInt64?
+        /// Whether a fragmented transaction continues in the next segment, so that a purge cannot end with this one.
+        public let endsInTransaction: Bool
     }
 
     /// How many segments and bytes a purge removed.
@@ -25,11 +27,13 @@ extension Log {
     /// All segments, oldest first.
     public var segments: [SegmentSummary] {
         monitor.withLock { state in
-            state.segments.map { segment in
+            state.segments.enumerated().map { index, segment in
                 SegmentSummary(
                     path: store.path(segment.first), first: segment.first, last: segment.last,
                     fileBytes: segment.fileBytes,
-                    created: segment.header.created, sealed: segment.sealedAt)
+                    created: segment.header.created, sealed: segment.sealedAt,
+                    endsInTransaction: index + 1 < state.segments.count
+                        && state.segments[index + 1].header.history.open != nil)
             }
         }
     }

@@ -33,7 +33,10 @@ package final class LogPurger: NodeComponent {
             $0.delay?.storedLSN ?? $0.applied
         }
         let through = policy.purgeable(
-            log.segments.map { .init(last: $0.last, fileBytes: $0.fileBytes, sealed: $0.sealed) }, applied: applied,
+            log.segments.map {
+                .init(
+                    last: $0.last, fileBytes: $0.fileBytes, sealed: $0.sealed, endsInTransaction: $0.endsInTransaction)
+            }, applied: applied,
             everywhere: reported.count == cluster.others.count ? reported.reduce(applied, min) : nil,
             mayLeaveBehind: mayLeaveBehind, now: UInt64(max(0, clock.date.timeIntervalSince1970)))
         guard let through else { return }
@@ -60,6 +63,8 @@ struct WALRetentionPolicy: Sendable {
         var fileBytes: UInt64
         /// When the segment was sealed, in seconds since 1970; nil for the active segment.
         var sealed: UInt64?
+        /// Whether a fragmented transaction continues in the next segment.
+        var endsInTransaction: Bool = false
     }
 
     var keepSeconds: UInt64
@@ -79,14 +84,18 @@ struct WALRetentionPolicy: Sendable {
         let size = segments.reduce(0) { $0 + $1.fileBytes }
         var excess = size > sizeMaxBytes ? size - sizeMaxBytes : 0
         var through: LSN?
+        var passedBytes: UInt64 = 0
         for segment in segments.dropLast() {
             let isOld = segment.sealed.map { $0 < horizon } ?? false
             let isSpare = everywhere.map { segment.last <= $0 } ?? false
             guard segment.last <= applied, (isOld && isSpare) || (excess > 0 && (mayLeaveBehind || isSpare)) else {
                 break
             }
+            passedBytes += segment.fileBytes
+            // The log never splits a transaction, so a purge that ended here would free none of these bytes.
+            if segment.endsInTransaction { continue }
             through = segment.last
-            excess = excess > segment.fileBytes ? excess - segment.fileBytes : 0
+            (excess, passedBytes) = (excess - min(excess, passedBytes), 0)
         }
         return through
     }
