@@ -34,6 +34,34 @@ extension LabTests {
             }
         }
 
+        /// A primary site stops shipping when its log is full, so it must not keep what a delayed site has stored.
+        @Test func aBacklogBeyondTheSizeLimitBurdensOnlyTheDelayedSite() throws {
+            let lab: BridgeLab = try BridgeLab(
+                name: "delayed-backlog", nodes: 1, settings: ["wal": ["max_size_mb = 64", "segment_size_mb = 4"]],
+                timeouts: GaleraCluster.patient)
+            try BridgeTests.run(lab) {
+                try setDelay(3_600, at: lab.agentB)
+                try lab.start()
+                let client: SQLSession = try lab.a.nodes[0].client()
+                try client.query("CREATE TABLE noise (id INT PRIMARY KEY AUTO_INCREMENT, bytes BLOB)")
+                for _ in 1...20 {
+                    try client.query("INSERT INTO noise (bytes) SELECT RANDOM_BYTES(1024 - seq % 2) FROM seq_1_to_4400")
+                }
+                try Lab.eventually("the delayed site has stored it all, and warns", within: .seconds(40)) {
+                    let (bytes, warnings): (Double, String) = (
+                        try lab.agentB.metric("wolfscale_log_size_bytes"), try lab.agentB.warnings()
+                    )
+                    if bytes > 80 * 1_048_576, warnings.contains("exceed wal.max_size_mb") { return true }
+                    throw LabError("its log has \(bytes) bytes, and it warns: \(warnings)")
+                }
+                try Lab.eventually("the primary site has purged its log") {
+                    try lab.agentA.metric("wolfscale_log_size_bytes") <= 64 * 1_048_576
+                }
+                #expect(try lab.agentB.metric("wolfscale_log_first_lsn") < lab.agentA.metric("wolfscale_log_first_lsn"))
+                #expect(try lab.b.nodes[0].client().query("SHOW TABLES LIKE 'noise'").rows.isEmpty)
+            }
+        }
+
         @Test func aDroppedTableComesBackFromADelayedFollower() throws {
             let settings: [String: [String]] = LabCluster.patientProxied.merging(Self.settings) { $0 + $1 }
             try LabTests.withCluster("delayed-follower", nodes: 1, settings: settings) { cluster in
