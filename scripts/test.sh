@@ -176,6 +176,7 @@ slow_tests_beside_build() {
         job "simulated power cuts of bridges" "$quick_build/Simulator" --only blackouts --seed 2 --seeds 8
     job "simulated bridges with ordinary servers" "$quick_build/Simulator" --only servers --seed 1 --seeds 6
     job "simulated drills" "$quick_build/Simulator" --only drills --seed 1 --seeds 5
+    job "a simulated delayed site" "$quick_build/Simulator" --only delays --seed 2 --seeds 2
 }
 
 slow_server_tests() {

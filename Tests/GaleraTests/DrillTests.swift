@@ -84,6 +84,17 @@ import Testing
         }
     }
 
+    @Test func aPrimarySiteThatNeedsAResynchronisationEndsTheDrill() async throws {
+        try await inDrill { bridge, a, b in
+            try await bridge.sync(a, binlog: false, engine: true)
+            a.kill()
+            for id in 3...4 { try a.insert(id) }
+            try await bridge.cyclePower(of: a)
+            try await bridge.expectRows([1, 2, 3])
+            #expect(b.backend.drillStatus.endReason?.contains("ships nothing") == true)
+        }
+    }
+
     @Test func aCutLinkDoesNotEndTheDrill() async throws {
         try await inDrill(ModelBridge.Layout(hasWitness: true)) { bridge, a, b in
             try await bridge.lose(b)

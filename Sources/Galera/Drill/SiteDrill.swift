@@ -159,6 +159,9 @@ final class SiteDrill: UsesBridgeActionExecutor {
         guard state == .preparing || state == .open else { return nil }
         if let expiry = steps.record.expiry, clock.date >= expiry { return "its time limit expired" }
         if cluster.isLeader, cluster.membership.voters.count == 1 { return "this site has taken over" }
+        if cluster.leaderMember?.galera?.unproven != nil {
+            return "the primary site ships nothing until this site is resynchronised"
+        }
         if primaryLoss.observe(isPrimaryLost ? "" : nil, now: clock.now) >= Self.primaryLossMin {
             return "the primary site is lost"
         }

@@ -142,6 +142,7 @@ package final class ModelGaleraCluster {
     /// Lets a running node join the primary component, by an incremental or a full state transfer.
     func admit(_ node: ModelGaleraNode) {
         if isOrdinaryServer, node.isResponsive, !node.isMember {
+            willBootstrap()
             (seqno, members, cache, hasQuorum) = (node.disk.engine.seqno, [], [], true)
         }
         guard hasQuorum, !isStalled, node.isResponsive, !node.isMember,
