@@ -13,7 +13,7 @@
 #                             [--parallel-threads N]: the standby's slave_parallel_threads
 #   scripts/bench.sh follower [--json] [--seconds S] [--rounds N]   a follower and a restore, with tables larger than memory
 #   scripts/bench.sh copy     [--json] [--gigabytes N] [--clients N]
-#   scripts/bench.sh site-copy [--json] [--gigabytes N] [--nodes N] [--megabits N] [--cuts N] [--row-bytes N] [--resync ROWS]
+#   scripts/bench.sh site-copy [--json] [--gigabytes N] [--nodes N] [--megabits N] [--cuts N] [--row-bytes N] [--resync ROWS] [--drill ROWS]
 #   scripts/bench.sh large-copy [--json] [--parts sql physical restore] [--rows N] [--gigabytes N]
 #   scripts/bench.sh site-backup [--json] [--gigabytes N] [--tables N] [--rounds N] [--single-site]
 #   scripts/bench.sh restore  [--json] [--gigabytes N] [--nodes N]

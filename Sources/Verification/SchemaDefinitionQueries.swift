@@ -130,8 +130,10 @@ enum SchemaDefinitionQueries {
         return [
             (
                 "CONCAT(\(name))",
+                // SHOW CREATE TABLE prints Aria's default PAGE_CHECKSUM, so a copy of the table has it as an option.
                 """
-                CONCAT_WS(' ', TABLE_TYPE, ENGINE, TABLE_COLLATION, CREATE_OPTIONS, \
+                CONCAT_WS(' ', TABLE_TYPE, ENGINE, TABLE_COLLATION, \
+                TRIM(REGEXP_REPLACE(CREATE_OPTIONS, 'page_checksum=1 ?', '')), \
                 IF(TABLE_TYPE = 'VIEW', NULL, TABLE_COMMENT))
                 """, source("TABLES")
             ),

@@ -74,7 +74,10 @@ import Testing
             a.kill()
             a.galera.cutPower()
             try await bridge.clock.sleep(for: .seconds(5))
-            if !hasWitness { try await bridge.switchOver(SwitchoverRequest(force: true), at: b) }
+            if !hasWitness {
+                try await bridge.switchOver(SwitchoverRequest(force: true), at: b)
+                #expect(!b.isWritable, "a write for the new primary site would be discarded")
+            }
             try await bridge.wait("b is the primary") { b.state == .primary }
             #expect(b.galera.rows.keys.sorted() == [0, 1, 2])
             try await bridge.insertWhenWritable(3, at: b)
@@ -92,6 +95,18 @@ import Testing
             try await bridge.cyclePower(of: a)
             try await bridge.expectRows([1, 2, 3])
             #expect(b.backend.drillStatus.endReason?.contains("ships nothing") == true)
+        }
+    }
+
+    @Test func aTakeoverCanBeForcedWhileThePrimarySitesAgentAnswers() async throws {
+        try await inDrill { bridge, a, b in
+            await bridge.expectRefusal("drill", SwitchoverRequest(force: true), at: b)
+            #expect(b.backend.drillStatus.state == .open)
+            a.galera.cutPower()
+            try await bridge.clock.sleep(for: .seconds(15))
+            try await bridge.switchOver(SwitchoverRequest(force: true), at: b)
+            try await bridge.insertWhenWritable(3, at: b)
+            #expect(b.galera.rows.keys.sorted() == [0, 1, 2, 3])
         }
     }
 
@@ -129,6 +144,7 @@ import Testing
             _ = try await b.backend.startDrill(DrillStartRequest(compare: false))
             try await bridge.wait("the site has diverged") { b.state == .diverged }
             #expect(b.backend.drillStatus.failure?.contains("was written at this site") == true)
+            #expect(b.backend.drillStatus.state == .finished)
             try await bridge.wait("the row is exported") { try b.exportedRows() == [7] }
         }
     }

@@ -26,7 +26,7 @@ struct DrillCommand: AsyncParsableCommand {
         func run() async throws {
             guard let seconds = DurationArgument.seconds(limit, atMost: DrillStartRequest.secondsRange.upperBound)
             else {
-                throw ValidationError("--for needs a duration of at most 7d, such as 90s, 30m or 4h")
+                throw ValidationError("--for needs one number and one unit, from 1s to 7d, such as 90m or 4h")
             }
             let api: LocalAgentClient = try LocalAgentClient(options.file.load())
             func ask(isDryRun: Bool) async throws -> DrillStatus {
@@ -59,7 +59,7 @@ struct DrillCommand: AsyncParsableCommand {
             commandName: "end", abstract: "Discard the drill's writes, catch up, and compare the sites.",
             discussion: """
                 Test clients are disconnected. Interrupting this command does not stop the work. Exits with 1 if the sites \
-                differ afterwards.
+                differ afterwards, or could not be compared.
                 """)
 
         @OptionGroup var options: CLIRequestOptions
@@ -72,7 +72,7 @@ struct DrillCommand: AsyncParsableCommand {
                 .post, "/drill/end", body: DrillEndRequest(compare: noCompare ? false : nil))
             if !noWait { status = try await follow(api, isQuiet: options.json) { $0.state == .finished } }
             try show(status, asJSON: options.json)
-            if status.sitesEqual == false { throw ExitCode.failure }
+            if status.sitesEqual == false || status.failure != nil { throw ExitCode.failure }
         }
     }
 

@@ -107,7 +107,8 @@ enum NodeStatusFormatter {
     }
 
     private static func database(_ database: NodeStatus.Database) -> String {
-        var parts = ["\(database.state), \(database.mode)", database.writable ? "writable" : "read-only"]
+        let access: String = database.state == BridgeRoleState.drillingName ? "not for production" : "read-only"
+        var parts = ["\(database.state), \(database.mode)", database.writable ? "writable" : access]
         if database.durability == "log" { parts.append("durability log") }
         if let endpoint = database.endpoint { parts.append("at \(endpoint)") }
         if let gtid = database.gtid, !gtid.isEmpty { parts.append("GTID \(gtid)") }

@@ -50,7 +50,7 @@ struct SiteSetupResponder {
             case .verifyNow: _ = try verification.begin(DataVerificationRequest())
             }
             return .summary(try await site.summary())
-        } catch { return .refused(reason: "\(error)") }
+        } catch { return .refused(reason: (error as? AdministrationError)?.reason ?? "\(error)") }
     }
 
     private func mark(above floor: UInt64) async throws {

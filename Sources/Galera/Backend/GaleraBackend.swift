@@ -111,8 +111,27 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
     }
 
     package func switchover(_ request: SwitchoverRequest) async throws(AdministrationError) -> SwitchoverResult? {
-        try await bridge.switchover.run(request)
+        guard drill.isSetAside, request.force == true, [nil, identity.nodeID].contains(request.to),
+            [nil, configuration.node.site].contains(request.site)
+        else { return try await bridge.switchover.run(request) }
+        var preview: SwitchoverRequest = request
+        preview.dryRun = true
+        if let result = try await bridge.switchover.run(preview) {
+            if request.dryRun == true { return result }
+            try await drill.yieldToTakeover(catchesUp: false)
+        } else if cluster.leader.flatMap(cluster.recentReport)?.site?.trouble != nil {
+            // The primary site's agent answers, and hands over only to a site that replicates.
+            if request.dryRun == true {
+                return SwitchoverResult(leaderID: identity.nodeID, term: cluster.term, risk: Self.drillRisk)
+            }
+            try await drill.yieldToTakeover(catchesUp: true)
+        }
+        return try await bridge.switchover.run(request)
     }
+
+    private static let drillRisk: String =
+        "This ends the drill, and discards its writes. What the primary site wrote last may not be in the log. It will be "
+        + "missing here, and is exported when that site comes back."
 
     package func obstacle(toRemoving id: String) -> String? {
         guard cluster.resumingPrimary?.id == id else { return leaseObstacle(toRemoving: id) }

@@ -49,6 +49,8 @@ struct ContinuityRecord: Codable, Sendable, Equatable {
     var mayLackAfter: [UInt32: UInt64] = [:]
     /// Set during a replay: the site's last own transaction before it.
     var replayStart: GTIDState?
+    /// What the clients of a drill have logged in another site's domain. The nodes' binlogs keep showing these GTIDs.
+    var testGTIDs: GTIDState?
 
     var mayHaveUnshippedWrites: Bool { hasLed && standby == nil }
 

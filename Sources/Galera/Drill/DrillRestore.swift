@@ -15,6 +15,7 @@ final class DrillRestore: @unchecked Sendable {
     /// A session at each node for reading rows.
     private let readers: [SQLSession]
     private let session: SQLSession
+    private let logins: [SQLConfiguration]
     private let scratch: ResyncScratchFile
     private let distrusted: VolatileTables
     private var counts: DrillStatus.Discarded = DrillStatus.Discarded()
@@ -23,7 +24,7 @@ final class DrillRestore: @unchecked Sendable {
     init(
         _ snapshot: DrillSnapshot, into logins: [SQLConfiguration], distrusted: VolatileTables, scratchDirectory: String
     ) throws {
-        (self.snapshot, self.distrusted) = (snapshot, distrusted)
+        (self.snapshot, self.distrusted, self.logins) = (snapshot, distrusted, logins)
         (readers, session) = try SiteResync.connect(logins)
         writer = try SiteCopyWriter(to: logins[0], of: logins, serviceAccounts: nil)
         scratch = try ResyncScratchFile(in: scratchDirectory)
@@ -43,7 +44,8 @@ final class DrillRestore: @unchecked Sendable {
             try DrillChanges(binlogsIn: $0, existing: snapshot.tables.map(\.name))
         }
         (counts.rowChanges, counts.statements) = (changes?.rowChanges, changes?.statements)
-        let suspects: Set<TableName>? = try changes.map(undo) == true ? [] : changes?.tables
+        let local: Set<TableName> = try dropTablesAlteredOnSingleNodes()
+        let suspects: Set<TableName>? = try local.isEmpty && changes.map(undo) == true ? [] : changes?.tables
         let own: SiteDefinitions = try SiteDefinitions(session, toleratesDamage: true)
         var methods: [TableName: ResyncTableHeader.Method] = try changedSequences(own)
         let patches: [(staged: StagedTable, own: FencedSiteSurvey.TableCopy)] = try compare(own, suspects, &methods)
@@ -56,6 +58,7 @@ final class DrillRestore: @unchecked Sendable {
             }
             for table in snapshot.tables where methods[table.name] == .replace { try load(table) }
         }
+        try dropNewServers(of: own)
         try resetCounters(of: own, except: schema.droppedTables)
         try writer.write(.end(notes: []))
         return (counts, writer.progress.leftOut)
@@ -66,6 +69,33 @@ final class DrillRestore: @unchecked Sendable {
         for row in try session.query("XA RECOVER FORMAT='SQL'").rows {
             // The server has quoted the id. Error 1402 reports that a transaction without changes was rolled back.
             try session.attempt("XA ROLLBACK \(SQL(unchecked: row[3] ?? ""))", tolerating: 1402)
+        }
+    }
+
+    /// DDL with `wsrep_OSU_method = RSU` runs on one node. A DROP reaches all, and the table is then loaded again.
+    private func dropTablesAlteredOnSingleNodes() throws -> Set<TableName> {
+        guard logins.count > 1 else { return [] }
+        let nodes: [[TableName: ExactText]] = try logins.map { login in
+            let (readers, session): ([SQLSession], SQLSession) = try SiteResync.connect([login])
+            defer { for open in readers + [session] { open.close() } }
+            let tables: [SiteDefinitions.CreatedTable] = try SiteDefinitions(session, toleratesDamage: true)
+                .createdTables
+            return Dictionary(tables.map { ($0.entry.tableName, SiteDefinitions.comparable($0.creation)) }) {
+                first, _ in first
+            }
+        }
+        let altered: Set<TableName> = Set(nodes.flatMap(\.keys)).filter { name in
+            nodes.contains { $0[name] != nodes[0][name] }
+        }
+        for table in altered { try session.query("DROP TABLE IF EXISTS \(table.quoted)") }
+        return altered
+    }
+
+    /// A resynchronisation keeps a site's own servers for FEDERATED tables.
+    private func dropNewServers(of own: SiteDefinitions) throws(SQLError) {
+        guard let saved = snapshot.catalog.header.grantTables?.objects else { return }
+        for name in own.grantTables.objects.subtracting(saved).compactMap({ $0.description.after(prefix: "server ") }) {
+            try session.query("DROP SERVER IF EXISTS \(identifier: name)")
         }
     }
 
@@ -113,6 +143,8 @@ final class DrillRestore: @unchecked Sendable {
                     table: try ResyncTable(table.name, readers[0]), session: readers[0])
                 if !copy.table.isPatchable {
                     if try isEqual(table, copy.table) { methods[table.name] = nil }
+                } else if suspects == nil, try !isSameOnAllNodes(table, copy.table) {
+                    continue
                 } else if let staged = try stage(table, over: copy, differences) {
                     methods[table.name] = .patch
                     patches.append((staged, copy))
@@ -145,17 +177,30 @@ final class DrillRestore: @unchecked Sendable {
         return reached
     }
 
-    /// Galera does not replicate the rows of other engines, so those are compared on each node.
+    /// Each node is compared, because Galera does not replicate the rows of other engines.
     private func isEqual(_ saved: DrillSnapshot.Table, _ table: ResyncTable) throws -> Bool {
         var isEqual: Bool = true
         try snapshot.read(saved) { range, checksums in
-            for reader in table.isInnoDB ? [readers[0]] : readers where isEqual {
+            for reader in readers where isEqual {
                 isEqual = try table.checksums(of: range, count: checksums.count, reader) == checksums
             }
             return []
         } take: { _ in
         }
         return isEqual
+    }
+
+    /// A write with `wsrep_on = OFF` changes one node, so that no patch fits all of them.
+    private func isSameOnAllNodes(_ saved: DrillSnapshot.Table, _ table: ResyncTable) throws -> Bool {
+        guard readers.count > 1 else { return true }
+        var isSame: Bool = true
+        try snapshot.read(saved) { range, checksums in
+            isSame =
+                try isSame && Set(readers.map { try table.checksums(of: range, count: checksums.count, $0) }).count == 1
+            return []
+        } take: { _ in
+        }
+        return isSame
     }
 
     /// Nil if the table is as it was.

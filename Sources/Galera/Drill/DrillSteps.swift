@@ -24,6 +24,7 @@ final class DrillSteps: UsesBridgeActionExecutor {
     /// More transactions than a site can commit within the longest time limit.
     private static let reservedGTIDs: UInt64 = 100_000_000_000
     private static let pollInterval: Duration = .milliseconds(100)
+    private static let comparisonRetryTime: Duration = .seconds(30)
     /// How long the reports of the primary site may take to show a verification.
     private static let reportDelayMax: Duration = .seconds(3)
 
@@ -131,6 +132,7 @@ final class DrillSteps: UsesBridgeActionExecutor {
         // A client may have reconnected, and its open transaction would delay the restore.
 
         try await disconnectClients()
+        try await disownForeignGTIDs()
         let draft: OrphanExportFolder = bridge.exporter.makeDraft()
         defer { try? FileManager.default.removeItem(atPath: draft.directory) }
         let hasBinlog: Bool = try await exportBinlog(of: target.endpoint, to: draft.directory)
@@ -145,7 +147,22 @@ final class DrillSteps: UsesBridgeActionExecutor {
         }
     }
 
-    private func disconnectClients() async throws {
+    /// A client can choose its GTIDs. The site would then seem to have transactions of the log, and would skip them.
+    private func disownForeignGTIDs() async throws {
+        var foreign: [GTID] = []
+        for node in site.usableNodes {
+            foreign += try await node.observe(inSync: true).binlogState.restricted(to: site.otherDomains).gtids
+                .filter { !record.held.position.covers($0) }
+        }
+        if foreign.isEmpty { return }
+        let earlier: [GTID] = (continuity.record.testGTIDs?.gtids ?? []).filter { old in
+            !foreign.contains { ($0.domain, $0.server) == (old.domain, old.server) }
+        }
+        continuity.record.testGTIDs = GTIDState(earlier + foreign)
+        try await continuity.save()
+    }
+
+    func disconnectClients() async throws {
         try site.requireNone(await site.failures(at: site.usableNodes) { try await $0.connection.disconnectClients() })
     }
 
@@ -186,11 +203,15 @@ final class DrillSteps: UsesBridgeActionExecutor {
 
     func catchUp() async throws {
         try snapshots.remove()
+        if record.status.discarded == nil { return try finish(noting: nil) }
         let goal: LSN = cluster.committed
         while !site.state.isRunning || !site.isSource && bridge.channel.applied < goal {
+            if [.diverged, .faulted].contains(site.state.serving) {
+                return try fail(
+                    "this site is \(site.state.name), and cannot catch up; `wolfscale status` says what to do")
+            }
             try await clock.sleep(for: Self.pollInterval)
         }
-        if record.status.discarded == nil { return try finish(noting: nil) }
         if site.isSource {
             return try finish(noting: "the sites were not compared, because this one is the primary now")
         }
@@ -199,23 +220,36 @@ final class DrillSteps: UsesBridgeActionExecutor {
     }
 
     func compare() async throws {
-        let result: DataVerificationStatus
-        do { result = try await runVerification() } catch {
-            try Task.checkCancellation()
-            return try finish(noting: "the sites were not compared (\(error)); run `wolfscale verify` later")
+        // The primary site refuses until a report has told it that this site replicates again.
+        let limit: ClusterCore.Instant = clock.now + Self.comparisonRetryTime
+        while true {
+            do { return try finish(with: await runVerification()) } catch {
+                try Task.checkCancellation()
+                if clock.now >= limit {
+                    return try fail("the sites were not compared (\(error)); run `wolfscale verify`")
+                }
+            }
+            try await clock.sleep(for: .seconds(1))
         }
+    }
+
+    private func finish(with result: DataVerificationStatus) throws {
         try commit {
             $0.status.sitesEqual = !result.differs
             $0.status.notes += result.skipped.map { "not compared: \($0)" }
         }
-        try finish(
-            noting: result.differs
-                ? "`wolfscale verify` shows the differences, and `wolfscale bridge resync` here removes them" : nil)
+        let advice: String = "`wolfscale verify` shows the differences, and `wolfscale bridge resync` here removes them"
+        try finish(noting: result.differs ? advice : nil)
+    }
+
+    private func fail(_ reason: String) throws {
+        try commit { $0.status.failure = reason }
+        try finish(noting: nil)
     }
 
     /// The primary site's agent compares the sites, and its reports bring the result.
     private func runVerification() async throws -> DataVerificationStatus {
-        try await clock.wait(upTo: .seconds(10)) { site.state.isRunning && reload.obstacle == nil }
+
         if let obstacle = reload.obstacle { throw AgentError(obstacle) }
         let previous: String? = verification.status.finishedAt
         try await site.askPrimary(.verifyNow)

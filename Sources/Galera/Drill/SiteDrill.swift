@@ -24,6 +24,7 @@ final class SiteDrill: UsesBridgeActionExecutor {
     private var failedOpenings: Int = 0
     private var primaryLoss: StallTimer = StallTimer()
 
+    private static let takeoverWaitMax: Duration = .seconds(30)
     private static let openingsMax: Int = 3
     /// For how long the primary site must be lost before that ends the drill.
     private static let primaryLossMin: Duration = .seconds(5)
@@ -41,8 +42,9 @@ final class SiteDrill: UsesBridgeActionExecutor {
 
     var status: DrillStatus {
         var status: DrillStatus = steps.record.status
-        if state == .open { status.endpoints = site.endpoints.filter(\.isWritable).map(\.name) }
+        if state == .open, site.usableNodes.allSatisfy(\.isWritable) { status.endpoints = site.usableNodes.map(\.name) }
         if state != .finished { status.failure = job.failure ?? status.failure }
+        if isStuck { status.failure?.append("; `wolfscale status` says what to do") }
         if state == .catchingUp { status.failure = status.failure ?? site.state.trouble.map(site.named) }
         return status
     }
@@ -94,6 +96,29 @@ final class SiteDrill: UsesBridgeActionExecutor {
         } catch { throw .unavailable(reason: "\(error)", retryAfterSeconds: 1) }
         job.skipBackoff()
         return status
+    }
+
+    /// Ends the drill for `wolfscale switchover --force`. When this returns, the site confirms no more test writes, so
+    /// that a client who comes for the new primary site cannot be taken for a test client.
+    ///
+    /// - Parameter catchesUp: Also waits until the site replicates again.
+    func yieldToTakeover(catchesUp: Bool) async throws(AdministrationError) {
+        let isReady: Bool
+        do {
+            try end(because: "this site is taking over")
+            isReady = try await clock.wait(upTo: Self.takeoverWaitMax) {
+                guard catchesUp else { return !site.endpoints.contains(where: \.isWritable) }
+                return !isSetAside && state != .catchingUp
+            }
+            // The primary site's agent decides by this site's latest report.
+            if catchesUp { try await clock.sleep(for: .seconds(1)) }
+        } catch { throw .unavailable(reason: "\(error)", retryAfterSeconds: 1) }
+        guard isReady else {
+            throw .refused(
+                reason:
+                    "the drill's writes are being discarded; run the command again when `wolfscale drill status` shows that"
+            )
+        }
     }
 
     private func end(because reason: String) throws {

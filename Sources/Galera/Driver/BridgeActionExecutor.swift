@@ -206,7 +206,13 @@ extension BridgeActionExecutor: GaleraSiteDelegate {
     func didProbe(_ endpoint: MonitoredGaleraNode, _ seen: GaleraObservation) {
         capture.endIfRestarted(endpoint, seen)
         if endpoint.id == site.choice.id {
-            if !site.overstatesPosition(seen) { updateApplied(seen.position) }
+            if site.state == .drilling {
+                // Test clients can put any GTID into the binlog.
+                updateApplied(
+                    GTIDPosition(seen.slavePosition.gtids + seen.position.restricted(to: [seen.domain]).gtids))
+            } else if !site.overstatesPosition(seen) {
+                updateApplied(seen.position)
+            }
             if let start = endpoint.probedAt, seen.isPrimaryComponent { capture.didProbe(at: start) }
         }
         channel.check(at: endpoint, seen)

@@ -155,6 +155,10 @@ final class SiteContinuity: GaleraSiteComponent {
     func complete(_ seen: GaleraObservation) -> GaleraObservation {
         guard seen.stateID == site.expected?.stateID else { return seen }
         var seen = seen
+        if let test = record.testGTIDs?.gtids {
+            seen.binlogPosition = GTIDPosition(seen.binlogPosition.gtids.filter { !test.contains($0) })
+            seen.binlogState = GTIDState(seen.binlogState.gtids.filter { !test.contains($0) })
+        }
         if let synced = record.syncedPosition, seen.lastCommitted >= record.syncedSeqno {
             seen.provenPosition = GTIDPosition(synced.gtids + (record.standby?.own.gtids ?? []))
             seen.replicatedDomains = site.otherDomains

@@ -35,6 +35,9 @@ import Testing
             #expect((report["discarded"] as? [String: Any])?["row_changes"] as? Int ?? 0 > 50, "\(report)")
 
             try lab.drill([.cascades, .ddl], .agentKilledWhileDiscarding) {
+                try lab.execute(
+                    ["SET wsrep_OSU_method = RSU", "ALTER TABLE appends ADD COLUMN rsu INT"], at: bridge.b.nodes[1])
+                try lab.execute(["SET wsrep_on = OFF", "UPDATE customers SET name = 'local'"], at: bridge.b.nodes[1])
                 try bridge.b.nodes[0].execute("SET GLOBAL event_scheduler = ON")
                 try Lab.eventually("events are off again") {
                     try bridge.b.nodes[0].execute("SELECT @@event_scheduler").scalar == "OFF"
@@ -52,6 +55,9 @@ import Testing
             defer { client.close() }
             try lab.drill([.rows]) {
                 try lab.execute(["XA START 'x'", "DELETE FROM keyless", "XA END 'x'", "XA PREPARE 'x'"], at: server)
+                // These get GTIDs that production is about to use.
+                try lab.execute(
+                    ["SET gtid_domain_id = 1", "DELETE FROM orders LIMIT 1", "DELETE FROM orders LIMIT 1"], at: server)
                 try client.query("LOCK TABLES customers WRITE")
             }
             try lab.drill([.cascades], .agentKilledWhileOpen)

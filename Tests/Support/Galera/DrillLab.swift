@@ -23,7 +23,9 @@ public final class DrillLab {
             case .ddl:
                 [
                     "ALTER TABLE orders ADD COLUMN drill INT DEFAULT 1", "RENAME TABLE keyless TO renamed",
-                    "TRUNCATE counters", "DROP VIEW names", "CREATE TABLE scratch SELECT * FROM customers",
+                    "TRUNCATE counters", "DROP TABLE aria",
+                    "CREATE SERVER drill FOREIGN DATA WRAPPER mysql OPTIONS (DATABASE 'x')", "DROP VIEW names",
+                    "CREATE TABLE scratch SELECT * FROM customers",
                     "CREATE DATABASE drill", "CREATE USER drill@'%' IDENTIFIED BY 'drill'",
                     "CREATE TRIGGER shout BEFORE INSERT ON appends FOR EACH ROW SET NEW.note = 'drill'",
                     "CREATE EVENT drill ON SCHEDULE EVERY 1 SECOND DO DELETE FROM customers",
@@ -45,7 +47,7 @@ public final class DrillLab {
         CREATE TABLE orders (id INT PRIMARY KEY, customer INT,
             FOREIGN KEY (customer) REFERENCES customers (id) ON DELETE CASCADE ON UPDATE CASCADE)
         """,
-        "CREATE TABLE keyless (n INT)", "CREATE SEQUENCE numbers NOCACHE",
+        "CREATE TABLE keyless (n INT)", "CREATE TABLE aria (n INT) ENGINE=Aria", "CREATE SEQUENCE numbers NOCACHE",
         "CREATE VIEW names AS SELECT name FROM customers",
         "INSERT INTO customers SELECT seq, CONCAT('customer ', seq) FROM seq_1_to_100",
         "INSERT INTO orders SELECT seq, 1 + seq MOD 100 FROM seq_1_to_1000",
@@ -57,7 +59,7 @@ public final class DrillLab {
         "SELECT TABLE_NAME, COLUMN_NAME FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = 'shop'",
         "SELECT TRIGGER_NAME FROM information_schema.TRIGGERS WHERE TRIGGER_SCHEMA = 'shop'",
         "SELECT EVENT_NAME FROM information_schema.EVENTS", "SELECT User FROM mysql.user WHERE User = 'drill'",
-        "SELECT next_not_cached_value FROM shop.numbers",
+        "SELECT Server_name FROM mysql.servers", "SELECT next_not_cached_value FROM shop.numbers",
         "SELECT TABLE_NAME FROM information_schema.TABLES WHERE AUTO_INCREMENT > 1000000",
     ]
 
