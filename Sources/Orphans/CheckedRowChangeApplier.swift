@@ -35,6 +35,8 @@ package struct CheckedRowChangeApplier {
     let isDryRun: Bool
     /// Whether this dry run only asks if the rows fit the changes. It then reports no conflict that is just a precaution.
     var isComparison: Bool = false
+    /// False if the rows are known to fit the changes. Only cascades are checked then.
+    var comparesRows: Bool = true
     package var catalog = TableDefinitionCache()
     private var serverID: UInt32 = 0
     private var packetBytesMax = 0
@@ -123,13 +125,13 @@ package struct CheckedRowChangeApplier {
         _ change: RowChange, _ table: TableDefinition, _ session: SQLSession
     ) throws(SQLError) -> (String, SQL?)? {
         let (before, after) = (change.before, change.after)
-        if let before, try !holds(before, table, session) {
+        if comparesRows, let before, try !holds(before, table, session) {
             let key = table.keys(of: before).first.map { table.condition($0, before) }
             return ("the row was changed or deleted", key)
         }
         // Outside a dry run, the server checks an update's unique keys, because it knows whether 'a' and 'A' collate
         // equally.
-        if let after, isDryRun || before == nil {
+        if comparesRows, let after, isDryRun || before == nil {
             for key in table.keys(of: after) where key.contains(where: { before?[$0] != after[$0] }) {
                 let condition = table.condition(key, after)
                 var others: SQL =

@@ -118,22 +118,24 @@ package enum OrphanTransactionUndo {
 
     /// Undoes the orphans, skipping any that were undone before.
     ///
-    /// - Parameter keepsLedger: False if the caller makes sure itself that no transaction is undone twice.
+    /// - Parameter isLatestHistory: Whether the caller knows that nothing has changed these rows since, not even an earlier
+    ///   undo. That saves the ledger, and a read of each row.
     /// - Returns: Why they cannot be undone; nil on success.
     package static func undo(
-        _ transactions: [ByteBuffer], isDryRun: Bool, keepsLedger: Bool = true, _ session: SQLSession
+        _ transactions: [ByteBuffer], isDryRun: Bool, isLatestHistory: Bool = false, _ session: SQLSession
     ) throws(SQLError)
         -> String?
     {
         if transactions.isEmpty { return nil }
         var writer = CheckedRowChangeApplier(isDryRun: isDryRun)
+        writer.comparesRows = !isLatestHistory
         try writer.prepare(session)
-        if !isDryRun, keepsLedger { try AppliedOrphansTable.undone.create(session) }
+        if !isDryRun, !isLatestHistory { try AppliedOrphansTable.undone.create(session) }
         try writer.begin(session)
         for events in transactions.reversed() {
             let transaction = DecodedBinlogTransaction(events)
             if transaction.isBookkeeping { continue }
-            if keepsLedger, transaction.obstacle == nil, try !enter(transaction, isDryRun: isDryRun, session) {
+            if !isLatestHistory, transaction.obstacle == nil, try !enter(transaction, isDryRun: isDryRun, session) {
                 continue
             }
             if let reason = try undo(transaction, &writer, session) {

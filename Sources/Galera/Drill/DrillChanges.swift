@@ -9,8 +9,10 @@ struct DrillChanges {
     private(set) var statements: Int = 0
     /// The tables that the binlog names; nil if any table may have changed.
     private(set) var tables: Set<TableName>? = []
-    /// All transactions, if they consist of row events and fit into memory.
-    private(set) var transactions: [ByteBuffer]? = []
+    /// The tables that have changed other than by row events, or did not exist before the drill.
+    private var irreversible: Set<TableName> = []
+    /// The transactions that consist of row events, each with its tables; nil if they do not fit into memory.
+    private var transactions: [(events: ByteBuffer, tables: Set<TableName>)]? = []
 
     /// A statement that begins with one of these words can change tables that it does not name.
     private static let indirectVerbs: Set<String> = ["insert", "update", "delete", "replace", "load", "select", "do"]
@@ -23,27 +25,47 @@ struct DrillChanges {
             try OrphanExportFolder(directory: directory).binlogs(), shared: GTIDState())
         var (scanner, bytes): (BinlogChangeScanner, Int) = (BinlogChangeScanner(), 0)
         while let events = try reader.next() {
+            var (changed, hasOnlyRows): (Set<TableName>, Bool) = ([], true)
+            try scanner.scan(events) { item, _ in
+                if !add(item, to: &changed, existing: existing) { hasOnlyRows = false }
+            }
+            tables?.formUnion(changed)
             bytes += events.readableBytes
             if bytes > OrphanTransactionUndo.bytesMax { transactions = nil }
-            transactions?.append(events)
-            try scanner.scan(events) { item, _ in add(item, existing: existing) }
+            if hasOnlyRows { transactions?.append((events, changed)) } else { irreversible.formUnion(changed) }
         }
+        irreversible.formUnion(tables?.subtracting(existing) ?? [])
     }
 
-    private mutating func add(_ item: BinlogChangeScanner.Item, existing: [TableName]) {
+    /// The transactions that can be reversed, and the tables that must still be compared afterwards. No table is in both.
+    func reversible(without excluded: Set<TableName>) -> (transactions: [ByteBuffer], rest: Set<TableName>)? {
+        guard let transactions, tables != nil else { return nil }
+        var rest: Set<TableName> = irreversible.union(excluded)
+        let groups: Set<Set<TableName>> = Set(transactions.map(\.tables))
+        while let group = groups.first(where: { !$0.isDisjoint(with: rest) && !$0.isSubset(of: rest) }) {
+            rest.formUnion(group)
+        }
+        return (transactions.filter { $0.tables.isDisjoint(with: rest) }.map(\.events), rest)
+    }
+
+    /// Returns false if reversing row events cannot take the item back.
+    private mutating func add(_ item: BinlogChangeScanner.Item, to changed: inout Set<TableName>, existing: [TableName])
+        -> Bool
+    {
         switch item {
         case .row(let change):
             rowChanges += 1
-            tables?.insert(change.table.name)
+            changed.insert(change.table.name)
+            return true
         case .statement(let text):
             let verb: String = text.prefix(while: \.isLetter).lowercased()
-            if ["begin", "commit", "savepoint"].contains(verb) { return }
-            (statements, transactions) = (statements + 1, nil)
+            if ["begin", "commit", "savepoint"].contains(verb) { return true }
+            statements += 1
             if verb.isEmpty || Self.indirectVerbs.contains(verb) { tables = nil }
-            tables?.formUnion(PrimaryHistory.tables(changedBy: text, among: existing))
+            changed.formUnion(PrimaryHistory.tables(changedBy: text, among: existing))
         case .undecodable(let table):
-            transactions = nil
-            if let table { tables?.insert(table) } else { tables = nil }
+            if let table { changed.insert(table) } else { tables = nil }
         }
+        return false
     }
 }

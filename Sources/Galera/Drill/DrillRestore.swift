@@ -2,13 +2,14 @@ import APIModel
 import ClusterCore
 import DataTransfer
 import MariaDBClient
+import NIOCore
 import Orphans
 import Reconciler
 
 /// One attempt to make a fenced site equal to its ``DrillSnapshot`` again. It can be repeated after any failure. Blocks.
 ///
 /// It is a resynchronisation whose source is the snapshot, so it works without the primary site. The drill's binlog only
-/// saves time: simple row changes are reversed directly, and otherwise only the tables that it names are compared.
+/// saves time: simple row changes are reversed directly, and only the other tables that it names are compared.
 final class DrillRestore: @unchecked Sendable {
     private let snapshot: DrillSnapshot
     private let writer: SiteCopyWriter
@@ -45,7 +46,8 @@ final class DrillRestore: @unchecked Sendable {
         }
         (counts.rowChanges, counts.statements) = (changes?.rowChanges, changes?.statements)
         let local: Set<TableName> = try dropTablesAlteredOnSingleNodes()
-        let suspects: Set<TableName>? = try local.isEmpty && changes.map(undo) == true ? [] : changes?.tables
+        var suspects: Set<TableName>? = changes?.tables
+        if let (transactions, rest) = changes?.reversible(without: local), try undo(transactions) { suspects = rest }
         let own: SiteDefinitions = try SiteDefinitions(session, toleratesDamage: true)
         var methods: [TableName: ResyncTableHeader.Method] = try changedSequences(own)
         let patches: [(staged: StagedTable, own: FencedSiteSurvey.TableCopy)] = try compare(own, suspects, &methods)
@@ -100,12 +102,11 @@ final class DrillRestore: @unchecked Sendable {
     }
 
     /// Returns whether all changes were reversed. Otherwise none was.
-    private func undo(_ changes: DrillChanges) throws(SQLError) -> Bool {
-        guard let transactions = changes.transactions else { return false }
+    private func undo(_ transactions: [ByteBuffer]) throws(SQLError) -> Bool {
         let undoing: SQLSession = try SQLSession(session.configuration)
         defer { undoing.close() }
         do throws(SQLError) {
-            return try OrphanTransactionUndo.undo(transactions, isDryRun: false, keepsLedger: false, undoing) == nil
+            return try OrphanTransactionUndo.undo(transactions, isDryRun: false, isLatestHistory: true, undoing) == nil
         } catch {
             // Galera may refuse so large a transaction.
             guard error.kind == .server else { throw error }

@@ -188,14 +188,14 @@ final class DrillSteps: UsesBridgeActionExecutor {
     private func rejoin(_ target: SiteDataReloadTarget) async throws {
         guard let reserved = record.reserved else { return }
         if try await target.lastWrite().sequence < reserved {
-            try await target.begin(above: reserved - 1 - MarkerTransactionTable.sequenceGap)
+            try await target.begin(above: reserved - 1 - MarkerTransactionTable.sequenceGap, syncs: false)
         }
         if try await target.endpoint.connection.hasReloadMarker() {
             let last: GTID = try await target.lastWrite()
             try await accept(last)
             try await target.finish(at: record.held.position, domains: site.domains, with: last)
         }
-        try await site.syncToDisk(site.usableNodes)
+        // This also syncs the removal of the marker.
         try await continuity.becomeStandby(holding: record.held.position)
     }
 
@@ -212,9 +212,6 @@ final class DrillSteps: UsesBridgeActionExecutor {
             }
             try await clock.sleep(for: Self.pollInterval)
         }
-        if site.isSource {
-            return try finish(noting: "the sites were not compared, because this one is the primary now")
-        }
         guard record.compares else { return try finish(noting: nil) }
         try commit { $0.advance(to: .comparing, at: clock.date) }
     }
@@ -223,6 +220,9 @@ final class DrillSteps: UsesBridgeActionExecutor {
         // The primary site refuses until a report has told it that this site replicates again.
         let limit: ClusterCore.Instant = clock.now + Self.comparisonRetryTime
         while true {
+            if cluster.isLeader {
+                return try finish(noting: "the sites were not compared, because this one is the primary now")
+            }
             do { return try finish(with: await runVerification()) } catch {
                 try Task.checkCancellation()
                 if clock.now >= limit {

@@ -116,22 +116,24 @@ struct SiteDataReloadTarget {
     }
 
     /// Writes the reload marker, and continues with GTIDs above `sequence`, the log's last one in this cluster's domain.
-    func begin(above sequence: UInt64) async throws {
+    ///
+    /// - Parameter syncs: False if the membership has accepted these GTIDs already.
+    func begin(above sequence: UInt64, syncs: Bool = true) async throws {
         try await bridge.site.withoutStrictGTIDs(at: endpoints) {
             try await endpoint.connection.commit(.createReloadTable)
             try await endpoint.connection.commit(.setReloadMarker)
         }
-        try await alignCounters(above: sequence)
+        try await alignCounters(above: sequence, syncs: syncs)
     }
 
     /// Gives all nodes the same GTID counter, above `sequence`. That is on their disks before the membership accepts it.
-    func alignCounters(above sequence: UInt64) async throws {
+    func alignCounters(above sequence: UInt64, syncs: Bool = true) async throws {
         var nodes: [(node: MonitoredGaleraNode, seen: GaleraObservation)] = []
         for node in endpoints { nodes.append((node, try await node.observe(inSync: true))) }
         try await bridge.site.withoutStrictGTIDs(at: endpoints) {
             try await SiteContinuity.alignCounters(of: nodes, above: sequence)
         }
-        try await bridge.site.syncToDisk(endpoints)
+        if syncs { try await bridge.site.syncToDisk(endpoints) }
     }
 
     /// The identity to record in the membership. It accepts the cluster's own writes through `last`, or all present

@@ -10,6 +10,7 @@ import Testing
         try DrillLab.run(nodes: 2, settings: ["backup": ["destination = \"\(backups)\"", "check_days = 0"]]) { lab in
             let (bridge, standby) = (lab.bridge, lab.bridge.agentB)
             let report = try lab.drill([.rows, .sequences]) {
+                try lab.execute(["CREATE TABLE scratch SELECT 1 AS n"], at: bridge.b.nodes[0])
                 let query = "SELECT COUNT(*) FROM customers WHERE name = 'drill'"
                 #expect(try bridge.b.nodes[1].client().query(SQL(unchecked: query)).scalar == "1")
                 #expect(try standby.proxyClient().query(SQL(unchecked: query)).scalar == "0")
@@ -32,7 +33,8 @@ import Testing
                         ["100", "0"]
                     ])
             }
-            #expect((report["discarded"] as? [String: Any])?["row_changes"] as? Int ?? 0 > 50, "\(report)")
+            let counts = try #require(report["discarded"] as? [String: Int])
+            #expect(counts["row_changes", default: 0] > 50 && counts["tables_scanned"] == 0, "\(counts)")
 
             try lab.drill([.cascades, .ddl], .agentKilledWhileDiscarding) {
                 try lab.execute(

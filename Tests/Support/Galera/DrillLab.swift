@@ -24,7 +24,7 @@ public final class DrillLab {
                 [
                     "ALTER TABLE orders ADD COLUMN drill INT DEFAULT 1", "RENAME TABLE keyless TO renamed",
                     "TRUNCATE counters", "DROP TABLE aria",
-                    "CREATE SERVER drill FOREIGN DATA WRAPPER mysql OPTIONS (DATABASE 'x')", "DROP VIEW names",
+                    "CREATE SERVER drill FOREIGN DATA WRAPPER mysql OPTIONS (HOST 'drill.invalid')", "DROP VIEW names",
                     "CREATE TABLE scratch SELECT * FROM customers",
                     "CREATE DATABASE drill", "CREATE USER drill@'%' IDENTIFIED BY 'drill'",
                     "CREATE TRIGGER shout BEFORE INSERT ON appends FOR EACH ROW SET NEW.note = 'drill'",
