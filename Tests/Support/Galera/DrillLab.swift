@@ -198,7 +198,10 @@ public final class DrillLab {
         for node in cluster.nodes {
             let session = try node.client()
             defer { session.close() }
-            try session.query("UPDATE customers SET name = @@wsrep_node_name WHERE id = 99")
+            // A node that has missed a probe opens a moment after the others.
+            _ = try Lab.eventually("\(node.name) takes test writes") {
+                try session.query("UPDATE customers SET name = @@wsrep_node_name WHERE id = 99")
+            }
         }
     }
 
