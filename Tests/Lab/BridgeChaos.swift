@@ -95,7 +95,8 @@ struct BridgeChaos: ParsableCommand {
         }
         for (index, fault) in plan.enumerated() where Workload.now < end {
             done += 1
-            try standingBacklog?.waitForBatch()
+            // An ordinary server gets no batches.
+            if ordinary.isEmpty { try standingBacklog?.waitForBatch() }
             coldLoad?.sample()
             // Some faults hit a backup in progress.
             if restores > 0, index % 3 == 1 { _ = try lab.agentA.http("POST", "/backup") }
