@@ -109,13 +109,13 @@ struct DelayCommand: AsyncParsableCommand {
                 status = try await api.call(.get, "/delay")
                 guard status.state == .held, status.releasedLSN == goal else {
                     throw CLIError(
-                        "this member is no longer held just before \(before); see `wolfscale delay status`")
+                        "another command has moved or ended the hold at \(before); see `wolfscale delay status`")
                 }
                 guard status.appliedLSN < goal else { break }
                 let node: NodeStatus = try await api.status()
                 let problem: Problem? = node.problems?.first { Self.stops.contains($0.code) }
                 if let problem {
-                    throw CLIError("the database cannot get there now: \(problem.sentence). The hold stays in force")
+                    throw CLIError("the database cannot roll forward: \(problem.sentence). This member stays held")
                 }
                 let state: String = node.database.state
                 progress.show(

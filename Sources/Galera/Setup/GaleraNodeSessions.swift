@@ -73,9 +73,10 @@ struct GaleraNodeSessions {
     private mutating func listMembers() -> (ConnectedNode, [GaleraMember])? {
         let noSuchTable: UInt32 = 1146
         var failure: SQLError?
-        // A server that once ran with Galera still lists its former cluster.
-        for node in nodes where (try? node.session.isOrdinaryServer) != true {
+        for node in nodes {
             do throws(SQLError) {
+                // A server that once ran with Galera still lists its former cluster.
+                if try node.session.isOrdinaryServer { continue }
                 if let members = try GaleraProbe.membership(node.session)?.members { return (node, members) }
             } catch {
                 // A server with `wsrep_on = OFF` may lack the table, and is refused with a better message later.
