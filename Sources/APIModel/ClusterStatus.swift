@@ -124,6 +124,10 @@ public struct MemberSoftwareVersions: Sendable, Hashable, Codable {
     public var installed: String?
     /// The release whose `mariadb-upgrade` has adapted the system tables of a managed server.
     public var tables: String?
+    /// The family of the member's Linux distribution: `debian`, `redhat` or `other`.
+    public var system: String?
+    /// Whether the agent was installed from the tarball instead of a package.
+    public var tarball: Bool?
 
     public init(
         agent: String, mode: String = "managed", mariadb: String? = nil, installed: String? = nil, tables: String? = nil

@@ -56,6 +56,10 @@ package struct BlockingHTTPRequest {
         wolfscale_curl_text(curl, CURLOPT_URL, url)
         wolfscale_curl_text(curl, CURLOPT_CUSTOMREQUEST, method)
         wolfscale_curl_number(curl, CURLOPT_NOSIGNAL, 1)
+        // OpenSSL and the curl command honour this variable, but libcurl only knows the path that it was built with.
+        if let authorities = ProcessInfo.processInfo.environment["SSL_CERT_FILE"], !authorities.isEmpty {
+            wolfscale_curl_text(curl, CURLOPT_CAINFO, authorities)
+        }
         wolfscale_curl_number(curl, CURLOPT_CONNECTTIMEOUT, connectSeconds)
         wolfscale_curl_number(curl, CURLOPT_TIMEOUT, timeoutSeconds)
         // Some servers never send `100 Continue`, so the wait for it is short.

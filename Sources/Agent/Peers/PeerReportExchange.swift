@@ -62,6 +62,8 @@ final class PeerReportExchange: NodeComponent, PeerMessengerDelegate {
         report.orphans = orphans.unresolved.first?.sqlFile
         report.traffic = links.ownTraffic
         report.software = MemberSoftwareVersions(agent: AgentVersion.text, mode: backend.status.mode)
+        report.software?.system = LinuxFamily.current.rawValue
+        report.software?.tarball = AgentVersion.launcher != nil
         report.tokens = credentials.apiTokens.fingerprint
         report.apiByLink = configuration.apiSocket != nil
         report.renewedKeys = leadership.consensus.members.removed.renewed

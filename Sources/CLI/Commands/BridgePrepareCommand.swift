@@ -104,7 +104,10 @@ struct BridgePrepareCommand: ParsableCommand {
                     + "/usr/share/doc/wolfscale/docs/bridge/maintain.md")
         }
         try preparation(configuration).undo { if !yes { try ConfirmationPrompt.ask($0) } }
-        printError(dryRun ? "nothing was changed" : "the changes are undone. Remove 99-wolfscale.cnf from all nodes")
+        printError(
+            dryRun
+                ? "nothing was changed"
+                : "the changes are undone. Remove \(LinuxFamily.current.optionFile) from all nodes")
     }
 
     /// The password of the agent's account. If its file does not exist, a random one is written there.

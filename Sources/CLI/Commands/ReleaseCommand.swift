@@ -58,7 +58,7 @@ struct ReleaseCommand: ParsableCommand {
                 "  " + option.replacing(serverFiles + "/", with: to + "/").replacing(paths.data + "/", with: to + "/"))
         }
         print("  log_bin=binlog")
-        print("wolfscale-setup may have switched Debian's service off. To allow it again, run:")
+        print("wolfscale-setup may have switched the system's MariaDB service off. To allow it again, run:")
         print("  sudo systemctl unmask mariadb.service mariadb.socket")
         print("afterwards you can remove the agent's account: DROP USER \(AgentAccount.name)@localhost")
     }

@@ -49,8 +49,8 @@ struct UpgradePlan: Equatable, Sendable {
 
     func needsRestart(_ id: String) -> Bool { hosts.contains { $0.id == id && $0.steps.contains(.restart) } }
 
-    /// The MariaDB series with which this release of WolfScale was tested.
-    static let testedSeries = [
+    /// The MariaDB series that this release of WolfScale accepts as the target of an upgrade.
+    static let acceptedSeries = [
         ServerVersion.Series(10, 6), ServerVersion.Series(10, 11), ServerVersion.Series(11, 4),
         ServerVersion.Series(11, 8),
     ]
@@ -64,7 +64,7 @@ struct UpgradePlan: Equatable, Sendable {
                 return Host(
                     id: member.id, role: member.role, leads: member.id == cluster.leaderID, state: member.state,
                     software: member.software, steps: steps,
-                    commands: Host.commands(for: steps, isManaged: member.software?.mode != "attached"),
+                    commands: UpgradeCommands(for: member.software).commands(for: steps),
                     problem: problem)
             }
             .sorted { Self.rank($0) < Self.rank($1) }
@@ -118,8 +118,8 @@ struct UpgradePlan: Equatable, Sendable {
             return "MariaDB \(installed.series) is installed, and cannot read the files of MariaDB \(running.series)"
         }
         if installed < running { return "MariaDB \(installed) is installed, and older than \(running), which runs" }
-        if !testedSeries.contains(installed.series) {
-            let list = testedSeries.map(\.description).joined(separator: ", ")
+        if !acceptedSeries.contains(installed.series) {
+            let list = acceptedSeries.map(\.description).joined(separator: ", ")
             return
                 "MariaDB \(installed.series) is installed, and was not tested with this WolfScale. Choose from \(list)"
         }

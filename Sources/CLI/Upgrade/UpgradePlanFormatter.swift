@@ -2,25 +2,6 @@ import APIModel
 import ClusterCore
 import Foundation
 
-extension UpgradePlan.Host {
-    static func commands(for steps: [UpgradePlan.Step], isManaged: Bool) -> [String] {
-        steps.flatMap { step -> [String] in
-            switch step {
-            case .installAgent: ["sudo apt-get install ./wolfscale.deb"]
-            case .installMariaDB: isManaged ? Self.managed : Self.attached
-            case .restart: ["sudo wolfscale upgrade next"]
-            }
-        }
-    }
-
-    private static let packages = "sudo apt-get update && sudo apt-get install mariadb-server mariadb-backup"
-    static let managed = [packages, "sudo wolfscale upgrade next"]
-    /// The commands for an attached server. Stopping the agent transfers leadership; the server keeps running.
-    static let attached = [
-        "sudo systemctl stop wolfscale", packages, "sudo mariadb-upgrade", "sudo systemctl start wolfscale",
-    ]
-}
-
 enum UpgradePlanFormatter {
     static func render(_ plan: UpgradePlan) -> String {
         var parts = [table(plan)]
@@ -57,14 +38,14 @@ enum UpgradePlanFormatter {
 
     private static func beginning(_ plan: UpgradePlan) -> String {
         let order = plan.hosts.map(\.id).joined(separator: ", ")
-        let isAttached = plan.hosts.contains { $0.software?.mode == "attached" }
-        let commands = isAttached ? UpgradePlan.Host.attached : UpgradePlan.Host.managed
+        let example = plan.hosts.first { $0.software?.mode == "attached" } ?? plan.hosts.first
+        let commands = UpgradeCommands(for: example?.software)
         return """
             All members run the same releases. To upgrade, go from host to host in this order: \(order).
             For MariaDB, run there:
-            \(commands.map { "    " + $0 }.joined(separator: "\n"))
+            \(commands.mariaDB.map { "    " + $0 }.joined(separator: "\n"))
             For WolfScale, run there:
-                sudo apt-get install ./wolfscale.deb
+                \(commands.agent)
             """
     }
 }

@@ -103,8 +103,8 @@ struct ProductionChecks {
             return [DiagnosticCheck("restores", .ok, "this host has the programs for trial and table restores")]
         }
         let text =
-            "trial and table restores need \(missing.joined(separator: " and ")) on this host: install the release of "
-            + "the Galera nodes (Debian: apt install mariadb-server)"
+            "trial and table restores need \(missing.joined(separator: " and ")) on this host, in the release of "
+            + "the Galera nodes; \(LinuxFamily.current.installationAdvice(for: "mariadbd"))"
         return [DiagnosticCheck("restores", .warning, text)]
     }
 

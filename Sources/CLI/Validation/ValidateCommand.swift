@@ -228,7 +228,7 @@ struct HostPrerequisiteChecks {
             checks += [MariaDBExecutable.check(server)] + serverOptions(server)
         } else {
             checks.append(
-                DiagnosticCheck("mariadbd", .failed, "mariadbd is not installed (Debian: apt install mariadb-server)"))
+                DiagnosticCheck("mariadbd", .failed, MariaDBExecutable.absence(of: "mariadbd")))
         }
         if let socket = configuration.database.socket, socket != paths.socket,
             let problem = ManagedMariaDB.folderProblem(ofSocket: socket)
@@ -238,7 +238,7 @@ struct HostPrerequisiteChecks {
         if MariaDBExecutable.find("mariadb-install-db") == nil {
             checks.append(
                 DiagnosticCheck(
-                    "mariadb-install-db", .failed, "mariadb-install-db is not installed (Debian: mariadb-server)"))
+                    "mariadb-install-db", .failed, MariaDBExecutable.absence(of: "mariadb-install-db")))
         }
         return checks
     }

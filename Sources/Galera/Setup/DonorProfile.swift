@@ -66,6 +66,6 @@ struct DonorProfile {
                 "the cluster uses TLS between its nodes; set galera.tls_certificate, galera.tls_private_key and galera.tls_ca"
         }
         guard MariaDBExecutable.find("garbd") == nil else { return nil }
-        return "garbd is not installed on the agent's host; on Debian: apt-get install galera-arbitrator-4"
+        return "garbd is not installed on the agent's host; \(LinuxFamily.current.installationAdvice(for: "garbd"))"
     }
 }

@@ -126,8 +126,8 @@ package struct GaleraSettingChecks {
         guard MariaDBExecutable.find("mariadb-binlog") == nil else { return [] }
         return [
             .warning(
-                "mariadb-binlog is not installed on this host. Without it, the agent cannot export the transactions of a site that "
-                    + "has diverged. On Debian: apt-get install mariadb-client")
+                "the agent cannot export the transactions of a site that has diverged, because "
+                    + MariaDBExecutable.absence(of: "mariadb-binlog"))
         ]
     }
 

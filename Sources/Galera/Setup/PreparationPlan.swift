@@ -1,4 +1,5 @@
 import ClusterCore
+import Platform
 import Probes
 
 /// The fewest changes to server settings that make a surveyed cluster ready for a bridge. It performs no I/O.
@@ -201,7 +202,7 @@ struct PreparationPlan {
                 ("skip_slave_start", nodes.topology.channels.isEmpty ? "ON" : nil),
             ]
         let scope: String = isOrdinaryServer ? "for this site's server only" : "the same on all nodes of this site"
-        var lines = ["# /etc/mysql/mariadb.conf.d/99-wolfscale.cnf, \(scope)", "[mariadb]"]
+        var lines = ["# \(LinuxFamily.current.optionFile), \(scope)", "[mariadb]"]
         lines += options.compactMap { name, value in value.map { "\(name) = \($0)" } }
         // No agent runs yet that could make the restarted nodes writable again.
         lines +=

@@ -228,6 +228,9 @@ extension SQLSession {
         return handle
     }
 
+    /// Where the tarball keeps the client library's authentication plugins; nil for the system's library.
+    private static let pluginFolder: String? = ProcessInfo.processInfo.environment["WOLFSCALE_CLIENT_PLUGINS"]
+
     private static func setOptions(of handle: UnsafeMutablePointer<MYSQL>, _ configuration: SQLConfiguration) {
         func set(_ option: mysql_option, _ value: UInt32) {
             withUnsafePointer(to: value) { _ = mysql_options(handle, option, $0) }
@@ -235,6 +238,7 @@ extension SQLSession {
         set(MYSQL_OPT_CONNECT_TIMEOUT, configuration.connectTimeout.secondsForClientLibrary)
         if let timeout = configuration.readTimeout { set(MYSQL_OPT_READ_TIMEOUT, timeout.secondsForClientLibrary) }
         set(MYSQL_OPT_LOCAL_INFILE, 0)
+        if let pluginFolder { _ = mysql_options(handle, MYSQL_PLUGIN_DIR, pluginFolder) }
         if let bytes = configuration.packetBytesMax {
             withUnsafePointer(to: UInt(bytes)) { _ = mysql_options(handle, MYSQL_OPT_MAX_ALLOWED_PACKET, $0) }
         }

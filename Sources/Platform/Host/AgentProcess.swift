@@ -7,8 +7,11 @@ import Synchronization
 /// The release number that `wolfscale --version` and `GET /status` report.
 package enum AgentVersion {
     package static let text = "0.1.0"
-    /// The path of the running executable, for commands that start an agent.
-    package static let executable = "/proc/self/exe"
+    /// The tarball's script that has started this program with the bundled libraries; nil if it came from a package.
+    package static let launcher: String? = ProcessInfo.processInfo.environment["WOLFSCALE_LAUNCHER"]
+    /// The path of the running executable, for commands that start an agent. Under a launcher, `/proc/self/exe` is the
+    /// dynamic loader.
+    package static let executable: String = launcher ?? "/proc/self/exe"
 }
 
 /// Tunes malloc so that a long-running agent returns unused memory to the kernel.

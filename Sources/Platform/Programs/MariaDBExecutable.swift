@@ -42,9 +42,12 @@ package enum MariaDBExecutable {
 
     package static func require(_ name: String) throws(ServerControlError) -> String {
         if let path = MariaDBExecutable.find(name) { return path }
-        let packages = ["mariadb-binlog": "client", "mariadb-backup": "backup", "mbstream": "backup"]
-        let package = name == "garbd" ? "galera-arbitrator-4" : "mariadb-" + packages[name, default: "server"]
-        throw ServerControlError.cannotStart("\(name) is not installed; on Debian: apt-get install \(package)")
+        throw ServerControlError.cannotStart(absence(of: name))
+    }
+
+    /// Reports that a program is missing on this host, and how to install it.
+    package static func absence(of name: String) -> String {
+        "\(name) is not installed on this host; \(LinuxFamily.current.installationAdvice(for: name))"
     }
 
     /// Runs a program until it exits. If it fails, the error includes its output.

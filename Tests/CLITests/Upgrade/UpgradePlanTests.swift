@@ -71,6 +71,16 @@ import Testing
         #expect(plan.next?.commands == ["sudo apt-get install ./wolfscale.deb"])
     }
 
+    @Test func eachHostGetsTheCommandsOfItsOwnSystem() {
+        var (rocky, tarball) = (member(2, agent: "0.1.9"), member(3, agent: "0.1.9"))
+        rocky.software?.system = "redhat"
+        tarball.software?.system = "debian"
+        tarball.software?.tarball = true
+        let commands = plan(member(1, "10.11.20"), rocky, tarball).hosts.map { $0.commands.joined(separator: "; ") }
+        #expect(commands.contains { $0.contains("dnf install ./wolfscale.rpm") && $0.contains("dnf upgrade") })
+        #expect(commands.contains { $0.contains("./install.sh") && $0.contains("apt-get install mariadb-server") })
+    }
+
     @Test func aMemberThatDoesNotSayWhatItRunsHasAnOlderAgent() {
         var old = member(2)
         old.software = nil
