@@ -1,20 +1,22 @@
 #!/usr/bin/env bash
-# Builds the container image: scripts/image.sh [--base IMAGE] [--package FILE] [--tag NAME]
+# Builds the container image: scripts/image.sh [--base IMAGE] [--package FILE] [--tag NAME] [--save FILE]
 #   --base IMAGE      Debian 12 or 13; by default debian:12-slim
 #   --package FILE    an existing wolfscale.deb; by default it is built, which needs Swift
 #   --tag NAME        by default wolfscale:latest
+#   --save FILE       also writes the image to a compressed archive, for `docker load` or `podman load`
 # It uses Docker if its engine answers, and otherwise Podman. CONTAINER_ENGINE=podman or docker overrides that.
 set -euo pipefail
 # shellcheck source=scripts/lib/setup.sh
 . "$(dirname "$0")/lib/setup.sh"
 
-usage() { sed -n '2,6s/^# //p' "$0"; }
-package='' tag=wolfscale:latest options=()
+usage() { sed -n '2,7s/^# //p' "$0"; }
+package='' archive='' tag=wolfscale:latest options=()
 while [ $# -gt 0 ]; do
     case "$1" in
     --base) shift; options+=(--build-arg "BASE=${1:?--base needs an image}") ;;
     --package) shift; package=${1:?--package needs a file} ;;
     --tag) shift; tag=${1:?--tag needs a name} ;;
+    --save) shift; archive=${1:?--save needs a file} ;;
     -h | --help) usage; exit ;;
     *) die "unknown option $1"$'\n'"$(usage)" ;;
     esac
@@ -41,3 +43,4 @@ options+=(--build-arg "PACKAGE_SHA256=$(sha256sum <"$context/wolfscale.deb" | cu
 say "building $tag with $engine"
 # Docker's older builder lacks RUN --mount.
 DOCKER_BUILDKIT=1 "$engine" build --file "$context/Containerfile" --tag "$tag" "${options[@]}" "$context"
+[ -z "$archive" ] || "$engine" save "$tag" | gzip -n >"$archive"

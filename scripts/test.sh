@@ -52,7 +52,7 @@ server_tests='^(Lab|Proxy)Tests\.'
 
 install_packages() {
     need_swift
-    need_packages "${build_packages[@]}" "${server_packages[@]}" elfutils openssl python3 shellcheck xz-utils
+    need_packages "${build_packages[@]}" "${server_packages[@]}" elfutils openssl python3 python3-venv shellcheck xz-utils
 }
 
 # Benchmarks are in the test bundle for their access to internals. `scripts/bench.sh` runs them.
@@ -77,9 +77,9 @@ run_lab_tests() {
 # The quick tier
 
 lint() {
-    job "swift format" swift format lint --strict --recursive --parallel Package.swift Sources Tests
-    job shellcheck shellcheck -x .ci/run scripts/*.sh scripts/{lib,quickstart}/*.sh topologies/*/*.sh Tests/Support/bin/* \
-        Tests/{Scripts,Deploy,Deploy/kubernetes}/*.sh deploy/compose/bridge/galera/*.sh packaging/{setup-proxy,restart-agent,wolfscale-setup}
+    job "swift format" scripts/lint.sh swift
+    job shellcheck scripts/lint.sh shell
+    job "ruff and mypy" scripts/lint.sh python
 }
 
 # The build leaves a core idle while it fetches the libraries.
@@ -133,6 +133,7 @@ use_release_agent() { export WOLFSCALE_BINARY=$root/.build/release/wolfscale; }
 # release_build_beside FUNCTION: builds the optimised agent. The function's jobs use the cores that the optimiser leaves idle.
 release_build_beside() {
     local jobs_max=$(((jobs_max + 1) / 2))
+    need_link_libraries
     job_seconds_max=3600 job "release build" "${swift_build[@]}" "${optimised[@]}" --product wolfscale
     "$1"
     wait_for_jobs 0
@@ -169,11 +170,14 @@ slow_tests_beside_build() {
     root_job "the bridge's setup page, command by command" topologies/galera-bridge/follow-readme.sh
     build_previous_release
     tests_beside_build slow
+    if command -v actionlint micromamba >/dev/null; then job actionlint scripts/lint.sh workflows; else
+        record skipped actionlint "needs actionlint, which is installed with micromamba"
+    fi
     job "alert rules" promtool test rules dashboards/alerts*.test.yml
     job "the seeds that once found a bug" "$quick_build/Simulator" --regressions
     job "simulated bridges" "$quick_build/Simulator" --only bridges --seed 2 --seeds 8
     job "simulated bridges with a witness" "$quick_build/Simulator" --only leases --seed 2 --seeds 4
-        job "simulated power cuts of bridges" "$quick_build/Simulator" --only blackouts --seed 2 --seeds 8
+    job "simulated power cuts of bridges" "$quick_build/Simulator" --only blackouts --seed 2 --seeds 8
     job "simulated bridges with ordinary servers" "$quick_build/Simulator" --only servers --seed 1 --seeds 6
     job "simulated drills" "$quick_build/Simulator" --only drills --seed 1 --seeds 5
     job "a simulated delayed site" "$quick_build/Simulator" --only delays --seed 2 --seeds 2
@@ -186,6 +190,7 @@ slow_server_tests() {
         --only sourceKilled,targetFrozen,agentAKilled,linkHangs,donor
     power_job "a few power cuts of a bridge" scripts/chaos.sh bridge --power --seed 1 --faults 5
     root_job "a few faults under load" scripts/chaos.sh --no-build --seed "$seed" --faults 6 --rest 5000
+    root_job "the files of a release" Tests/Deploy/release-test.sh
     job "a bridge is added to a cluster in production" scripts/chaos.sh install --no-build --seed 8
     remaining_tests slow
 }
@@ -267,6 +272,9 @@ container_job() {
 
 deployments() {
     root_job "Ansible: a cluster" Tests/Deploy/ansible-test.sh cluster
+    root_job "the tarball on Debian 11" Tests/Deploy/systems-test.sh tarball
+    root_job "the .deb on Debian 13" Tests/Deploy/systems-test.sh deb
+    container_job "the RPM with glibc 2.34" Tests/Deploy/systems-test.sh rpm
     container_job "Helm chart" Tests/Deploy/kubernetes-test.sh
     container_job "Compose: a bridge" Tests/Deploy/compose-test.sh bridge
     container_job "Compose: a cluster" Tests/Deploy/compose-test.sh cluster

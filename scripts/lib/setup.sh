@@ -43,10 +43,14 @@ swift_build=(env LD_PRELOAD=libjemalloc.so.2 MALLOC_CONF=thp:always swift build)
 
 # The optimised build, for packages and measurements. It is linked as the package needs it, so that tests run the same program.
 # CI leaves out debug information, which takes a seventh of the time.
+# shellcheck source=packaging/link/libraries.sh
+. "$root/packaging/link/libraries.sh"
 optimised=(-c release --static-swift-stdlib -Xlinker -znow)
+optimised+=(--pkg-config-path "$link_libraries/pkgconfig" -Xlinker "$link_libraries/glibc.o")
 [ -z "${CI:-}" ] || optimised+=(-debug-info-format none)
 build() {
     say "building (release; the first time takes ten minutes or more)"
+    need_link_libraries
     "${swift_build[@]}" --package-path "$root" "${optimised[@]}" "$@" 2>&1 | show_progress
     return "${PIPESTATUS[0]}"
 }
@@ -85,6 +89,19 @@ show_progress() {
         said=$SECONDS
         printf '   %d:%02d %s\n' $(((said - begun) / 60)) $(((said - begun) % 60)) "$step"
     done
+}
+
+# The tag of the checked-out commit, if that is a release.
+release_tag() { git -C "$root" describe --exact-match --tags --match 'v[0-9]*' 2>/dev/null || true; }
+
+# A build between two releases is older than the next release, and newer than earlier builds.
+package_version() { # program
+    local commits
+    if [ -z "$(release_tag)" ] && commits=$(git -C "$root" rev-list --count HEAD 2>/dev/null); then
+        echo "$("$1" --version)~$commits.$(git -C "$root" rev-parse --short HEAD)"
+    else
+        "$1" --version
+    fi
 }
 
 # Where the programs are: beside WOLFSCALE_BINARY if that is set.

@@ -3,7 +3,8 @@
 : "${root:?}"
 
 need_slow_test_tools() {
-    need_packages sysbench iproute2 nftables faketime strace e2fsprogs xfsprogs chromium haproxy galera-arbitrator-4 openssh-client
+    need_packages sysbench iproute2 nftables faketime strace e2fsprogs xfsprogs chromium haproxy galera-arbitrator-4 openssh-client \
+        rpm rpmlint dpkg-dev binutils chrpath
     need_python_clients
     need_unpacked nginx usr/sbin/nginx
     need_unpacked prometheus usr/bin/promtool

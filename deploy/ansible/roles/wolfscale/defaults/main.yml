@@ -10,7 +10,7 @@ wolfscale_host_settings: {}
 wolfscale_files: {}
 wolfscale_mariadb_packages: >-
   {{ [] if wolfscale_role == 'witness'
-     else ['mariadb-client'] if wolfscale_mode == 'bridge'
+     else ['mariadb-client' if _wolfscale_uses_apt else 'mariadb'] if wolfscale_mode == 'bridge'
      else ['mariadb-server', 'mariadb-backup'] }}
 wolfscale_timeout_seconds: 600
 

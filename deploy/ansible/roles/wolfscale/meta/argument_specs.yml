@@ -4,7 +4,7 @@ argument_specs:
     short_description: Install, configure and upgrade a WolfScale cluster or Galera bridge
     options:
       wolfscale_package:
-        description: The Debian package that scripts/package.sh builds, on the control node.
+        description: The .deb, or for hosts with dnf the RPM, on the control node.
         type: path
         required: true
       wolfscale_secret:

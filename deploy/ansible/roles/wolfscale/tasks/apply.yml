@@ -11,21 +11,24 @@
   changed_when: false
   when: _wolfscale_is_running
 
-- name: Install MariaDB
+- name: Install MariaDB with dnf
+  ansible.builtin.dnf:
+    name: "{{ wolfscale_mariadb_packages }}"
+    install_weak_deps: false
+  when: not _wolfscale_is_running and not _wolfscale_uses_apt
+
+- name: Install MariaDB with apt
   ansible.builtin.apt:
     name: "{{ wolfscale_mariadb_packages }}"
     cache_valid_time: 3600
     install_recommends: false
     # Never replace another database server.
     fail_on_autoremove: true
-  when: not _wolfscale_is_running
+  when: not _wolfscale_is_running and _wolfscale_uses_apt
 
 # On an upgrade, the package hands leadership over and restarts the agent. The database keeps running.
 - name: Install the package
-  ansible.builtin.apt:
-    deb: "{{ _wolfscale_package }}"
-    install_recommends: false
-    fail_on_autoremove: true
+  ansible.builtin.import_tasks: package.yml
   when: wolfscale_plan.needs_package
 
 - name: Install the configuration

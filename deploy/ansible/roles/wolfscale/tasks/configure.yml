@@ -23,7 +23,7 @@
   ansible.builtin.include_tasks: galera.yml
   when: _wolfscale_has_galera and (wolfscale_plan.has_new_password or not _wolfscale_is_running)
 
-# This also switches off the server that Debian starts on port 3306, or fails if that holds data.
+# This also switches off the system's own MariaDB service on port 3306, or fails if that holds data.
 - name: Check the staged files
   ansible.builtin.command: wolfscale-setup --yes --prepare {{ _wolfscale_staging }}/wolfscale.toml
   register: wolfscale_check

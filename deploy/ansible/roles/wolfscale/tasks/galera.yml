@@ -27,7 +27,7 @@
   ansible.builtin.assert:
     that: wolfscale_restarts == []
     fail_msg: >-
-      Copy {{ wolfscale_option_file }} to /etc/mysql/mariadb.conf.d on all Galera nodes of this site.
+      Copy {{ wolfscale_option_file }} to {{ _wolfscale_node_option_file }} on all Galera nodes of this site.
       Restart these, one at a time: {{ wolfscale_restarts | join }}.
       Then run the playbook again, and copy the file once more.
     quiet: true

@@ -6,6 +6,18 @@
     fail_msg: "{{ inventory_hostname }} is not in wolfscale_hosts."
     quiet: true
 
+- name: Find the package manager
+  ansible.builtin.setup:
+    gather_subset: ["!all", "!min", pkg_mgr]
+
+- name: Check that the package fits this host
+  ansible.builtin.assert:
+    that: ansible_facts.pkg_mgr in ['apt', 'dnf', 'dnf5'] and (wolfscale_package is search('[.]rpm$')) != _wolfscale_uses_apt
+    fail_msg: >-
+      {{ inventory_hostname }} uses {{ ansible_facts.pkg_mgr }}, which cannot install {{ wolfscale_package }}.
+      Set wolfscale_package to the .deb for hosts with apt, and to the .rpm for hosts with dnf.
+    quiet: true
+
 - name: Look for a configuration that this role did not write
   ansible.builtin.command: >-
     grep --no-messages --files-without-match '^{{ _wolfscale_header }}' /etc/wolfscale/wolfscale.toml /opt/wolfscale/wolfscale.toml
@@ -42,9 +54,7 @@
   diff: false
 
 - name: Compare the installed package
-  ansible.builtin.apt:
-    deb: "{{ _wolfscale_package }}"
-  register: wolfscale_package_comparison
+  ansible.builtin.import_tasks: package.yml
   check_mode: true
   when: _wolfscale_is_running and not (ansible_check_mode and wolfscale_package_copy is changed)
 
@@ -65,6 +75,6 @@
       # A broken host goes first: the change may repair it, and the others must wait for it anyway.
       rank: "{{ 0 if not (_wolfscale_is_running and _wolfscale_works) else 2 if _wolfscale_leads else 1 }}"
   vars:
-    wolfscale_needs_package: "{{ not _wolfscale_is_running or wolfscale_package_comparison is changed }}"
+    wolfscale_needs_package: "{{ not _wolfscale_is_running or wolfscale_deb is changed or wolfscale_rpm is changed }}"
     wolfscale_needs_files: "{{ wolfscale_secret_files is changed or wolfscale_configuration_file is changed }}"
   changed_when: not _wolfscale_is_running

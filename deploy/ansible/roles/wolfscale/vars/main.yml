@@ -1,6 +1,9 @@
 ---
 _wolfscale_staging: /etc/wolfscale/staged
-_wolfscale_package: /var/cache/wolfscale.deb
+_wolfscale_uses_apt: "{{ ansible_facts.pkg_mgr | default('apt') == 'apt' }}"
+_wolfscale_package: /var/cache/wolfscale.{{ 'deb' if _wolfscale_uses_apt else 'rpm' }}
+_wolfscale_node_option_file: >-
+  {{ '/etc/mysql/mariadb.conf.d/99-wolfscale.cnf' if _wolfscale_uses_apt else '/etc/my.cnf.d/zz-wolfscale.cnf' }}
 _wolfscale_header: "# Managed by Ansible."
 _wolfscale_retries: "{{ wolfscale_timeout_seconds | int // 2 }}"
 _wolfscale_has_galera: "{{ wolfscale_mode == 'bridge' and wolfscale_role != 'witness' }}"
