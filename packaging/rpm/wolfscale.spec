@@ -54,7 +54,7 @@ fi
 /usr/share/bash-completion/completions/wolfscale
 /usr/share/fish/vendor_completions.d/wolfscale.fish
 /usr/share/zsh/site-functions/_wolfscale
-%doc /usr/share/man/man*/wolfscale*
+/usr/share/man/man*/wolfscale*
 %doc /usr/share/doc/wolfscale
 %license /usr/share/licenses/wolfscale
 

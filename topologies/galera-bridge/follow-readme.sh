@@ -185,7 +185,6 @@ for name in a b; do
         count=$((count + 1))
         say "site $name: $command"
         case $command in
-        'apt install '*) echo "   the package is this build" ;;
         *' prepare '*) prepare $name "$command" ;;
         wolfscale-setup*) setup $name "$command" ;;
         'wolfscale cert token')
