@@ -43,4 +43,7 @@ options+=(--build-arg "PACKAGE_SHA256=$(sha256sum <"$context/wolfscale.deb" | cu
 say "building $tag with $engine"
 # Docker's older builder lacks RUN --mount.
 DOCKER_BUILDKIT=1 "$engine" build --file "$context/Containerfile" --tag "$tag" "${options[@]}" "$context"
-[ -z "$archive" ] || "$engine" save "$tag" | gzip -n >"$archive"
+if [ -n "$archive" ]; then
+    "$engine" save --output "$context/image.tar" "$tag"
+    gzip -n <"$context/image.tar" >"$archive"
+fi

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Makes a whole release of $WOLFSCALE_BINARY, and runs a bridge from it on other systems than the one that built it. Needs root.
+# Makes a release of $WOLFSCALE_BINARY, and runs a bridge from it on other systems than the one that built it. Needs root.
 #   tarball    the agents' hosts are Debian 11
 #   rpm        they are Debian 11 with RHEL 9's glibc 2.34 and OpenSSL 3. Its rpm and its other libraries are no newer than RHEL 9's
-#   deb        they are Debian 13
+#   deb        they are Debian 13. This also makes and runs the image
 set -euo pipefail
 # shellcheck source=scripts/lib/setup.sh
 . "$(dirname "$0")/../../scripts/lib/setup.sh"
@@ -126,9 +126,15 @@ restore_with_tarball() {
         on --user mysql --workdir /tmp galera-a sh -c '/opt/wolfscale-*/wolfscale backup check'
 }
 
-CONTAINER_ENGINE=podman "$root/scripts/release.sh" --binary "$WOLFSCALE_BINARY" --output "$work/release" --base "$base_image" --fast
-loaded=$(podman load --quiet --input "$work"/release/*-image-*.tar.gz)
-check_equal "the image's version" "$("$WOLFSCALE_BINARY" --version)" "$(podman run --rm --network none "${loaded##* }" --version)"
+make_release() { CONTAINER_ENGINE=podman quietly "$root/scripts/release.sh" --binary "$WOLFSCALE_BINARY" --output "$work/release" --fast "$@"; }
+
+if [ "$format" = deb ]; then
+    make_release --base "$base_image"
+    loaded=$(podman load --quiet --input "$work"/release/*-image-*.tar.gz)
+    check_equal "the image's version" "$("$WOLFSCALE_BINARY" --version)" "$(podman run --rm --network none "${loaded##* }" --version)"
+else
+    make_release --no-image
+fi
 
 prepare_system
 install -d -m 777 "$work/backups"
