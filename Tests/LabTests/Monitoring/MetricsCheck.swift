@@ -4,13 +4,12 @@ import Testing
 
 /// What docs/reference/metrics.md says, and what a node gives.
 enum MetricsCheck {
-    /// The names in the table.
+    /// The names of the metrics that the page describes. A row without a description does not count.
     static func documented() throws -> Set<String> {
         let file = URL(filePath: Lab.repository + "/docs/reference/metrics.md")
-        let lines = try String(contentsOf: file, encoding: .utf8).split(separator: "\n")
-        return Set(
-            lines.filter { $0.hasPrefix("| `") }.compactMap { $0.split(separator: "`").dropFirst().first }
-                .map(String.init).filter { $0.hasPrefix("wolfscale_") || $0.hasPrefix("process_") })
+        let page: String = try String(contentsOf: file, encoding: .utf8)
+        let rows = page.matches(of: /\n\| `((?:wolfscale|process)_\w+)` \|[^|\n]+\|[^|\n]+\| [^|\s]/)
+        return Set(rows.map { String($0.1) })
     }
 
     static func text(_ node: LabNode) throws -> String {
@@ -40,7 +39,7 @@ enum MetricsCheck {
     static func requireTable(_ metrics: PrometheusText.Metrics, without prefixes: [String]) throws {
         let documented = try documented()
         let found = Set(metrics.types.keys)
-        #expect(found.subtracting(documented).isEmpty, "not documented")
+        #expect(found.subtracting(documented).isEmpty, "not documented, or without a description")
         let missing = documented.subtracting(found).filter { name in !prefixes.contains { name.hasPrefix($0) } }
         #expect(missing.isEmpty, "documented, and not there")
     }
