@@ -143,7 +143,8 @@ package final class Job {
         let warns: Bool = clock.now >= nextWarning
         if warns { nextWarning = clock.now + Self.warningInterval }
         logger.log(
-            level: warns ? .warning : .debug, "a background job has failed",
+            level: warns ? .warning : .debug,
+            "a background job has failed; if this repeats, fix the cause that `error` names",
             metadata: ["job": "\(name)", "error": "\(error)", "failures": "\(consecutiveFailures)"])
     }
 

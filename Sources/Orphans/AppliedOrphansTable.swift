@@ -90,12 +90,19 @@ enum OrphanScriptRewriter {
         let temporary = path + ".new"
         try DurableFile.write("", to: temporary)
         guard let output = fopen(temporary, "we")
-        else { throw ServerControlError.commandFailed("cannot write \(temporary)") }
+        else {
+            throw ServerControlError.commandFailed(
+                "cannot write \(temporary); check the free space and the owner of its folder")
+        }
         if !digests.isEmpty { fputs(AppliedOrphansTable.applied.definitions.script, output) }
         copy(input, to: output, digests)
         let isComplete = ferror(input) == 0 && ferror(output) == 0
         guard fclose(output) == 0, isComplete else {
-            throw ServerControlError.commandFailed("cannot write \(path): \(String(cString: strerror(errno)))")
+            throw ServerControlError.commandFailed(
+                """
+                cannot write \(path): \(String(cString: strerror(errno))). Check the free space and the owner of its \
+                folder
+                """)
         }
         try DurableFile.publish(temporary, as: path)
     }

@@ -72,7 +72,9 @@ struct OrphanApplier {
     /// Checks `read_only` explicitly, because the agent's privileged account bypasses it.
     private static func requireWritable(_ session: SQLSession) throws(SQLError) {
         guard try session.query("SELECT \(SQLSession.isReadOnly)").scalar == "0" else {
-            throw SQLError(kind: .client, message: "the primary has become read-only")
+            throw SQLError(
+                kind: .client,
+                message: "the primary has become read-only; run `wolfscale orphans apply` again when it takes writes")
         }
     }
 

@@ -65,7 +65,14 @@ package final class OrphanApplyReceiver {
         previous?.expiry?.cancel()
         guard let job = chunk.offset == 0 ? ApplyRun(chunk, login: login) : previous, job.id == chunk.job,
             job.offset == chunk.offset
-        else { throw AgentError("the transfer was interrupted") }
+        else {
+            throw AgentError(
+                """
+                the transfer was interrupted; run `wolfscale orphans apply` again, which skips what is applied \
+                already
+                """
+            )
+        }
         job.offset += chunk.events.count
         let transactions = try job.splitter.append(chunk.events.withUnsafeBytes { ByteBuffer(bytes: $0) })
         var outcomes = try await job.runner.run { session throws(SQLError) in

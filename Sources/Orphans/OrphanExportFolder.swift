@@ -168,7 +168,11 @@ package final class OrphanBinlogReader: @unchecked Sendable {  // its owner call
             guard let path = files.popFirst() else { return splitter.finish() }
             let opened = try FileHandle(forReadingFrom: URL(fileURLWithPath: path))
             guard try opened.read(upToCount: 4) == Self.magic else {
-                throw BinlogDecodingError("\(path) is not a binary log")
+                throw BinlogDecodingError(
+                    """
+                    \(path) is not a binary log, so the export is damaged; read its SQL file, and enter what you \
+                    need by hand
+                    """)
             }
             file = opened
         }

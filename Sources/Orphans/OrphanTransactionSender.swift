@@ -126,10 +126,13 @@ package struct OrphanTransactionSender {
         switch try await environment.peers.askLeader(request, within: OrphanApplyReceiver.chunkTimeMax).get() {
         case .orphans(let answer): return answer
         case let answer where answer.isRefusal(.unknownRequest): return nil
-        case .refused(let reason), .tryLater(let reason): throw AgentError("\(leader) answers: \(reason)")
+        case .refused(let reason), .tryLater(let reason):
+            throw AgentError(
+                "\(leader) answers: \(reason)".addingRemedy(
+                    "Check the primary with `wolfscale status`, and run the command again"))
         case .welcome, .done, .askLeader, .certificate, .baseline, .checks, .accounts, .session, .recovery, .formation,
             .addresses, .summary:
-            throw AgentError("\(leader) sent an unexpected answer")
+            throw AgentError("\(leader) sent an unexpected answer; run the same release on both hosts")
         }
     }
 }

@@ -16,6 +16,15 @@ package struct CLIError: Error, Equatable, CustomStringConvertible {
     }
 }
 
+extension String {
+    /// This message followed by `remedy`, for a message that quotes another error. If that error already names a
+    /// command or a manual page, its remedy is the more specific one, and the message stays as it is.
+    package func addingRemedy(_ remedy: String) -> String {
+        if contains("`wolfscale ") || contains("/usr/share/doc/") { return self }
+        return hasSuffix(".") ? "\(self) \(remedy)" : "\(self). \(remedy)"
+    }
+}
+
 /// The outcome of one check, such as those of `wolfscale validate`.
 package struct DiagnosticCheck: Encodable, Equatable {
     package enum Result: String, Encodable {

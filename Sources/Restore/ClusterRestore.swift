@@ -79,7 +79,10 @@ package struct ClusterRestore {
         let space = try DiskSpace(of: paths.dataDirectory).availableBytes
         guard filter.isPartial || copy.dataBytes < space - space / 9 else {
             throw CLIError(
-                "\(paths.dataDirectory) has \(space >> 20) MB free, and the database needs \(copy.dataBytes >> 20) MB and an eighth more"
+                """
+                \(paths.dataDirectory) has \(space >> 20) MB free, and the database needs \(copy.dataBytes >> 20) MB \
+                and an eighth more. Free some space, or name a larger disk with --data-dir
+                """
             )
         }
         try DurableFile.makeDirectory(paths.run)
@@ -89,7 +92,9 @@ package struct ClusterRestore {
         if copy.isLogical {
             let loader = LogicalBackupLoader(copy: copy, configuration: configuration)
             let notes: [String] = try loader.run(filter.subset, from: source) { meter.update($0) }
-            for note in notes where !filter.isPartial { logger.error("not restored: \(note)") }
+            for note in notes where !filter.isPartial {
+                logger.error("not restored: \(note). If you need it, create it by hand after the restore")
+            }
         } else {
             if copy.site != nil { _ = try TemporaryServer.program(for: copy.version, isPhysical: true) }
             let receiver: PhysicalCopyReceiver = try .forRestore(into: paths.copy, log: paths.run + "/restore.log")
@@ -108,7 +113,7 @@ package struct ClusterRestore {
         let log = stored.entries
         defer { log.close() }
         guard let membership = stored.metadata.membership?.membership else {
-            throw BackupError("the new log has no members")
+            throw BackupError("the new log has no members. This is a bug in wolfscale; please report it")
         }
         var last: LSN = point.copy.position.lsn
         try point.forEachBatch(in: catalog) { batch in
@@ -122,7 +127,13 @@ package struct ClusterRestore {
         // Closing the log flushes the queued batches.
         log.close()
         if let failure = log.failure { throw failure }
-        guard log.durable == last else { throw BackupError("the new log ends at \(log.durable), before \(last)") }
+        guard log.durable == last else {
+            throw BackupError(
+                """
+                the new log ends at \(log.durable), before \(last). Check the disk of node.data_dir, and run the \
+                restore again
+                """)
+        }
     }
 }
 

@@ -32,7 +32,11 @@ struct RestoreFilter {
     init(_ scope: RestoreScope, _ point: BackupRestorePlan, _ catalog: BackupCatalog) throws {
         self.scope = scope
         guard point.copy.isLogical || scope.skippedTables.isEmpty else {
-            throw CLIError("--skip-table needs a logical backup, and \(point.copy.id) is physical")
+            throw CLIError(
+                """
+                --skip-table needs a logical backup, and \(point.copy.id) is physical. Restore without --skip-table, \
+                or choose what to restore with --table or --schema
+                """)
         }
         guard point.copy.isLogical, scope.selection != nil || !scope.skippedTables.isEmpty else { return }
         let (logged, fragmented): ([StatementScope], [GTID: TransactionScope]) = try Self.scanLog(point, catalog)
@@ -40,10 +44,10 @@ struct RestoreFilter {
             (try LogicalBackup.creations(in: catalog.data(of: point.copy)).map(\.scope) + logged).compactMap(\.tables)
         for table in scope.skippedTables {
             guard statements.contains(where: { $0.subjects.contains(table) }) else {
-                throw CLIError("--skip-table: the backup has no table \(table)")
+                throw CLIError("--skip-table: the backup has no table \(table); check the name, which is SCHEMA.TABLE")
             }
             if case .tables(let names)? = scope.selection, names.contains(table) {
-                throw CLIError("--table and --skip-table both name \(table)")
+                throw CLIError("--table and --skip-table both name \(table); remove it from one of them")
             }
             orphaned.formUnion(statements.filter { $0.parents.contains(table) }.flatMap(\.subjects))
         }
@@ -147,6 +151,12 @@ extension BackupRestorePlan {
                 last = batch.last
             }
         }
-        guard last >= end else { throw BackupError("the log of the backup ends at \(last), before \(end)") }
+        guard last >= end else {
+            throw BackupError(
+                """
+                the log of the backup ends at \(last), before \(end). Restore an earlier moment; \
+                `wolfscale backup list` shows which are possible
+                """)
+        }
     }
 }

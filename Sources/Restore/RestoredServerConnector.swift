@@ -86,7 +86,11 @@ extension ScratchRestoreServer {
         let deadline = ContinuousClock.now + Self.applyTimeout
         return try await RestoredServerConnector.whenComplete(MariaDBPaths(dataDirectory: folder)) {
             guard ContinuousClock.now < deadline else {
-                throw CLIError("the restored server has not applied the log within \(Self.applyTimeout)")
+                throw CLIError(
+                    """
+                    the restored server has not applied the log within \(Self.applyTimeout). Check this host's load \
+                    and disk, or restore a moment that is closer to a full backup
+                    """)
             }
             try requireProgress(of: agent)
         } _: {

@@ -63,7 +63,12 @@ package final class ScratchRestoreServer: Sendable {
                 while process.isRunning, ContinuousClock.now < deadline { usleep(10_000) }
             }
             do { try FileManager.default.removeItem(atPath: old) } catch {
-                FileHandle.standardError.write(Data("cannot remove \(old): \(error.localizedDescription)\n".utf8))
+                FileHandle.standardError.write(
+                    Data(
+                        """
+                        cannot remove \(old): \(error.localizedDescription). It is left from an earlier restore; \
+                        remove it by hand\n
+                        """.utf8))
             }
         }
     }
@@ -94,7 +99,11 @@ package final class ScratchRestoreServer: Sendable {
         guard ChildProcess.wait(for: running) == 0,
             !MariaDBProcess.isRunning(pidFile: paths.pidFile, marker: paths.marker)
         else {
-            throw CLIError("the restored server did not stop: \(ChildProcess.lastError(in: folder + "/agent.log"))")
+            throw CLIError(
+                """
+                the restored server did not stop: \(ChildProcess.lastError(in: folder + "/agent.log")). End any \
+                mariadbd that still uses \(folder), and run the command again
+                """)
         }
     }
 

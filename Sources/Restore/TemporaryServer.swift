@@ -20,7 +20,11 @@ enum TemporaryServer {
         while (try? SQLSession(login).close()) == nil {
             if .now > deadline { kill(server, SIGKILL) }
             guard ChildProcess.wait(for: server, within: .zero) == nil else {
-                throw CLIError("the temporary server did not start: \(ChildProcess.lastError(in: log))")
+                throw CLIError(
+                    """
+                    the temporary server did not start: \(ChildProcess.lastError(in: log)). Check this host's free \
+                    memory and disk space, and its MariaDB release
+                    """)
             }
             usleep(20_000)
         }

@@ -107,7 +107,9 @@ package final class DataVerificationRunner {
 
     package func record(_ definitions: [DataVerificationStatus.SchemaDifference]) {
         let all = (status.definitions ?? []) + definitions
-        if all.count > Self.listedMax { skip("more definitions differ than are listed") }
+        if all.count > Self.listedMax {
+            skip("more definitions differ than are listed; correct those, and run `wolfscale verify` again")
+        }
         status.definitions = Array(all.prefix(Self.listedMax))
     }
 
@@ -131,7 +133,9 @@ package final class DataVerificationRunner {
         in table: TableChecksumQueries, at id: String, endpoint: String? = nil, keys: [String] = []
     ) {
         let keys: [String] = (takeDifference(in: table, at: id, endpoint: endpoint)?.keys ?? []) + keys
-        guard status.differences.count < Self.listedMax else { return skip("more tables differ than are listed") }
+        guard status.differences.count < Self.listedMax else {
+            return skip("more tables differ than are listed; repair those, and run `wolfscale verify` again")
+        }
         status.differences.append(
             .init(node: id, endpoint: endpoint, table: table.description, keys: Array(keys.prefix(Self.keysMax))))
     }

@@ -31,7 +31,8 @@ import Testing
         let job: Job = JobRunner(clock: clock, logger: log.logger).makeJob("purge", backoff: .fixed(.seconds(100)))
         job.start(attemptsMax: 5) { throw AgentError("EIO") }
         await clock.run(for: .seconds(500))
-        #expect(log.lines == [1, 4].map { "warning: a background job has failed error=EIO failures=\($0) job=purge" })
+        let message: String = "a background job has failed; if this repeats, fix the cause that `error` names"
+        #expect(log.lines == [1, 4].map { "warning: \(message) error=EIO failures=\($0) job=purge" })
     }
 
     @Test func aFailedJobIsDueAfterItsBackoff() async {

@@ -65,7 +65,12 @@ package struct BackupRestorePlan {
         let chains = inventory.chains
         guard let newest = chains.last, let copy = newest.copies.last else {
             let reason = inventory.unusable.max { $0.key < $1.key }.map { " (\($0.key): \($0.value))" } ?? ""
-            throw CLIError("there is no complete backup at this destination\(reason)\(catalog.recoveryHint)")
+            throw CLIError(
+                """
+                there is no complete backup at this destination\(reason). Check backup.destination, or make a backup \
+                with `wolfscale backup now`\(catalog.recoveryHint)
+                """
+            )
         }
         switch target {
         case .latestAvailable: return try point(after: copy, newest, catalog) { _ in true }
@@ -129,7 +134,10 @@ package struct BackupRestorePlan {
         return NotRestorable(
             isNewer: true,
             description:
-                "the backups do not have the transaction \(gtid). They reach from \(texts.joined(separator: ", and from "))"
+                """
+                the backups do not have the transaction \(gtid). They reach from \
+                \(texts.joined(separator: ", and from ")). Choose a GTID in that range
+                """
         )
     }
 
@@ -206,7 +214,11 @@ extension BackupCatalog {
             batches.append(try LogBatch(parsing: &bytes, bytesMax: ReplicatedLog.batchBytesMax))
         }
         guard batches.last?.last == piece.storedLast ?? piece.last else {
-            throw BackupError("\(piece.name) is damaged: it lacks its last entries", isUnreadable: true)
+            throw BackupError(
+                """
+                \(piece.name) is damaged: it lacks its last entries. Restore an earlier moment; \
+                `wolfscale backup list` shows which are possible
+                """, isUnreadable: true)
         }
         return batches.filter { $0.last <= piece.last }
     }

@@ -49,7 +49,13 @@ package enum RestoreTimeFormat {
         (parts.hour, parts.minute, parts.second) = (Int(match.4), Int(match.5), match.6.flatMap { Int($0) } ?? 0)
         guard let time = calendar.date(from: parts),
             calendar.dateComponents([.year, .month, .day, .hour, .minute, .second], from: time) == parts
-        else { throw CLIError("there is no \(text) in the time zone \(zone.identifier)") }
+        else {
+            throw CLIError(
+                """
+                there is no \(text) in the time zone \(zone.identifier), as when clocks skip an hour; give the time \
+                in UTC, as 2026-12-17T14:05:00Z
+                """)
+        }
         guard time <= now else {
             throw CLIError(
                 "\(show(time, zone: zone)) is in the future; for another day, write \"2026-12-17 14:05\"")

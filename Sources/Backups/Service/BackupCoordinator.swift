@@ -92,7 +92,12 @@ package final class BackupCoordinator: NodeComponent {
     /// Requests a backup. The request travels in this node's reports, so it survives a change of the assigned member.
     package func ask() async throws(AdministrationError) -> BackupStatus {
         guard configuration.backup.destination != nil else {
-            throw .refused(reason: "there is no backup.destination in this node's configuration")
+            throw .refused(
+                reason:
+                    """
+                    there is no backup.destination in this node's configuration; set it on all hosts, and restart \
+                    the agents
+                    """)
         }
         // During a reassignment, there is no backup status until the new member has reported.
         _ = try? await clock.wait(upTo: Self.statusTimeout) { status != nil }

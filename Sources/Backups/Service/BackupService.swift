@@ -152,7 +152,12 @@ package final class BackupService: NodeComponent {
         archiver.resume(inventory, orAfter: baseBackup.start)
         let era = archiver.era
         status.key = opened.currentKey?.description
-        status.warnings = inventory.unreadable.max { $0.key < $1.key }.map { ["a backup cannot be read: \($0.value)"] }
+        status.warnings = inventory.unreadable.max { $0.key < $1.key }.map {
+            [
+                "a backup cannot be read: \($0.value)".addingRemedy(
+                    "Check the destination, and see `wolfscale backup list` for the backups that can be restored")
+            ]
+        }
         newest = inventory.copies.last { $0.era == era && !inventory.incomplete.contains($0.id) }
         status.lastCopy = newest?.id
         let usable = inventory.usable.last { $0.era == era }
@@ -211,7 +216,11 @@ package final class BackupService: NodeComponent {
         catalog = nil
         let reason = "\(error)"
         if status.failure != reason {
-            logger.error("cannot make a backup: \(reason). The agent tries again")
+            logger.error(
+                """
+                cannot make a backup: \(reason). The agent tries again; after you have fixed the cause, \
+                `wolfscale backup now` does so at once
+                """)
             history.record("backup", "cannot make a backup: \(reason)")
         }
         status.failure = reason

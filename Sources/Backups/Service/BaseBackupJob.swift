@@ -64,7 +64,7 @@ final class BaseBackupJob: NodeComponent {
             let start = try log.start(ofCopyAt: committed)
             return (start, log.term(at: start), try log.state(through: start))
         }
-        guard let term else { throw BackupError("the log was purged at that moment") }
+        guard let term else { throw BackupError("the log was purged at that moment, just as the backup began") }
         // The parts of an interrupted backup may take the space that this one needs.
         await prune(catalog, current: id)
         self.start = start
@@ -205,7 +205,8 @@ final class BaseBackupJob: NodeComponent {
             try await BlockingThread.run("backup") { try catalog.prune(keep: keep, current: current) }
             pruneFailure = nil
         } catch {
-            let text = "old backups cannot be deleted, so backup.destination keeps growing: \(error)"
+            let text = "old backups cannot be deleted, so backup.destination keeps growing: \(error)".addingRemedy(
+                "Check that the agent may list and delete there")
             if pruneFailure != text { logger.warning("\(text)") }
             pruneFailure = text
         }

@@ -168,13 +168,21 @@ extension Configuration {
         -> BackupCatalog
     {
         guard let destination = place ?? backup.destination else {
-            throw CLIError("backup.destination is not set in \(file ?? "the configuration")")
+            throw CLIError(
+                """
+                backup.destination is not set in \(file ?? "the configuration"); set it to the folder or \
+                s3://BUCKET/PREFIX of the backups
+                """)
         }
         let keys = keys ?? KeyRing(self)
         _ = try keys.backupKeys()
         guard destination.hasPrefix("s3://") else {
             guard versionsUntil == nil else {
-                throw CLIError("\(destination) is a folder; only a versioned bucket keeps deleted backups")
+                throw CLIError(
+                    """
+                    \(destination) is a folder; only a versioned bucket keeps deleted backups. Leave out \
+                    --include-deleted and --stored-before
+                    """)
             }
             return try BackupCatalog(FolderBackupStore(destination, marker: BackupCatalog.ownerName), keys: keys.all)
         }

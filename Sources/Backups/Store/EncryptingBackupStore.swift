@@ -61,17 +61,22 @@ struct EncryptingBackupStore: BackupStore {
             BackupError("the backup object \(name) \(reason)", isUnreadable: true)
         }
         guard object.count >= Self.headerBytes, object.starts(with: Self.magic) else {
-            throw unreadable("is damaged, or not written by wolfscale")
+            throw unreadable("is damaged, or not written by wolfscale. \(Self.damageAdvice)")
         }
         let content = object[Self.headerBytes...]
         switch (format: object[8], isEncrypted: object[9]) {
         case (1, 0):
             guard acceptsPlain else {
                 throw unreadable(
-                    "is not encrypted, although this destination always was. Somebody may have replaced it")
+                    """
+                    is not encrypted, although this destination always was. Somebody may have replaced it: find out \
+                    who can write to backup.destination before you trust its backups
+                    """)
             }
             let bytes = content.dropFirst(CryptoHash.sha256Bytes)
-            guard content.starts(with: Self.digest(name, bytes)) else { throw unreadable("is damaged") }
+            guard content.starts(with: Self.digest(name, bytes)) else {
+                throw unreadable("is damaged. \(Self.damageAdvice)")
+            }
             onPlainObject()
             return (Array(bytes), nil, 1)
         case (1, 1):
@@ -89,13 +94,23 @@ struct EncryptingBackupStore: BackupStore {
             let salted = object.dropFirst(Self.saltOffset)
             let derived = key.derive(for: .backup, salt: salted.prefix(MasterKey.saltBytes))
             guard let bytes = try? derived.open(salted.dropFirst(MasterKey.saltBytes), at: Array(name.utf8)) else {
-                throw unreadable("is damaged")
+                throw unreadable("is damaged. \(Self.damageAdvice)")
             }
             return (bytes, key, 2)
-        default: throw unreadable("is damaged, or was written by a later release")
+        default:
+            throw unreadable(
+                """
+                is damaged, or was written by a later release. Use the release that wrote it, or another backup from \
+                `wolfscale backup list`
+                """)
         }
     }
 
+    private static let damageAdvice: String =
+        """
+        Check the destination's storage; `wolfscale backup list` shows the other backups, and `wolfscale backup now` \
+        makes a new one
+        """
     private static let missingKeyAdvice =
         "Add the key as a line of backup.encryption_key_file or node.encryption_key_file; `wolfscale restore` also takes --key-file"
 

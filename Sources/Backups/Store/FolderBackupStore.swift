@@ -34,7 +34,11 @@ struct FolderBackupStore: BackupStore {
 
     func get(_ name: String) throws -> [UInt8] {
         do { return [UInt8](try Data(contentsOf: URL(fileURLWithPath: folder + "/" + name))) } catch {
-            throw BackupError("cannot read \(folder)/\(name): \(error.localizedDescription)")
+            throw BackupError(
+                """
+                cannot read \(folder)/\(name): \(error.localizedDescription). Check that the disk is mounted, and \
+                that this user may read there
+                """)
         }
     }
 
@@ -86,7 +90,11 @@ struct FolderBackupStore: BackupStore {
     }
 
     private func failure(_ verb: String, _ name: String, _ code: CInt = errno) -> BackupError {
-        BackupError("cannot \(verb) \(folder)/\(name): \(String(cString: strerror(code)))")
+        BackupError(
+            """
+            cannot \(verb) \(folder)/\(name): \(String(cString: strerror(code))). Check the folder's disk and its \
+            permissions
+            """)
     }
 
     func delete(_ name: String) throws {

@@ -85,14 +85,18 @@ final class S3PointInTimeView: BackupStore {
 
     func get(_ name: String) throws -> [UInt8] {
         guard try has(name), let id = versions.withLock({ $0[name] }) else {
-            throw BackupError("the bucket has no version of \(name)")
+            throw BackupError("the bucket has no version of \(name); check whether a lifecycle rule has removed it")
         }
         return try client.request("GET", object: name, query: ["versionId": id], retryingFor: S3Client.transferTimeout)
             .body
     }
 
-    func put(_ name: String, _ bytes: [UInt8]) throws { throw BackupError("old versions are read-only") }
-    func delete(_ name: String) throws { throw BackupError("old versions are read-only") }
+    func put(_ name: String, _ bytes: [UInt8]) throws {
+        throw BackupError("old versions are read-only; leave out --include-deleted and --stored-before")
+    }
+    func delete(_ name: String) throws {
+        throw BackupError("old versions are read-only; leave out --include-deleted and --stored-before")
+    }
 }
 
 extension S3Client {
@@ -116,7 +120,11 @@ extension S3Client {
     }
 
     fileprivate var incompleteListing: BackupError {
-        BackupError("\(endpoint) sent a listing that is incomplete or cannot be read")
+        BackupError(
+            """
+            \(endpoint) sent a listing that is incomplete or cannot be read; check that the endpoint in \
+            backup.destination is an S3 service
+            """)
     }
 
     fileprivate func name(ofKey key: String) -> String { String(key.dropFirst(prefix.count)) }

@@ -104,10 +104,13 @@ struct S3Client: Sendable {
     }
 
     private func problem(_ answer: BlockingHTTPRequest.Response) -> String {
-        if let failure = answer.failure { return "\(endpoint) does not answer: \(failure)" }
+        if let failure = answer.failure {
+            return "\(endpoint) does not answer: \(failure). Check the network, and the endpoint in backup.destination"
+        }
         let wanted = answer.xml?["Region"]
         let isElsewhere = [301, 307].contains(answer.status) || wanted.map { $0 != region } == true
-        let advice = isElsewhere ? ". Name the bucket's region: s3://\(bucket)/…?region=\(wanted ?? "REGION")" : ""
+        let denial: String = answer.status == 403 ? ". Check the credentials, and what they may do in the bucket" : ""
+        let advice = isElsewhere ? ". Name the bucket's region: s3://\(bucket)/…?region=\(wanted ?? "REGION")" : denial
         return "\(endpoint) answers \(answer.status) \(answer.xml?.errorText ?? "")\(advice)"
     }
 }

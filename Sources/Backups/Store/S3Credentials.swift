@@ -79,7 +79,10 @@ final class S3CredentialProvider: Sendable {
                         .trimmingCharacters(in: .whitespacesAndNewlines)
                 } catch {
                     throw BackupError(
-                        "the container's token for bucket credentials cannot be read: \(file): \(error)")
+                        """
+                        the container's token for bucket credentials cannot be read: \(file): \(error). Check that \
+                        the file is mounted, and readable for the agent's user
+                        """)
                 }
             } else {
                 headers["Authorization"] = environment["AWS_CONTAINER_AUTHORIZATION_TOKEN"]
@@ -164,7 +167,11 @@ final class S3CredentialProvider: Sendable {
         call.connectSeconds = 2
         let answer = call.run()
         guard answer.isSuccess else {
-            throw BackupError("no credentials for the bucket: \(url): \(answer.failure ?? "answers \(answer.status)")")
+            throw BackupError(
+                """
+                no credentials for the bucket: \(url): \(answer.failure ?? "answers \(answer.status)"). Check that \
+                this host or container has a role that may use the bucket
+                """)
         }
         return String(decoding: answer.body, as: UTF8.self)
     }
@@ -212,7 +219,11 @@ struct AWSWebIdentity {
     func assumeRole(_ environment: [String: String]) throws(BackupError) -> (key: S3Credentials, expiry: Date) {
         let token: String
         do { token = try String(contentsOfFile: tokenFile, encoding: .utf8) } catch {
-            throw BackupError("cannot read the web identity token \(tokenFile): \(error.localizedDescription)")
+            throw BackupError(
+                """
+                cannot read the web identity token \(tokenFile): \(error.localizedDescription). Check that the file \
+                is mounted, and readable for the agent's user
+                """)
         }
         let endpoint =
             environment["AWS_ENDPOINT_URL_STS"] ?? environment["AWS_ENDPOINT_URL"]
@@ -230,7 +241,11 @@ struct AWSWebIdentity {
             let expiry = result["Expiration"].flatMap({ Date(iso8601: $0) })
         else {
             let reason = answer.failure ?? "\(answer.status) \(answer.xml?.errorText ?? "")"
-            throw BackupError("\(endpoint) gave no credentials for the role \(role): \(reason)")
+            throw BackupError(
+                """
+                \(endpoint) gave no credentials for the role \(role): \(reason). Check the role's name and its trust \
+                policy
+                """)
         }
         return (S3Credentials(id: id, secret: secret, token: result["SessionToken"]), expiry)
     }

@@ -55,7 +55,8 @@ struct StoredBaseBackup {
                 case .begin(let beginning): dataBytes = beginning.dataBytes
                 case .end: return
                 case .failed(let reason): throw BackupError("the database could not be copied: \(reason)")
-                case .request, .data: throw BackupError("the donor sent an unexpected message")
+                case .request, .data:
+                    throw BackupError("the donor sent an unexpected message; run the same release on all members")
                 }
             }
         }

@@ -248,7 +248,11 @@ package final class TableRestore: Sendable {
             for what in created.reversed() { try Self.drop(what, session) }
         } catch {
             let names = created.map { "\($0)" }.joined(separator: ", ")
-            FileHandle.standardError.writeLine("remove what was restored so far by hand: \(names) (\(error))")
+            FileHandle.standardError.writeLine(
+                """
+                the restore is incomplete, and cannot clean up; remove what was restored so far by hand: \(names) \
+                (\(error))
+                """)
         }
     }
 

@@ -15,7 +15,11 @@ struct TableRestoreDDLBuilder {
         case .schema(let schema):
             let items = try TableCatalogEntry.all(in: schema, session)
             guard !items.isEmpty else {
-                throw DataTransferError("there was no schema \(schema) with tables at that moment")
+                throw DataTransferError(
+                    """
+                    there was no schema \(schema) with tables at that moment; check the name, or choose another \
+                    moment with --to or --to-gtid
+                    """)
             }
             return items
         case .tables(let names):
@@ -26,7 +30,8 @@ struct TableRestoreDDLBuilder {
                     let others = there.prefix(20).map(\.name).joined(separator: ", ")
                     throw DataTransferError(
                         "there was no table \(name) at that moment"
-                            + (others.isEmpty ? "" : "; \(name.schema) had \(others)"))
+                            + (others.isEmpty ? "" : "; \(name.schema) had \(others)")
+                            + ". Check the name, or choose another moment")
                 }
                 guard item.hasRows else {
                     throw DataTransferError(

@@ -34,7 +34,11 @@ package struct TableRestoreRequest: Sendable, Equatable {
             )
         }
         if let long = parts.first(where: { $0.unicodeScalars.count > Self.nameLengthMax }) {
-            throw CLIError("MariaDB takes names of at most \(Self.nameLengthMax) characters, not \(long)")
+            throw CLIError(
+                """
+                MariaDB takes names of at most \(Self.nameLengthMax) characters, not \(long); choose a shorter one \
+                with --as
+                """)
         }
     }
 
@@ -67,7 +71,13 @@ extension BackupCapableDatabase {
             throw .invalid(reason: "The field 'password_hash' must be what MariaDB's function PASSWORD gives.")
         }
         guard isPrimary, let runner else {
-            throw .unavailable(reason: "the leader's database takes no writes now", retryAfterSeconds: 2)
+            throw .unavailable(
+                reason:
+                    """
+                    the leader's database takes no writes now; try again when `wolfscale status` shows a writable \
+                    leader
+                    """,
+                retryAfterSeconds: 2)
         }
         try await requireRestorePrivileges()
         let now = Int(date.timeIntervalSince1970)
@@ -87,7 +97,11 @@ extension BackupCapableDatabase {
                 try session.query("GRANT ALL PRIVILEGES ON *.* TO \(name)")
                 try session.query("REVOKE SUPER, READ_ONLY ADMIN ON *.* FROM \(name)")
             }
-        } catch { throw .refused(reason: "the account for the restore cannot be made: \(error)") }
+        } catch {
+            throw .refused(
+                reason: "the account for the restore cannot be made: \(error)".addingRemedy(
+                    "Check the leader with `wolfscale status`, and run the restore again"))
+        }
         return TemporaryRestoreAccount(user: user)
     }
 

@@ -103,7 +103,7 @@ struct MariaDBAdoption {
 
     func run(_ comparison: AdoptionSettingsComparison) throws {
         guard let status = FileStatus(server.dataDirectory) else {
-            throw CLIError("cannot read \(server.dataDirectory)")
+            throw CLIError("cannot read \(server.dataDirectory); run this command as root")
         }
         var directory: AgentDataDirectory? = try AgentDataDirectory.open(paths.dataDirectory)
         try comparison.options.copyFiles(to: paths)

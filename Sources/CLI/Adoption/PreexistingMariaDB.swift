@@ -23,7 +23,11 @@ struct PreexistingMariaDB {
     init(on path: String, socket: String?) throws {
         let directory = URL(fileURLWithPath: path).resolvingSymlinksInPath().path
         guard FileManager.default.fileExists(atPath: directory + "/mysql") else {
-            throw CLIError("\(path) is not the data directory of a MariaDB server")
+            throw CLIError(
+                """
+                \(path) is not the data directory of a MariaDB server; give --adopt the directory that SELECT \
+                @@datadir shows
+                """)
         }
         var problem = "no server listens on \(socket ?? Self.sockets.joined(separator: ", "))"
         for socket in socket.map({ [$0] }) ?? Self.sockets + [directory + "/mysql.sock"]

@@ -37,10 +37,14 @@ struct BackupCommand: AsyncParsableCommand {
                 if status?.copyingMB == nil, let failure = status?.failure,
                     Self.counts(failure, before: before.failure, hasBegun: hasBegun, after: .now - asked)
                 {
-                    throw CLIError(failure)
+                    throw CLIError(failure.addingRemedy("Fix the cause, and run `wolfscale backup now` again"))
                 }
                 if !hasBegun, ContinuousClock.now - asked > .seconds(60) {
-                    throw CLIError("no member has begun; see the log of \(before.member)")
+                    throw CLIError(
+                        """
+                        no member has begun the backup within a minute; see the log of \(before.member) \
+                        (`journalctl -u wolfscale` there)
+                        """)
                 }
             }
         }
@@ -66,7 +70,8 @@ struct BackupCommand: AsyncParsableCommand {
             )
             defer {
                 for (id, reason) in inventory.unusable.sorted(by: <) {
-                    let text = "The backup \(id) cannot be restored: \(reason)"
+                    let text = "The backup \(id) cannot be restored: \(reason)".addingRemedy(
+                        "Use another one, or make a new one with `wolfscale backup now`")
                     json ? printError(text) : print(text)
                 }
             }
@@ -166,7 +171,12 @@ struct BackupCommand: AsyncParsableCommand {
                 let compared = result.compared > 0 ? "; \(result.compared) compared with this host's" : ""
                 print("the backup is good: \(result.tables) tables, to \(result.position)\(compared)")
             } catch let error as CLIError { throw error } catch {
-                throw CLIError("the backup could not be restored: \(error)")
+                throw CLIError(
+                    "the backup could not be restored: \(error)".addingRemedy(
+                        """
+                        See /usr/share/doc/wolfscale/docs/run/backup.md#check-backups, and make a new backup with \
+                        `wolfscale backup now`
+                        """))
             }
         }
     }

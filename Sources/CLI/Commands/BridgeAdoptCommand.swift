@@ -29,7 +29,9 @@ struct BridgeAdoptCommand: AsyncParsableCommand {
     private static let path: String = "/bridge/adopt"
 
     func validate() throws {
-        if from == nil, passwordFile != nil || tls { throw ValidationError("--password-file and --tls need --from") }
+        if from == nil, passwordFile != nil || tls {
+            throw ValidationError("--password-file and --tls need --from; add --from USER@HOST, or leave them out")
+        }
     }
 
     func run() async throws {

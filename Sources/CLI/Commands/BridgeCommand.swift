@@ -123,8 +123,11 @@ struct BridgeCommand: AsyncParsableCommand {
             let body = try await api.send(.get, "/bridge/reload")
             let status = try api.decode(SiteDataReloadStatus.self, from: body)
             switch status.state {
-            case .none: throw CLIError("the agent was restarted; see `wolfscale status`")
-            case .failed: throw CLIError(status.failure ?? "the copy failed; see the agent's log")
+            case .none:
+                throw CLIError(
+                    "the agent was restarted during the copy; see `wolfscale status` for whether it continues")
+            case .failed:
+                throw CLIError(status.failure ?? "the copy failed; see the agent's log (`journalctl -u wolfscale`)")
             case .finished:
                 if json { return body.printAsIs() }
                 for item in status.leftOut { print("not taken over: \(item)") }

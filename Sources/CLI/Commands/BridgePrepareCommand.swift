@@ -47,9 +47,15 @@ struct BridgePrepareCommand: ParsableCommand {
 
     func validate() throws {
         try Self.validate(number: number)
-        if renumber, number == nil { throw ValidationError("--renumber needs --number") }
+        if renumber, number == nil {
+            throw ValidationError(
+                """
+                --renumber needs --number; add --number with a number from 1 to 1000 that the other site does not use
+                """)
+        }
         if undo, number != nil || output != nil || !accountHost.isEmpty || !feature.isEmpty {
-            throw ValidationError("--undo cannot be combined with --number, --account-host, --feature or --output")
+            throw ValidationError(
+                "--undo cannot be combined with --number, --account-host, --feature or --output; leave those out")
         }
     }
 

@@ -50,7 +50,7 @@ struct BridgeSeedCommand: AsyncParsableCommand {
                     + "--backup-dir needs the address")
         }
         guard fromBackup || to == nil && toGtid == nil else {
-            throw ValidationError("--to and --to-gtid need --from-backup")
+            throw ValidationError("--to and --to-gtid need --from-backup; add it, or leave them out")
         }
         if let listen, !PeerAddressArgument.isValid(listen) {
             throw ValidationError("--listen must be HOST:PORT, such as 0.0.0.0:7654, not \(listen)")
@@ -74,7 +74,9 @@ struct BridgeSeedCommand: AsyncParsableCommand {
         do {
             if directory.isComplete { try directory.publish() } else { position = try await fill(directory) }
         } catch let error as CLIError { throw error } catch {
-            throw CLIError("\(directory.path) is not seeded: \(error)")
+            throw CLIError(
+                "\(directory.path) is not seeded: \(error)".addingRemedy(
+                    "Fix the cause, and run this command again"))
         }
         if json { return try ["datadir": directory.path, "position": position?.description].printAsJSON() }
         print(

@@ -110,7 +110,12 @@ struct CertTokenCommand: ParsableCommand {
         let files = configuration.tlsFiles
         _ = try files.loadAuthority()
         guard let pinned = try TLSLoader.load(files, node: configuration.node.id).ownAuthority else {
-            throw CLIError("the certificate \(files.certificate) is not signed by a CA of \(files.ca) itself")
+            throw CLIError(
+                """
+                the certificate \(files.certificate) is not signed by a CA of \(files.ca) itself, so a token cannot \
+                identify the CA. Check both with `wolfscale cert show`, or make the new node's certificate with \
+                `wolfscale cert issue`
+                """)
         }
         let token = JoinToken(authority: pinned.fingerprint)
         let seconds = DurationArgument.seconds(valid, atMost: Self.secondsMax) ?? 3_600
@@ -200,7 +205,10 @@ struct CertInitCommand: ParsableCommand {
         let old: String
         do { old = try String(contentsOfFile: files.ca, encoding: .utf8) } catch {
             throw CLIError(
-                "\(files.ca) cannot be read (\(error.localizedDescription)); there is no CA to replace here")
+                """
+                \(files.ca) cannot be read (\(error.localizedDescription)); there is no CA to replace here. Run this \
+                command with sudo on the host that has the CA
+                """)
         }
         let authority = try CertificateAuthority.make(cluster: configuration.cluster.name ?? "")
         try CertCommand.write(authority.keyPEM, to: files.caKey, mode: 0o600, replacing: true)

@@ -34,7 +34,11 @@ struct ImportCommand: AsyncParsableCommand {
             var password: String?
             if let passwordFile {
                 do { password = try String(contentsOfFile: passwordFile, encoding: .utf8) } catch {
-                    throw CLIError("cannot read \(passwordFile): \(error.localizedDescription)")
+                    throw CLIError(
+                        """
+                        cannot read \(passwordFile): \(error.localizedDescription). Correct --password-file, or run \
+                        this command with sudo
+                        """)
                 }
             }
             let names = databases?.split(separator: ",").map { $0.trimmingCharacters(in: .whitespaces) }
@@ -147,7 +151,9 @@ struct ImportCommand: AsyncParsableCommand {
                 continue
             }
             if isDone(status) { return status }
-            if status.phase == .none { throw CLIError("somebody has aborted the import") }
+            if status.phase == .none {
+                throw CLIError("somebody has aborted the import; `wolfscale import start` begins a new one")
+            }
             if failing, status.isFinishing != true, let failure = status.failure { throw CLIError(failure) }
             progress.show(status.failure.map { "problem: \($0)" } ?? status.description)
         }

@@ -100,7 +100,14 @@ struct InitCommand: ParsableCommand {
         if dryRun { return }
         if !yes {
             print("Type yes to accept this and stop the server now: ", terminator: "")
-            guard readLine() == "yes" else { throw CLIError("nothing was done") }
+            guard readLine() == "yes" else {
+                throw CLIError(
+                    """
+                    nothing was done, because the answer was not yes; run the command again, and type yes or add \
+                    --yes
+                    """
+                )
+            }
         }
         let previous = FileManager.default.contents(atPath: output)
         try write(values)

@@ -29,7 +29,9 @@ struct MembersCommand: AsyncParsableCommand {
         @Argument(help: "voter or learner.") var role: String
 
         func run() async throws {
-            guard let role = Role(rawValue: role) else { throw ValidationError("\(role): voter or learner") }
+            guard let role = Role(rawValue: role) else {
+                throw ValidationError("\(role) is not a role; give voter or learner")
+            }
             let path = LocalAgentClient.path(ofMember: id) + "/role"
             try await options.show(.post, path, body: MemberRoleChangeRequest(role: role)) {
                 (change: MembershipChangeResult) in

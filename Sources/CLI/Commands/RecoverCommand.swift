@@ -28,7 +28,7 @@ struct RecoverCommand: AsyncParsableCommand {
 
     func validate() throws {
         if trustDatabase, lost != nil || site != nil {
-            throw ValidationError("--trust-database cannot be combined with --lost or --site")
+            throw ValidationError("--trust-database cannot be combined with --lost or --site; give one or the other")
         }
     }
 

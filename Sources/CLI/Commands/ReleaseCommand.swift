@@ -37,7 +37,8 @@ struct ReleaseCommand: ParsableCommand {
             )
         }
         guard FileManager.default.fileExists(atPath: paths.data + "/mysql") else {
-            throw CLIError("\(paths.data) holds no database")
+            throw CLIError(
+                "\(paths.data) holds no database, so there is nothing to release; check node.data_dir, or --config")
         }
         // Hold the data directory's lock, so that no agent starts meanwhile.
         let directory = try AgentDataDirectory.open(paths.dataDirectory)

@@ -40,9 +40,14 @@ struct RebuildCommand: AsyncParsableCommand {
             try await Task.sleep(for: .milliseconds(500))
             let cluster = try await api.cluster()
             guard let member = cluster.members.first(where: { $0.id == node }) else {
-                throw CLIError("\(node) is not a member any more")
+                throw CLIError(
+                    "\(node) is not a member any more, so its rebuild cannot be followed; see `wolfscale members`")
             }
-            if let failure = member.rebuild?.failure { throw CLIError("\(node) keeps its database: \(failure)") }
+            if let failure = member.rebuild?.failure {
+                throw CLIError(
+                    "\(node) keeps its database: \(failure)".addingRemedy(
+                        "Fix the cause, and run `wolfscale rebuild \(node)` again"))
+            }
             // A small database may be rebuilt entirely between two polls.
             hasBegun = hasBegun || member.state == .rebuilding || member.copiedAt != previous
             if hasBegun, member.state == .active, member.condition == nil {
@@ -50,7 +55,11 @@ struct RebuildCommand: AsyncParsableCommand {
                 return print("\(node) has a new database and follows the log")
             }
             if !hasBegun, member.state == .active, ContinuousClock.now - asked > .seconds(30) {
-                throw CLIError("\(node) has not begun; see its log")
+                throw CLIError(
+                    """
+                    \(node) has not begun the rebuild within 30 seconds; see its log (`journalctl -u wolfscale` \
+                    there)
+                    """)
             }
             let text =
                 member.rebuild?.description ?? member.condition?.action ?? member.condition?.reason

@@ -93,7 +93,9 @@ struct RestoreCommand: AsyncParsableCommand {
             }
             .run(to: point, scope: scope, runsEvents: !inspect)
         } catch let error as CLIError { throw error } catch {
-            throw CLIError("nothing was restored: \(error)")
+            throw CLIError(
+                "nothing was restored: \(error)".addingRemedy(
+                    "Fix the cause, and run this command again"))
         }
         if isSilent {
             return try ["data_dir": configuration.node.dataDirectory, "copy": point.copy.id, "lsn": "\(point.end)"]
@@ -133,7 +135,9 @@ struct RestoreCommand: AsyncParsableCommand {
                 "the Galera cluster has the data. Set a new backup.destination, and start the agent: wolfscale-setup --yes"
             )
         } catch let error as CLIError { throw error } catch {
-            throw CLIError("nothing was restored: \(error)")
+            throw CLIError(
+                "nothing was restored: \(error)".addingRemedy(
+                    "Fix the cause, and run this command again"))
         }
     }
 
@@ -150,7 +154,11 @@ struct RestoreCommand: AsyncParsableCommand {
         let hasWarned = Atomic(false)
         catalog.onPlainObject {
             guard !hasWarned.exchange(true, ordering: .relaxed) else { return }
-            printError("warning: the destination has unencrypted backups, whose origin the key cannot confirm")
+            printError(
+                """
+                warning: the destination has unencrypted backups, whose origin the key cannot confirm. Restore one \
+                only if you trust everybody who can write to the destination
+                """)
         }
         return catalog
     }

@@ -46,7 +46,11 @@ struct SQLCommand: AsyncParsableCommand {
         let login = ["--no-defaults", "--skip-reconnect", "--socket=\(paths.socket)", "--user=\(AgentAccount.name)"]
         execv(
             client, ([client] + login + ["--default-character-set=utf8mb4"] + clientOptions).map { strdup($0) } + [nil])
-        throw CLIError("cannot run \(client): \(String(cString: strerror(errno)))")
+        throw CLIError(
+            """
+            cannot run \(client): \(String(cString: strerror(errno))). Check that the MariaDB client is installed \
+            and executable
+            """)
     }
 
     /// An administrator's writes ignore `read_only`.

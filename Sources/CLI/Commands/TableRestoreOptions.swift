@@ -32,7 +32,9 @@ struct TableRestoreOptions: ParsableArguments {
         let selection: TableRestoreRequest.Selection
         switch (table.isEmpty, schema) {
         case (true, nil):
-            guard newName == nil else { throw CLIError("--as needs --table or --schema") }
+            guard newName == nil else {
+                throw CLIError("--as needs --table or --schema; add one of them to say what to restore")
+            }
             return nil
         case (false, _?): throw CLIError("give --table or --schema, not both")
         case (true, let schema?): selection = .schema(schema)
@@ -150,7 +152,11 @@ struct TemporarySQLAccount {
             defer { session.close() }
             try session.query("DROP USER \(literal: login.user)@'%'")
         } catch {
-            printError("the account \(login.user) is left behind, and is dropped by a later restore (\(error))")
+            printError(
+                """
+                the account \(login.user) is left behind, and is dropped by a later restore (\(error)). To remove it \
+                now, run DROP USER on the leader
+                """)
         }
     }
 }

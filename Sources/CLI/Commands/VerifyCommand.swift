@@ -43,9 +43,11 @@ struct VerifyCommand: AsyncParsableCommand {
             return try finish(status, ofBridge: await api.status().bridge != nil)
         }
         do { try await api.send(.delete, "/cluster/verify") } catch {
-            throw CLIError("the comparison continues, because the leader does not stop it: \(error)")
+            throw CLIError(
+                "the comparison continues, because the leader does not stop it: \(error)".addingRemedy(
+                    "`wolfscale status` shows when it has ended"))
         }
-        throw CLIError("the comparison was stopped")
+        throw CLIError("the comparison was stopped before it was complete; run `wolfscale verify` to begin again")
     }
 
     private func follow(_ api: LocalAgentClient, from before: DataVerificationStatus) async throws

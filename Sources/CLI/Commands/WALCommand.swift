@@ -27,7 +27,11 @@ struct WALCommand: AsyncParsableCommand {
             let configuration = try options.load()
             let directory = configuration.node.dataDirectory + "/wal"
             guard FileManager.default.fileExists(atPath: directory) else {
-                throw CLIError("\(directory) does not exist: this node has not been started yet")
+                throw CLIError(
+                    """
+                    \(directory) does not exist: this node has not been started yet. If it has, check node.data_dir, \
+                    or --config
+                    """)
             }
             let cipher = try KeyRing(configuration).logCipher()
             let inspector = LogInspector(directory: directory, cipher: cipher)

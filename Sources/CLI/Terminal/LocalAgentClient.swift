@@ -23,13 +23,20 @@ struct LocalAgentClient: Sendable {
         file = configuration.file ?? "the configuration"
         guard let address = configuration.localAPI else {
             throw CLIError(
-                "this command asks the agent by HTTP, which api.enabled = false in \(file) switches off")
+                """
+                this command asks the agent by HTTP, which api.enabled = false in \(file) switches off; set it to \
+                true, and restart the agent
+                """)
         }
         base = (configuration.apiCertificate == nil ? "http://" : "https://") + "\(address)"
         do throws(CertificateError) {
             let trust = configuration.apiCertificate == nil ? nil : try APITrustStore(configuration.localAPITrust)
             caller = AgentHTTPClient(trust: trust, connectTimeout: .seconds(10))
-        } catch { throw CLIError("the agent's HTTPS can't be checked: \(error.description)") }
+        } catch {
+            throw CLIError(
+                "the agent's HTTPS can't be checked: \(error.description)".addingRemedy(
+                    "Check api.tls_ca and api.tls_certificate, or run the command with sudo"))
+        }
         socket =
             ProcessInfo.processInfo.environment["WOLFSCALE_API_BIND_ADDRESS"] == nil ? configuration.apiSocket : nil
         // A token that this user may not read is not an error: loopback may need none.
@@ -45,7 +52,8 @@ struct LocalAgentClient: Sendable {
     ) async throws(CLIError) -> Data {
         let bytes: ByteBuffer
         do { bytes = try body.map { ByteBuffer(bytes: try JSONEncoder().encode($0)) } ?? ByteBuffer() } catch {
-            throw CLIError("cannot encode the request: \(error)")
+            throw CLIError(
+                "cannot encode the request: \(error). This is a bug in wolfscale; please report it with the command")
         }
         func ask(_ place: AgentHTTPClient.Endpoint, token: String?) async throws -> Data {
             let headers = [
@@ -87,7 +95,11 @@ struct LocalAgentClient: Sendable {
 
     func decode<Answer: Decodable>(_ type: Answer.Type, from body: Data) throws(CLIError) -> Answer {
         do { return try JSONDecoder().decode(type, from: body) } catch {
-            throw CLIError("\(base) answered in a way that this version does not understand: \(error)")
+            throw CLIError(
+                """
+                \(base) answered in a way that this version does not understand: \(error). If you have upgraded \
+                wolfscale, restart the agent so that both run the same release
+                """)
         }
     }
 
@@ -104,7 +116,10 @@ struct LocalAgentClient: Sendable {
                     + "api.bind_address says where it listens")
         case .timedOut:
             CLIError(
-                "the agent at \(base) did not answer in time; the request may still take effect", isOutcomeUnknown: true
+                """
+                the agent at \(base) did not answer in time; the request may still take effect. Check \
+                `wolfscale status` before you repeat it
+                """, isOutcomeUnknown: true
             )
         case .lost:
             CLIError(

@@ -6,7 +6,10 @@ enum ConfirmationPrompt {
     static func ask(_ question: String) throws(CLIError) {
         FileHandle.standardError.write(
             Data("\(question.escapingControlCharacters(keepsLayout: true)) Type yes to continue: ".utf8))
-        guard readLine() == "yes" else { throw CLIError("nothing was done") }
+        guard readLine() == "yes" else {
+            throw CLIError(
+                "nothing was done, because the answer was not yes; run the command again, and type yes to confirm")
+        }
     }
 
     /// Asks only if stdin is a terminal, so scripts need no `--yes`. For actions that do not interrupt service.
@@ -20,7 +23,11 @@ enum PasswordPrompt {
     static func read(of account: String, file: String?) throws(CLIError) -> String {
         if let file {
             guard let text = try? String(contentsOfFile: file, encoding: .utf8) else {
-                throw CLIError("cannot read the password of \(account) from \(file)")
+                throw CLIError(
+                    """
+                    cannot read the password of \(account) from \(file); check that the file exists, and that this \
+                    user may read it
+                    """)
             }
             return text.trimmingCharacters(in: .newlines)
         }

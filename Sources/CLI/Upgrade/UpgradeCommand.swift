@@ -110,7 +110,9 @@ struct HostUpgradeRunner {
             let plan = try await plan()
             if let obstacle = plan.obstacles.first(where: { !$0.isTransient }) ?? plan.obstacles.first {
                 guard obstacle.isTransient, ContinuousClock.now < deadline else {
-                    throw CLIError("no host may be interrupted now. \(obstacle.member): \(obstacle.reason)")
+                    throw CLIError(
+                        "no host may be interrupted now. \(obstacle.member): \(obstacle.reason)".addingRemedy(
+                            "Run this command again when that is resolved"))
                 }
                 progress.show("waiting for \(obstacle.member): \(obstacle.reason)")
             } else if plan.next?.id == own && plan.needsRestart(own)
@@ -139,7 +141,9 @@ struct HostUpgradeRunner {
     private func transferLeadership(_ own: String) async throws {
         let body = try await api.send(.post, "/cluster/switchover", body: SwitchoverRequest(), timeout: .seconds(90))
         let result = try api.decode(SwitchoverResult.self, from: body)
-        guard result.leaderID != own else { throw CLIError("\(own) still leads; run this again") }
+        guard result.leaderID != own else {
+            throw CLIError("\(own) still leads, so its database was not restarted; run this again")
+        }
         report("\(result.leaderID) leads" + (result.pauseMS.map { "; writes paused for \($0) ms" } ?? ""))
         try await awaitDatabase(own, through: .zero)
     }

@@ -115,9 +115,19 @@ struct UpgradePlan: Equatable, Sendable {
         guard let installed = software?.installedVersion, let running = software?.runningVersion, installed != running
         else { return nil }
         if installed.series < running.series {
-            return "MariaDB \(installed.series) is installed, and cannot read the files of MariaDB \(running.series)"
+            return
+                """
+                MariaDB \(installed.series) is installed, and cannot read the files of MariaDB \(running.series); \
+                install \(running) or later there
+                """
         }
-        if installed < running { return "MariaDB \(installed) is installed, and older than \(running), which runs" }
+        if installed < running {
+            return
+                """
+                MariaDB \(installed) is installed, and older than \(running), which runs; install \(running) or \
+                later there
+                """
+        }
         if !testedSeries.contains(installed.series) {
             let list = testedSeries.map(\.description).joined(separator: ", ")
             return

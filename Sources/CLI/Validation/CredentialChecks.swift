@@ -66,7 +66,10 @@ struct CredentialChecks {
                 ]
             }
             return try catalog.inventory().unusable.sorted(by: <).map {
-                DiagnosticCheck("backups", .warning, "the backup \($0.key) cannot be restored: \($0.value)")
+                DiagnosticCheck(
+                    "backups", .warning,
+                    "the backup \($0.key) cannot be restored: \($0.value)".addingRemedy(
+                        "Make a new one with `wolfscale backup now`"))
             }
         } catch {
             let isUnreadable = (error as? BackupError)?.isUnreadable == true

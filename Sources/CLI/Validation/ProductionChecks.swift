@@ -65,7 +65,15 @@ struct ProductionChecks {
     private func disk() -> [DiagnosticCheck] {
         let disk: DiskSpace
         do { disk = try DiskSpace(of: configuration.node.dataDirectory) } catch {
-            return [DiagnosticCheck("disk", .warning, "the disk was not checked: \(error)")]
+            return [
+                DiagnosticCheck(
+                    "disk", .warning,
+                    """
+                    the disk was not checked: \(error). Check that node.data_dir exists, and run this command with \
+                    sudo
+                    """
+                )
+            ]
         }
         let wanted = UInt64(configuration.wal.maxSizeMB) << 20
         let isEnough = disk.totalBytes > wanted * 2

@@ -135,7 +135,9 @@ struct HostPrerequisiteChecks {
                 $0.key != one.key && $0.address.port == one.address.port && overlap($0.address, one.address)
             }) {
                 checks.append(
-                    DiagnosticCheck("ports", .failed, "\(one.key) and \(other.key) both take port \(one.address.port)"))
+                    DiagnosticCheck(
+                        "ports", .failed,
+                        "\(one.key) and \(other.key) both take port \(one.address.port); change one of them"))
                 continue
             }
             // A running node holds its own ports. Binding port 0 still detects a wrong host.
@@ -145,7 +147,12 @@ struct HostPrerequisiteChecks {
             case .free: checks.append(DiagnosticCheck("ports", .ok, "\(one.key): \(one.address) is free"))
             case .taken(let reason):
                 checks.append(
-                    DiagnosticCheck("ports", .failed, "\(one.key): cannot listen on \(one.address): \(reason)"))
+                    DiagnosticCheck(
+                        "ports", .failed,
+                        """
+                        \(one.key): cannot listen on \(one.address): \(reason). Stop the program that has the port, \
+                        or correct that setting
+                        """))
             }
         }
         return checks
@@ -167,7 +174,11 @@ struct HostPrerequisiteChecks {
         case .notRunning(let reason):
             checks.append(
                 DiagnosticCheck(
-                    "database", .warning, "the server is not running, so its settings were not checked: \(reason)"))
+                    "database", .warning,
+                    """
+                    the server is not running, so its settings were not checked: \(reason). Start it, and run \
+                    `wolfscale validate` again
+                    """))
         case .refused(let reason): checks.append(DiagnosticCheck("database", .failed, reason))
         case .answered(let found):
             checks += found.map { requirement in

@@ -71,7 +71,8 @@ public struct LeaderSuccessionPolicy {
     /// Why leadership cannot move to `target`, or to any voter if that is nil. Nil if it can.
     public func obstacle(to target: NodeNumber?) -> String? {
         guard let target else {
-            return voter == nil ? "no other voter is caught up and has a database that could lead" : nil
+            return voter == nil
+                ? "no other voter is caught up and has a database that could lead; see `wolfscale members`" : nil
         }
         guard target != node else { return "\(membership[node]?.id ?? "this node") leads already" }
         if let member = membership[target], member.isDelayed { return member.delayObstacle }
@@ -80,12 +81,16 @@ public struct LeaderSuccessionPolicy {
                 return "\(member.id) has no vote, because another site is primary. To move the leader and all votes: "
                     + "wolfscale switchover --site \(member.site)"
             }
-            return "that member has no vote or no database, so it can't lead"
+            return "that member has no vote or no database, so it can't lead; choose a voter from `wolfscale members`"
         }
         guard let progress = peers.first(where: { $0.peer == target }), let report = reports[target], report.isRecent
-        else { return "\(member.id) has not reported recently" }
+        else { return "\(member.id) has not reported recently; check its agent, and the network to it" }
         guard report.database == .replica else {
-            return "the database of \(member.id) is \(report.database), not a running replica"
+            return
+                """
+                the database of \(member.id) is \(report.database), not a running replica; wait until \
+                `wolfscale members` shows it as active, or choose another member
+                """
         }
         let behind = last - min(progress.match, report.applied)
         guard behind > Self.backlogEntriesMax else { return nil }

@@ -166,7 +166,11 @@ struct EncryptionKeyFile {
 
     private static func read(_ path: String) throws(ConfigurationError) -> Data {
         do { return try Data(contentsOf: URL(fileURLWithPath: path)) } catch {
-            throw ConfigurationError("\(path) cannot be read: \(error.localizedDescription)")
+            throw ConfigurationError(
+                """
+                \(path) cannot be read: \(error.localizedDescription). Check the path, and that the agent's user may \
+                read the file
+                """)
         }
     }
 

@@ -142,10 +142,16 @@ extension Configuration {
     static func secret(in path: String, key: String) throws(ConfigurationError) -> String {
         let text: String
         do { text = try String(contentsOfFile: path, encoding: .utf8) } catch {
-            throw ConfigurationError("\(key): \(path) cannot be read: \(error.localizedDescription)")
+            throw ConfigurationError(
+                """
+                \(key): \(path) cannot be read: \(error.localizedDescription). Check the path, and that the agent's \
+                user may read the file
+                """)
         }
         let secret = text.trimmingCharacters(in: .newlines)
-        guard !secret.isEmpty else { throw ConfigurationError("\(key): \(path) is empty") }
+        guard !secret.isEmpty else {
+            throw ConfigurationError("\(key): \(path) is empty; put the secret into it, or correct the path")
+        }
         return secret
     }
 
@@ -164,14 +170,24 @@ extension Configuration {
         }
         if !tls.required, !usesTLS, !peerBinding.isLoopback {
             warnings.append(
-                "members talk unencrypted and unauthenticated on \(peerBinding), as tls.required = false allows")
+                """
+                members talk unencrypted and unauthenticated on \(peerBinding), as tls.required = false allows. \
+                Unless you trust that network, make certificates: \
+                /usr/share/doc/wolfscale/docs/run/security.md#certificates
+                """)
         }
         if let apiExposure { warnings.append(apiExposure) }
         if let unencryptedWarning { warnings.append(unencryptedWarning) }
-        if !wal.fsync { warnings.append("wal.fsync = false: a loss of power loses confirmed writes") }
+        if !wal.fsync {
+            warnings.append(
+                "wal.fsync = false: a loss of power loses confirmed writes. Remove this setting, except in tests")
+        }
         if link.timeoutMs < cluster.heartbeatIntervalMs {
             warnings.append(
-                "link.timeout_ms is below cluster.heartbeat_interval_ms: links may time out between heartbeats")
+                """
+                link.timeout_ms is below cluster.heartbeat_interval_ms: links may time out between heartbeats. Raise \
+                link.timeout_ms
+                """)
         }
         return warnings
     }

@@ -53,7 +53,9 @@ package enum ReadWeights {
                     "\"\(text)\" in proxy.read_weights is not a weight; wanted: a node's name and a number from 0 to "
                     + "\(weightMax), as \"db2=3\""
             }
-            guard names.insert(name).inserted else { return "proxy.read_weights names \(name) twice" }
+            guard names.insert(name).inserted else {
+                return "proxy.read_weights names \(name) twice; keep one of the entries"
+            }
         }
         return nil
     }

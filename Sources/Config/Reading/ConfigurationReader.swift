@@ -17,7 +17,11 @@ package struct ConfigurationReader {
     ) throws(ConfigurationError) -> Configuration {
         let content: Data
         do { content = try Data(contentsOf: URL(filePath: path)) } catch {
-            throw ConfigurationError("\(path) cannot be read: \(error.localizedDescription)")
+            throw ConfigurationError(
+                """
+                \(path) cannot be read: \(error.localizedDescription). Check the path, and that this user may read \
+                the file
+                """)
         }
         return try read(text: decode(content, of: path), file: path, for: use, environment: environment)
     }
@@ -147,7 +151,10 @@ package struct ConfigurationReader {
                     occurrence: index)
             }
         }
-        if endpoint.host.isEmpty { report(place, "an endpoint needs a host", occurrence: index) }
+        if endpoint.host.isEmpty {
+            report(
+                place, "an endpoint needs a host; add host = \"NAME\" to this [[galera.endpoint]]", occurrence: index)
+        }
         configuration.galera.endpoints.append(endpoint)
     }
 
@@ -221,7 +228,8 @@ package struct ConfigurationReader {
     private func suggestion(
         _ word: String, _ candidates: some Sequence<String>, _ before: String = "", _ after: String = ""
     ) -> String {
-        SpellingSuggestion.of(word, in: candidates).map { "; did you mean \(before)\($0)\(after)?" } ?? ""
+        SpellingSuggestion.of(word, in: candidates).map { "; did you mean \(before)\($0)\(after)?" }
+            ?? "; correct or remove it"
     }
 
     private func describe(_ value: any TOMLValueConvertible, of setting: SettingDefinition) -> String {

@@ -51,11 +51,11 @@ extension ConfigurationRules {
             guard configuration.given.contains(setting.key), setting.read(configuration) != setting.defaultValue,
                 let rule = rules.first(where: { $0.prefixes.contains(where: setting.key.hasPrefix) })
             else { return nil }
-            return "\(setting.key) is ignored: \(rule.reason)"
+            return "\(setting.key) is ignored: \(rule.reason). You can remove it"
         }
         return settings
             + MariaDBOptionFileBuilder.overridden(in: configuration.database.serverOptions).map {
-                "\($0.name) in database.server_options is ignored: \($0.reason)"
+                "\($0.name) in database.server_options is ignored: \($0.reason). You can remove it"
             }
     }
 

@@ -166,7 +166,9 @@ struct ConfigurationRules {
         }
         switch (configuration.replication.mode, database.managed) {
         case (.async, true):
-            report("database.managed", "a managed server needs replication.mode = \"quorum\"")
+            report(
+                "database.managed",
+                "a managed server needs replication.mode = \"quorum\"; set that, or database.managed = false")
         case (.quorum, false):
             let commands = [
                 ("database.fence_command", database.fenceCommand), ("database.start_command", database.startCommand),
@@ -244,14 +246,20 @@ struct ConfigurationRules {
         if cluster.electionTimeoutMaxMs < cluster.electionTimeoutMinMs {
             report(
                 "cluster.election_timeout_max_ms",
-                "the longest election timeout (\(cluster.electionTimeoutMaxMs) ms) is below the shortest "
-                    + "(\(cluster.electionTimeoutMinMs) ms)")
+                """
+                the longest election timeout (\(cluster.electionTimeoutMaxMs) ms) is below the shortest \
+                (\(cluster.electionTimeoutMinMs) ms); raise cluster.election_timeout_max_ms, or lower \
+                cluster.election_timeout_min_ms
+                """)
         }
         if cluster.heartbeatIntervalMs * 2 > cluster.electionTimeoutMinMs {
             report(
                 "cluster.heartbeat_interval_ms",
-                "a heartbeat each \(cluster.heartbeatIntervalMs) ms is too rare for an election timeout of "
-                    + "\(cluster.electionTimeoutMinMs) ms; the interval may be half of it at most")
+                """
+                a heartbeat each \(cluster.heartbeatIntervalMs) ms is too rare for an election timeout of \
+                \(cluster.electionTimeoutMinMs) ms; the interval may be half of it at most. Lower \
+                cluster.heartbeat_interval_ms
+                """)
         }
     }
 
@@ -261,7 +269,10 @@ struct ConfigurationRules {
         if proxy.databaseTLS == .off, proxy.databaseTLSCA != nil {
             report(
                 "proxy.database_tls_ca",
-                "proxy.database_tls_ca applies only with proxy.database_tls = \"required\" or \"verify\"")
+                """
+                proxy.database_tls_ca applies only with proxy.database_tls = \"required\" or \"verify\"; set one of \
+                those, or remove the setting
+                """)
         }
         for network in proxy.proxyProtocolNetworks where IPNetwork(network) == nil {
             report(
@@ -309,7 +320,12 @@ struct ConfigurationRules {
         ]
         guard relay.tls != .off else {
             for key in files.compactMapValues(\.self).keys.sorted() {
-                report(key, "\(key) applies only with relay.tls = \"required\" or \"verify\"")
+                report(
+                    key,
+                    """
+                    \(key) applies only with relay.tls = \"required\" or \"verify\"; set one of those, or remove the \
+                    setting
+                    """)
             }
             return
         }

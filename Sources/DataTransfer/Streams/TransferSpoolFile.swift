@@ -48,7 +48,10 @@ package final class TransferSpoolFile: @unchecked Sendable {
                 }
                 if condition.wait(until: Date() + stallLimit / .seconds(1)) { continue }
                 throw DataTransferError(
-                    "the receiver is stalled, and the copy has filled half of the free space in node.data_dir")
+                    """
+                    the receiver is stalled, and the copy has filled half of the free space in node.data_dir. Check \
+                    the receiver and the link to it, or free some space
+                    """)
             }
             if isClosed { throw CancellationError() }
         }

@@ -61,7 +61,11 @@ package struct RowEventStatementBuilder: RowStatementBuilder {
         if rows.isEmpty { return nil }
         defer { (rows, bytes) = ([], 0) }
         guard let changes = encoder.events(.insert, rows: rows) else {
-            throw DataTransferError("a row of \(encoder.table) does not fit the types of its columns")
+            throw DataTransferError(
+                """
+                a row of \(encoder.table) does not fit the types of its columns; compare SHOW CREATE TABLE at the \
+                source and here
+                """)
         }
         let events: Data = Data(Array(buffer: RowChange.formatDescription) + Array(buffer: changes))
         let name: String = Data(encoder.table.quoted.text.utf8).base64EncodedString()

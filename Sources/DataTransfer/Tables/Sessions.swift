@@ -61,7 +61,9 @@ package final class ConsistentReadSession: Sendable {
                 try session.query("START TRANSACTION WITH CONSISTENT SNAPSHOT")
                 try session.query("SET @wolfscale_snapshot = 1")
                 guard let position = try Self.position(of: session, mayRaisePacketLimit: true) else {
-                    throw SQLError(kind: .client, message: "the server does not report its binlog position")
+                    throw SQLError(
+                        kind: .client,
+                        message: "the server does not report its binlog position; check that log_bin is on there")
                 }
                 return position
             }
@@ -82,7 +84,7 @@ package final class ConsistentReadSession: Sendable {
             let value = try body(session)
             // The runner opens a lost session again, and a transaction can be aborted between two statements.
             guard try session.query("SELECT @wolfscale_snapshot = 1 AND @@in_transaction = 1").scalar == "1" else {
-                throw SQLError(kind: .lost, message: "the snapshot has ended")
+                throw SQLError(kind: .lost, message: "the snapshot has ended before all tables were read")
             }
             return value
         }

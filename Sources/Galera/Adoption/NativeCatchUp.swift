@@ -80,14 +80,14 @@ struct NativeCatchUp {
         var lastBusy = site.clock.now
         while try await !site.observe(node, inSync: false).slavePosition.covers(marker) {
             guard let status = try await node.connection.channelStatus(name, deadline: Self.stopDeadline) else {
-                throw AgentError("it was removed")
+                throw AgentError("the channel was removed")
             }
             if let behind = status.secondsBehind, behind > 0 { lastBusy = site.clock.now }
             let hasStopped = !status.isApplying || status.io == .stopped
             if hasStopped || site.clock.now - lastBusy > Self.idleMax {
                 let failure = (status.sqlFailure ?? status.ioFailure)?.description
                 throw AgentError(
-                    failure ?? (hasStopped ? "it was stopped" : "it is idle, and \(marker) has not arrived"))
+                    failure ?? (hasStopped ? "it was stopped" : "the channel is idle, and \(marker) has not arrived"))
             }
             report("catching up by native replication, \(status.secondsBehind ?? 0) s behind")
             try await site.clock.sleep(for: Self.pollInterval)

@@ -112,7 +112,9 @@ final class SiteAdoption: UsesBridgeActionExecutor {
             try await adopt(request)
             if isAutomatic { try await site.askPrimary(.verify) }
         } onFailure: { [self] error in
-            logger.error("this site is not adopted: \(error)")
+            let message: String = "this site is not adopted: \(error)".addingRemedy(
+                "Fix the cause, and run `wolfscale bridge adopt` again")
+            logger.error("\(message)")
             history.record("site.adoption", "failed: \(error)")
         }
     }
@@ -220,7 +222,7 @@ final class SiteAdoption: UsesBridgeActionExecutor {
     /// Records in the membership that the site may follow, and which of its own writes are no orphans.
     private func admit(_ plan: SiteAdoptionPlan) async throws {
         guard var galera = site.galeraIdentity?.accepting(receivedBy: plan.primary), let node = site.chosen else {
-            throw AgentError("no Galera node of this site is usable")
+            throw AgentError("no Galera node of this site is usable; `wolfscale status` shows why")
         }
         // Another cluster may once have written in this site's GTID domain. Lower numbers would be skipped as known.
         let counter = try await node.connection.lastSequence()

@@ -42,7 +42,11 @@ struct SiteAdoptionPlan {
         let unknown = standby.topology.channels(from: primary.topology, by: [.unknown])
         var named = unknown.filter { [request.channel, Self.temporaryChannel].contains($0.name) }
         if let name = request.channel, !(known + named).contains(where: { $0.name == name }) {
-            throw AgentError("no node of this site has a channel '\(name)' that can carry the primary site's writes")
+            throw AgentError(
+                """
+                no node of this site has a channel '\(name)' that can carry the primary site's writes. Correct \
+                --channel; SHOW ALL SLAVES STATUS on the nodes lists the channels
+                """)
         }
         if isNew, known.isEmpty, named.isEmpty, request.source == nil {
             guard unknown.count <= 1 else {

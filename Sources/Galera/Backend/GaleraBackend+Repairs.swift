@@ -143,7 +143,12 @@ extension GaleraBackend: SiteRepairOperations {
         }
         if let obstacle = reload.obstacle { throw .refused(reason: obstacle) }
         if let name = request.replace, name != identity.nodeID {
-            throw .refused(reason: "this is the site of \(identity.nodeID), not of \(name); nothing was changed")
+            throw .refused(
+                reason:
+                    """
+                    this is the site of \(identity.nodeID), not of \(name); nothing was changed. Name \
+                    \(identity.nodeID), or run the command on the host of \(name)
+                    """)
         }
         let (isDryRun, mayErase) = (request.dryRun == true, request.replace != nil)
         var status = reload.status
@@ -223,7 +228,12 @@ extension GaleraBackend {
     /// replication is about to bring them back.
     private func acceptOrphans() async throws(AdministrationError) {
         guard isDiverged, site.chosen != nil, exporter.latest != nil else {
-            throw .refused(reason: "the site is \(site.state.name): only exported orphans can be accepted")
+            throw .refused(
+                reason:
+                    """
+                    the site is \(site.state.name): only exported orphans can be accepted. Repeat the command \
+                    without --accept-orphans
+                    """)
         }
         try await requireLeader()
         try await administer {
@@ -248,7 +258,10 @@ extension GaleraBackend {
     private func findApplied(_ folder: OrphanExportFolder) async -> Set<String> {
         do { return try await OrphanTransactionSender(folder, environment).findApplied() } catch {
             logger.warning(
-                "cannot ask the primary which orphans it has applied; none of them is undone here",
+                """
+                cannot ask the primary which orphans it has applied; none of them is undone here. If you have \
+                applied some at the primary site, the applier here may stop at them: watch `wolfscale status`
+                """,
                 metadata: ["error": "\(error)"])
             return []
         }

@@ -153,7 +153,11 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
     /// Roles must not change during a switchover: it lends a vote, and a sole voter counts as the last primary site.
     package var roleChangeObstacle: String? {
         guard !isPrimary || cluster.membership.members.contains(where: { $0.voteIsLent == true }) else { return nil }
-        return "a bridge's roles change only while its primary site takes writes and no switchover runs"
+        return
+            """
+            a bridge's roles change only while its primary site takes writes and no switchover runs; try again when \
+            `wolfscale status` shows a healthy primary site
+            """
     }
 
     // MARK: Other members
@@ -192,7 +196,7 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
         }
         guard case .site(let id, let request) = request else { return nil }
         if case .repair = request, id != cluster.leaderMember?.id {
-            return .refused(reason: "only the primary site can repair tables")
+            return .refused(reason: "only the primary site can repair tables; run `wolfscale verify --repair` there")
         }
         return await verification.standby.answer(request)
     }
@@ -204,7 +208,11 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
         provenNode.map { .database($0.address) } ?? .refused(noHealthyNode)
     }
 
-    private var noHealthyNode: String { "\(identity.nodeID) has no healthy Galera node at the moment" }
+    private var noHealthyNode: String {
+        """
+        \(identity.nodeID) has no healthy Galera node at the moment; `wolfscale status` there shows each node's state
+        """
+    }
 
     // MARK: Clients
 
@@ -264,7 +272,9 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
     }
 
     package func apiLogin(mayCreateAccount: Bool) async throws -> SQLConfiguration? {
-        guard let node = readableNode ?? site.chosen else { throw AgentError("this site has no usable Galera node") }
+        guard let node = readableNode ?? site.chosen else {
+            throw AgentError("this site has no usable Galera node; `wolfscale status` shows each node's state")
+        }
         return try await apiAccount.login(
             at: node, isWritable: writableNode == node.address, mayCreate: mayCreateAccount)
     }

@@ -50,7 +50,11 @@ package enum LogicalBackup {
         var skippedBytes: UInt64 = 0
         while !writer.progress.isComplete {
             guard let (frame, _) = try SiteCopyFrame.read(from: source) else {
-                throw DataTransferError("the backup is incomplete: its data ends early")
+                throw DataTransferError(
+                    """
+                    the backup is incomplete: its data ends early. Use another backup from `wolfscale backup list`, \
+                    or make a new one with `wolfscale backup now`
+                    """)
             }
             if let kept = subset == nil ? frame : subset?.filter(frame) {
                 try writer.write(kept)

@@ -52,7 +52,14 @@ final class SiteBackupSource: BackupCapableDatabase, StreamedBackupSource, UsesB
                 return try await openPhysical(containing: lsn)
             } catch {
                 try Task.checkCancellation()
-                notes = ["it is logical, because a physical copy failed: \(error)"]
+                notes = [
+                    "it is logical, because a physical copy failed: \(error)".addingRemedy(
+                        """
+                        For physical backups, see \
+                        /usr/share/doc/wolfscale/docs/bridge/copies.md#what-a-physical-copy-needs; backup.method = \
+                        \"logical\" ends this warning
+                        """)
+                ]
             }
         }
         var stream: BackupStream = try await openLogical(containing: lsn)
@@ -115,7 +122,8 @@ final class SiteBackupSource: BackupCapableDatabase, StreamedBackupSource, UsesB
     /// A reload or a repair writes outside the log, and nothing in a physical copy shows how far that had come.
     private func requireUnchanged(accepted: String) throws {
         guard bridge.isReplacingData || unloggedWrites != accepted else { return }
-        throw DataTransferError("this site was reloaded or repaired during the backup")
+        throw DataTransferError(
+            "this site was reloaded or repaired during the backup, so the copy is inconsistent and is discarded")
     }
 
     /// Waits until a copy of the node would have the log through `lsn`, and returns that position.

@@ -35,7 +35,12 @@ struct CopiedNodeSurvey: Sendable {
         notes =
             local.isEmpty
             ? []
-            : ["tables outside InnoDB are not replicated, so it has only the rows that \(server.address) had: \(names)"]
+            : [
+                """
+                tables outside InnoDB are not replicated, so it has only the rows that \(server.address) had: \
+                \(names). Convert them with ALTER TABLE … ENGINE=InnoDB
+                """
+            ]
     }
 }
 

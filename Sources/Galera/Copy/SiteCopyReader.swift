@@ -82,7 +82,7 @@ final class SiteCopyReader: @unchecked Sendable {
                 // The server does not report every change, such as an instant ALTER or two tables that swap names.
                 guard try table.isCurrent(session),
                     SiteDefinitions.isSameTable(creation, try SiteDefinitions.creation(of: table, session))
-                else { throw SQLError(kind: .client, message: "it was altered or replaced during the copy") }
+                else { throw SQLError(kind: .client, message: "the table was altered or replaced during the copy") }
                 // This releases the table's metadata lock, over which later DDL would abort the snapshot.
                 try snapshot.query("ROLLBACK TO SAVEPOINT unlocked")
             } catch let error as SQLError {

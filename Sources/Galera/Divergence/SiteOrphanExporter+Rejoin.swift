@@ -92,7 +92,11 @@ extension SiteOrphanExporter {
         while !isRecorded {
             let last = cluster.last
             guard try await clock.wait(upTo: Self.logStallMax, until: { isRecorded || cluster.last != last }) else {
-                throw AgentError("nothing arrives from the primary site; check the link")
+                throw AgentError(
+                    """
+                    nothing arrives from the primary site; check the link between the two agents with \
+                    `wolfscale status`
+                    """)
             }
         }
     }

@@ -154,7 +154,11 @@ final class SiteOrphanExporter: GaleraSiteComponent {
     /// The chosen node. Throws unless the site is diverged.
     func divergedEndpoint() throws -> MonitoredGaleraNode {
         if case .diverged = site.state, let endpoint = site.chosen { return endpoint }
-        throw ServerControlError.wrongState("the site is \(site.state.name), or none of its nodes is usable")
+        throw ServerControlError.wrongState(
+            """
+            the site is \(site.state.name), or none of its nodes is usable, so its orphans cannot be handled now; \
+            see `wolfscale status`
+            """)
     }
 
     /// The last entry that a diverged log shares with the leader's; nil when the log has not diverged.
@@ -207,10 +211,17 @@ final class SiteOrphanExporter: GaleraSiteComponent {
 
     private func report(_ folder: OrphanExportFolder, isIncomplete: Bool) {
         logger.critical(
-            "this cluster holds transactions that the log lacks; they are exported",
+            """
+            this cluster holds transactions that the log lacks; they are exported. Review them with \
+            `wolfscale orphans show`, then run `wolfscale orphans apply` or `wolfscale orphans discard`
+            """,
             metadata: ["path": "\(folder.directory)"])
         guard isIncomplete else { return }
-        logger.error("the export in \(folder.directory) lacks transactions whose binary logs were purged")
+        logger.error(
+            """
+            the export in \(folder.directory) lacks transactions whose binary logs were purged. Apply the rest with \
+            `wolfscale orphans apply`, then run `wolfscale bridge resync` here, which exports their rows
+            """)
     }
 
     /// Writes what the node has logged after `start` to the draft's binlog files.

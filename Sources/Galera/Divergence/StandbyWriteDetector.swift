@@ -57,7 +57,11 @@ final class StandbyWriteDetector: GaleraSiteComponent {
                 if try await acceptIfHarmless(through: own) { return }
             } catch {
                 logger.log(
-                    level: strayWrite == nil ? .warning : .debug, "cannot check what was written at this site",
+                    level: strayWrite == nil ? .warning : .debug,
+                    """
+                    cannot check what was written at this site, which is a standby and has logged a transaction of \
+                    its own. The agent tries again; `wolfscale status` says what to do if it stays
+                    """,
                     metadata: ["error": "\(error)"])
             }
             // The accounts may become equal later, or the link may come back.

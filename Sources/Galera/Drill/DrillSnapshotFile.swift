@@ -86,7 +86,7 @@ final class DrillSnapshotFile {
         return Array(data)
     }
 
-    var damage: DataTransferError { DataTransferError("\(path) is damaged") }
+    var damage: DataTransferError { DataTransferError("the drill's snapshot \(path) is damaged") }
 
     private static func number(of key: MasterKey?) -> UInt64 { key.map { UInt64($0.id.rawValue) } ?? .max }
     private static func number(in bytes: some Sequence<UInt8>) -> UInt64 { bytes.reduce(0) { $0 << 8 | UInt64($1) } }

@@ -31,7 +31,11 @@ final class DrillSteps: UsesBridgeActionExecutor {
     init(_ reload: SiteDataReload, snapshots: any DrillSnapshotStore, verification: CrossSiteDataCheck) {
         (self.reload, bridge, self.snapshots, self.verification) = (reload, reload.bridge, snapshots, verification)
         do { record = try DrillRecord.load(from: configuration.node.dataDirectory) } catch {
-            logger.error("cannot read drill.json; if a drill was in progress, this site is reloaded: \(error)")
+            logger.error(
+                """
+                cannot read drill.json; if a drill was in progress, this site is reloaded: \(error). Check the disk \
+                of node.data_dir, and follow the reload in `wolfscale status`
+                """)
         }
     }
 
@@ -83,12 +87,20 @@ final class DrillSteps: UsesBridgeActionExecutor {
         let held: GTIDPosition = try await site.observe(target.endpoint, inSync: true).position
         // The reserved GTIDs would hide such a write.
         if let own = held[target.domain], try await !site.position(through: cluster.committed).covers(own) {
-            throw AgentError("transaction \(own) was written at this site, although only the primary site takes writes")
+            throw AgentError(
+                """
+                transaction \(own) was written at this site, although only the primary site takes writes. Run \
+                `wolfscale bridge retry` here to export it, before you start a drill
+                """)
         }
         try await site.syncToDisk(site.usableNodes)
         try await snapshots.save(from: target.endpoint.address)
         guard try await target.lastWrite() == next else {
-            throw AgentError("somebody has written at this site while its data was being saved; stop that client")
+            throw AgentError(
+                """
+                somebody has written at this site while its data was being saved; stop that client, and run \
+                `wolfscale drill start` again
+                """)
         }
         try commit {
             ($0.held, $0.reserved, $0.nodes) = (GTIDState(held.gtids), next.sequence + Self.reservedGTIDs, [:])

@@ -59,7 +59,7 @@ final class SiteDrill: UsesBridgeActionExecutor {
     func start(_ request: DrillStartRequest) async throws(AdministrationError) -> DrillStatus {
         let seconds: Int = request.seconds ?? DrillStartRequest.defaultSeconds
         guard DrillStartRequest.secondsRange.contains(seconds) else {
-            throw .refused(reason: "the time limit of a drill must be between a second and seven days")
+            throw .refused(reason: "the time limit of a drill must be between a second and seven days; correct --for")
         }
         do {
             if state == .preparing || state == .open {
@@ -146,7 +146,11 @@ final class SiteDrill: UsesBridgeActionExecutor {
         guard case .following(.running) = site.state, continuity.doubt == nil, bridge.monitor.problem?.isAlarm != true,
             !reload.job.isRunning
         else { throw AgentError("a drill needs a healthy standby site; `wolfscale status` says what to do") }
-        if let obstacle = reload.obstacle { throw AgentError("a drill needs a running primary site: \(obstacle)") }
+        if let obstacle = reload.obstacle {
+            throw AgentError(
+                "a drill needs a running primary site: \(obstacle)".addingRemedy(
+                    "Try again when `wolfscale status` shows a healthy primary site"))
+        }
     }
 
     /// Throws if the drill's writes could reach another site, or could not be discarded.

@@ -154,9 +154,9 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
     }
 
     func failed(_ action: BridgeAction, _ error: any Error) -> BridgeActionResult {
-        logger.log(
-            level: attempts.failed("\(error)") ? .warning : .debug,
-            "bridge: \(site.named("\(action)")) failed: \(error)")
+        let message: String = "bridge: \(site.named("\(action)")) failed: \(error)".addingRemedy(
+            "The agent retries automatically; if it keeps failing, run `wolfscale status`")
+        logger.log(level: attempts.failed("\(error)") ? .warning : .debug, "\(message)")
         return .failed(reason: "\(error)")
     }
 
@@ -182,9 +182,9 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
         lastNotice = note
         if note.kind == .needsCopy, site.awaitsAdoption { return logger.notice("\(note.reason)") }
         switch note.kind {
-        case .diverged, .needsCopy, .applierStopped: logger.critical("\(note.text)")
+        case .diverged, .needsCopy, .applierStopped: logger.critical("\(note.logLine)")
         case .captureLost, .channelLost, .drainFailed, .fenced, .noEndpoint:
-            logger.warning("\(note.text)")
+            logger.warning("\(note.logLine)")
         case .capturing, .following, .promoted, .drained: logger.notice("\(note.text)")
         }
         history.record("site.\(note.kind.rawValue)", note.text)
@@ -280,7 +280,7 @@ extension BridgeRoleState {
 }
 
 extension BridgeNotice {
-    /// The notice as a log line. docs/reference/messages.md explains these lines.
+    /// The notice as an entry of the timeline. docs/reference/messages.md explains these lines.
     var text: String {
         let event =
             switch kind {
@@ -298,5 +298,28 @@ extension BridgeNotice {
             case .noEndpoint: "no Galera node can be used"
             }
         return "\(event): \(reason)"
+    }
+
+    /// `text` with the remedy, for the agent's log.
+    var logLine: String { remedy.map(text.addingRemedy) ?? text }
+
+    private var remedy: String? {
+        switch kind {
+        case .capturing, .following, .promoted, .drained: nil
+        case .captureLost:
+            "The agent reconnects automatically; if this repeats, check the nodes with `wolfscale status`"
+        case .channelLost:
+            "The agent restarts the replica channel automatically; if this repeats, run `wolfscale status`"
+        case .applierStopped:
+            """
+            Replication has stopped: run `wolfscale bridge conflict` here, and see \
+            /usr/share/doc/wolfscale/docs/bridge/runbook.md#the-applier-has-stopped
+            """
+        case .drainFailed: "Check both sites with `wolfscale status`, and repeat the switchover"
+        case .fenced: "Unless another site has taken over, check the other agents and the link with `wolfscale status`"
+        case .diverged: "Run `wolfscale orphans show` here to review the writes that the primary site lacks"
+        case .needsCopy: "`wolfscale status` shows whether the agent does that automatically, or which command to run"
+        case .noEndpoint: "Check that the nodes run and can be reached; `wolfscale status` has the steps"
+        }
     }
 }

@@ -69,13 +69,15 @@ final class SiteSwitchover: GaleraSiteComponent {
 
     /// - Returns: Nil if the request must be forwarded to the leader.
     func run(_ request: SwitchoverRequest) async throws(AdministrationError) -> SwitchoverResult? {
-        guard !cluster.otherSites.isEmpty || !cluster.isLeader else { throw .refused(reason: "there is no other site") }
+        guard !cluster.otherSites.isEmpty || !cluster.isLeader else {
+            throw .refused(reason: "there is no other site to move the writes to; `wolfscale members` lists the sites")
+        }
         var request = request
         // A bridge has one agent at each site.
         if let site = request.site {
             let members: [Member] = cluster.membership.members.filter { $0.site == site }
             guard let member = members.first(where: { $0.galera != nil }) ?? members.first else {
-                throw .notFound(reason: "no member has node.site = \"\(site)\"")
+                throw .notFound(reason: "no member has node.site = \"\(site)\"; `wolfscale members` lists the sites")
             }
             request.to = member.id
         }
@@ -118,7 +120,14 @@ final class SiteSwitchover: GaleraSiteComponent {
         guard let target = id.map({ membership[id: $0] }) ?? (leads ? cluster.succession.nextSite : own) else {
             throw id.map { .notFound(reason: "there is no member \($0)") } ?? .refused(reason: "there is no other site")
         }
-        guard target.galera != nil else { throw .refused(reason: "\(target.id) has no Galera cluster") }
+        guard target.galera != nil else {
+            throw .refused(
+                reason:
+                    """
+                    \(target.id) has no Galera cluster, so it cannot become the primary; name the agent of a site \
+                    from `wolfscale members`
+                    """)
+        }
         let isOwn = target.number == identity.number
         if leads, isOwn {
             let other =
@@ -196,7 +205,9 @@ final class SiteSwitchover: GaleraSiteComponent {
             try await clock.wait(upTo: Self.catchUpTimeMax, pollingEvery: .milliseconds(50)) {
                 obstacle() == nil && cluster.last - position(of: target) <= Self.backlogGoal
             }
-        } catch { throw .refused(reason: "the request was cancelled") }
+        } catch {
+            throw .refused(reason: "the request was cancelled before the switchover began; run the command again")
+        }
         if let reason = obstacle() { throw .refused(reason: reason) }
     }
 
@@ -209,7 +220,9 @@ final class SiteSwitchover: GaleraSiteComponent {
     /// Makes this node the only voter, because the primary site is lost. When that site returns, the newer term fences
     /// it, and it exports the writes that this log lacks as orphans.
     private func takeOver(from other: String, dryRun: Bool) throws(AdministrationError) -> SwitchoverResult {
-        guard let own = cluster.membership[identity.number] else { throw .refused(reason: "this node is not a member") }
+        guard let own = cluster.membership[identity.number] else {
+            throw .refused(reason: "this node is not a member of the bridge; run `wolfscale join HOST:PORT` first")
+        }
         guard cluster.divergedAt == nil else {
             throw .refused(
                 reason:
@@ -242,7 +255,10 @@ final class SiteSwitchover: GaleraSiteComponent {
         let membership = cluster.membership.takenOver(by: own)
         history.record("switchover", "forced: this node is the only voter from now on, after LSN \(cluster.last)")
         logger.critical(
-            "this site takes the writes by force: what only the other one has is missing here until you bring it over",
+            """
+            this site takes the writes by force: what only the other one has is missing here until you bring it \
+            over. When that site is back, run `wolfscale orphans show` there
+            """,
             metadata: ["last": "\(cluster.last)", "committed": "\(cluster.committed)"])
         do {
             try consensus.forceMembership(membership)
@@ -277,7 +293,10 @@ final class SiteSwitchover: GaleraSiteComponent {
                 if isHandingOver, !reconciler.machine.isAbandoned, let released = site.lease.released() {
                     do { try await consensus.members.change(to: released) } catch {
                         logger.warning(
-                            "cannot release the lease, so the next site waits until it expires",
+                            """
+                            cannot release the lease, so the next site waits until it expires. The switchover \
+                            continues with a longer pause of writes; check the result with `wolfscale status`
+                            """,
                             metadata: ["error": "\(error)"])
                     }
                 }

@@ -206,7 +206,11 @@ final class SiteMonitor: GaleraSiteComponent {
             guard site.policy.takesWrites, site.lease.isRecorded, let failure = endpoint.watchdog.failure else {
                 return nil
             }
-            return "cannot renew the lease of \(endpoint.name): \(failure)"
+            return
+                """
+                cannot renew the lease of \(endpoint.name): \(failure). The agent keeps trying; check that node, and \
+                the network to it
+                """
         }
         let writable = site.managedNodes.map(\.name).filter(site.memory.startedWritable.contains)
         if !writable.isEmpty, !cluster.isOnlyDatabase {

@@ -239,7 +239,8 @@ final class CaptureStarter: GaleraSiteComponent {
             if capture.isAttached { return }
             let isOpen = if case .sourcing(.running, _) = site.state { true } else { false }
             guard isOpen ? continuity.doubt != nil : isStuck else {
-                throw ServerControlError.wrongState("the primary site is still checking its nodes' binary logs")
+                throw ServerControlError.wrongState(
+                    "the primary site is still checking its nodes' binary logs; try again in a moment")
             }
             let readings = try await continuity.survey(to: continuity.logEnd())
             if !isOpen {
@@ -249,13 +250,13 @@ final class CaptureStarter: GaleraSiteComponent {
             }
             defer { site.reconciler.handle(.captureLost(reason: "it restarts for a resynchronisation")) }
             if isOpen, readings.haveAllCrashed {
-                throw ServerControlError.wrongState("the primary site has restarted")
+                throw ServerControlError.wrongState("the primary site has restarted; try again in a moment")
             }
             try await continuity.renumber(.inBaseline, above: renumberingFloor.take() ?? 0)
             isStuck = false
             let text =
                 "the log continues after a gap, so other sites must be resynchronised, and backups need a new base"
-            logger.warning("\(text)")
+            logger.warning("\(text). Follow the resynchronisation with `wolfscale status`")
             history.record("site.reload", text)
         }
     }

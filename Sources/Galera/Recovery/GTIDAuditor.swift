@@ -112,7 +112,11 @@ final class GTIDAuditor: GaleraSiteComponent {
 
     private func foundShifted(_ node: MonitoredGaleraNode, logged: UInt64) {
         if node.defect?.cause.kind != .misnumbered {
-            logger.warning("\(node.name) gives transactions other GTIDs than the rest of its cluster; aligning them")
+            logger.warning(
+                """
+                \(node.name) gives transactions other GTIDs than the rest of its cluster; aligning them. Nothing \
+                needs to be done, but the GTIDs will jump: /usr/share/doc/wolfscale/docs/bridge/power.md#gtids-jump
+                """)
             history.record("galera", "the GTIDs of \(node.name) are shifted")
         }
         node.defect = (BinlogDefect(.misnumbered, "its GTIDs differ from those of the other nodes"), logged)
@@ -130,7 +134,9 @@ final class GTIDAuditor: GaleraSiteComponent {
             for node in site.usableNodes { node.markedAt = clock.now }
         }
         let readings = try await continuity.survey(to: continuity.logEnd())
-        guard case .sourcing(.running, _) = site.state else { throw AgentError("the capture does not run") }
+        guard case .sourcing(.running, _) = site.state else {
+            throw AgentError("the agent is not reading this site's binary log at the moment")
+        }
         // With one server id, the marker is shipped like any other write, and applications notice nothing.
         guard readings.haveMixedServerIDs else { return try await continuity.alignCounters(above: floor) }
         starter.renumberingFloor = floor

@@ -87,7 +87,7 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
                 let lost: String =
                     state.lostCount > 0 ? "the last \(state.lostCount) transactions" : "replicated transactions"
                 let text: String = "a crash took \(lost) from this site; replaying them from the log"
-                logger.warning("\(text)")
+                logger.warning("\(text). Nothing needs to be done; the site takes writes afterwards")
                 history.record("site.recovery", text)
                 doubt = try await replay(at: node) ?? doubt
             }
@@ -249,13 +249,21 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
             let seen = try await site.observe(node, inSync: false)
             if seen.slavePosition.covers(target) { return nil }
             if let failure = seen.channel?.sqlFailure, !Self.transientErrors.contains(Int(failure.errno)) {
-                logger.warning("the replay has stopped with error \(failure.errno): \(failure.message)")
+                logger.warning(
+                    """
+                    the replay has stopped with error \(failure.errno): \(failure.message). The agent was restoring \
+                    transactions that a crash took from \(node.name); when the site runs again, check \
+                    `wolfscale orphans list` for those that it could not restore
+                    """)
                 return try await site.observe(node, inSync: true).slavePosition
             }
             guard let status = seen.channel, status.isApplying, status.io != .stopped, status.ioFailure == nil else {
                 let failure = seen.channel?.sqlFailure ?? seen.channel?.ioFailure
                 throw ServerControlError.wrongState(
-                    "\(node.name) cannot replay the log from `relay.advertise_address`: \(failure?.message ?? "its channel stopped")"
+                    """
+                    \(node.name) cannot replay the log from `relay.advertise_address`: \
+                    \(failure?.message ?? "its channel stopped"). Check that the node can reach that address
+                    """
                 )
             }
             try await clock.sleep(for: Self.pollInterval)

@@ -118,7 +118,9 @@ final class LogicalCopyReceiver: SiteCopyReceiver, NodeComponent {
         } read: { reader, _ in
             try writer.receive(from: reader)
         }
-        guard let beginning = writer.progress.header else { throw AgentError("the copy has no header") }
+        guard let beginning = writer.progress.header else {
+            throw AgentError("the copy from the primary site has no header; run the same release at both sites")
+        }
         return beginning.position.position
     }
 
@@ -177,7 +179,10 @@ final class LogicalCopyReceiver: SiteCopyReceiver, NodeComponent {
         exports = (export.orphans ?? exports.orphans, export.rest ?? exports.rest)
         if let path = export.orphans {
             logger.critical(
-                "this site holds rows that the primary site never received; they are exported",
+                """
+                this site holds rows that the primary site never received; they are exported. Review them with \
+                `wolfscale orphans show`, then run `wolfscale orphans apply` or `wolfscale orphans discard`
+                """,
                 metadata: ["path": "\(path)"])
         }
         if let path = export.rest {
@@ -185,7 +190,11 @@ final class LogicalCopyReceiver: SiteCopyReceiver, NodeComponent {
             history.record("site.resync", "the replaced rows and definitions are saved in \(path)")
             guard plan.mayHaveOwnWrites, !export.undecided.isEmpty else { return }
             let tables: String = export.undecided.joined(separator: ", ").shortened(to: 500)
-            logger.warning("the log cannot show whether the replaced rows of \(tables) are orphans; review \(path)")
+            logger.warning(
+                """
+                the log cannot show whether the replaced rows of \(tables) are orphans; review \(path) as described \
+                in /usr/share/doc/wolfscale/docs/bridge/resync.md#when-the-log-cannot-tell
+                """)
             history.record("site.resync", "the replaced rows of \(tables) may include orphans; review \(path)")
         }
     }
@@ -224,7 +233,9 @@ final class LogicalCopyReceiver: SiteCopyReceiver, NodeComponent {
             step = nil
         }
         let position: GTIDPosition = try await transfer(writer, logins)
-        for note in writer.progress.leftOut { logger.warning("not taken over: \(note)") }
+        for note in writer.progress.leftOut {
+            logger.warning("not taken over: \(note). Run `wolfscale verify` to see what differs from the primary site")
+        }
         for account in writer.progress.serviceAccounts {
             logger.notice("kept with this site's password and privileges: account \(account)")
         }

@@ -104,7 +104,9 @@ final class SiteCopyServer: UsesBridgeActionExecutor {
                 }
                 logger.notice("all of this site's data is read", metadata: node)
             } catch {
-                logger.warning("cannot copy this site's data: \(error)", metadata: node)
+                let message: String = "cannot copy this site's data: \(error)".addingRemedy(
+                    "The receiving site retries; if this repeats, check the error log of the node")
+                logger.warning("\(message)", metadata: node)
                 // Send the reason to the receiver. If that fails too, it sees the connection end.
                 let failure: SiteCopyFrame = .failed("\(error)")
                 do { try await BlockingThread.run("site-copy") { try spool.append(failure.encoded()) } } catch {
@@ -144,7 +146,8 @@ final class SiteCopyServer: UsesBridgeActionExecutor {
     /// The receiver drops its databases when the copy begins. So none is sent while that could reach this site. (I22)
     private func requireNoWayBack(from id: String) async throws {
         guard let domain = cluster.membership[id: id]?.galera?.domain else {
-            throw ServerControlError.wrongState("\(id) serves no Galera cluster")
+            throw ServerControlError.wrongState(
+                "\(id) serves no Galera cluster, so it cannot receive a copy; check its [[galera.endpoint]]")
         }
         // An agent of an earlier release reports no topology.
         let target = site.memory.otherSites?[id] ?? SiteTopology(domain: domain, nodes: [])
@@ -179,14 +182,22 @@ extension UsesBridgeActionExecutor {
             do throws(SQLError) { tables = try await endpoint.connection.contents(withSizes: false).tables } catch {
                 // A lost connection to an intact node must not make a damaged one the best.
                 guard error.isUnreadableTable else { throw error }
-                logger.warning("avoiding \(endpoint.name) for the snapshot: \(error)")
+                let message: String = "avoiding \(endpoint.name) for the snapshot: \(error)".addingRemedy(
+                    """
+                    That node has a table that cannot be read; see \
+                    /usr/share/doc/wolfscale/docs/bridge/runbook.md#a-table-is-damaged
+                    """)
+                logger.warning("\(message)")
             }
             let cost: (Int, Int, Int) = (-tables, clients, endpoint.id == bridge.inUse ? 1 : 0)
             if best.map({ cost < $0.cost }) ?? true { best = (endpoint, cost) }
         }
         guard let best else {
             throw ServerControlError.wrongState(
-                "no Galera node of \(identity.nodeID) is synced and has proven GTIDs, so none can be copied")
+                """
+                no Galera node of \(identity.nodeID) is synced and has proven GTIDs, so none can be copied; \
+                `wolfscale status` there shows each node's state
+                """)
         }
         return best.endpoint
     }

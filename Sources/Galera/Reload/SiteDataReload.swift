@@ -116,7 +116,9 @@ final class SiteDataReload: UsesBridgeActionExecutor {
 
     /// Why this site cannot be loaded now; nil when it can.
     var obstacle: String? {
-        guard let other = cluster.sourceSite else { return "there is no other site" }
+        guard let other = cluster.sourceSite else {
+            return "there is no other site to copy the data from; `wolfscale members` lists the sites"
+        }
         guard !cluster.isLeader else {
             return "this site leads. Let the other one lead first: wolfscale switchover"
         }
@@ -126,7 +128,11 @@ final class SiteDataReload: UsesBridgeActionExecutor {
         }
         // A site that is being promoted may be waiting for purged binlogs. The reload unblocks it too.
         guard [.primary, .promoting].contains(report.database) else {
-            return "the site of \(other.id) is \(report.database). Only the primary site can be copied"
+            return
+                """
+                the site of \(other.id) is \(report.database). Only the primary site can be copied; try again when \
+                `wolfscale status` shows one
+                """
         }
         return nil
     }
@@ -142,7 +148,12 @@ final class SiteDataReload: UsesBridgeActionExecutor {
             try await load(mayErase: mayErase, resync: resync.map { journal.unfinished ?? $0 })
         } onFailure: { [self] error in
             let attempt = job.consecutiveFailures
-            logger.error("the other site's data could not be loaded: \(error)", metadata: ["attempt": "\(attempt)"])
+            let message: String = "the other site's data could not be loaded: \(error)".addingRemedy(
+                """
+                The agent makes up to \(Self.attemptsMax) attempts; after that, fix the cause and run \
+                `wolfscale bridge \(isResync ? "resync" : "reload")` again
+                """)
+            logger.error("\(message)", metadata: ["attempt": "\(attempt)"])
             history.record(eventKind, "failed: \(error)")
         }
     }
@@ -320,7 +331,9 @@ final class SiteDataReload: UsesBridgeActionExecutor {
 
     /// Asks the leader to record the identity. Returns nil on success, or the reason for a temporary failure.
     private func announce(_ galera: GaleraClusterIdentity) async throws -> String? {
-        guard var own = cluster.membership[identity.number] else { throw AgentError("this node is no member") }
+        guard var own = cluster.membership[identity.number] else {
+            throw AgentError("this node is no member of the bridge; run `wolfscale join HOST:PORT` first")
+        }
         own.galera = galera
         switch await peers.askLeader(.readdress(own)) {
         case .success(.done): break

@@ -45,17 +45,27 @@ struct SiteDataReloadTarget {
         }
         guard let best = usable.max(by: { $0.endpoint.weight < $1.endpoint.weight }) else {
             throw ServerControlError.wrongState(
-                "no Galera node of this site is healthy and has wsrep_gtid_domain_id \(try bridge.site.requireDomain())"
+                """
+                no Galera node of this site is healthy and has wsrep_gtid_domain_id \
+                \(try bridge.site.requireDomain()); `wolfscale validate` shows what the nodes lack
+                """
             )
         }
         let members = seen.filter { $0.observation.stateID == best.observation.stateID }
         guard members.count == seen.count else {
-            throw ServerControlError.wrongState("the nodes in [[galera.endpoint]] belong to different clusters")
+            throw ServerControlError.wrongState(
+                """
+                the nodes in [[galera.endpoint]] belong to different clusters; list only this site's nodes there, \
+                and restart the agent
+                """)
         }
         let size = best.observation.members?.count { !$0.isArbitrator } ?? best.observation.clusterSize
         guard members.count >= size, members.count == usable.count else {
             throw ServerControlError.wrongState(
-                "the cluster has \(size) nodes, and \(usable.count) are ready. All are needed")
+                """
+                the cluster has \(size) nodes, and \(usable.count) are ready. All are needed: wait until each is \
+                Synced, and check that the agent can reach it
+                """)
         }
         if let known = bridge.site.galeraIdentity, known.domain != best.observation.domain {
             throw ServerControlError.wrongState(
@@ -156,7 +166,10 @@ struct SiteDataReloadTarget {
     func lastWrite() async throws -> GTID {
         let seen = try await endpoint.observe(inSync: true)
         // A crash may have taken back a part of the copy, although every statement succeeded.
-        guard seen.nodeID == nodeID else { throw ServerControlError.wrongState("\(endpoint.name) has restarted") }
+        guard seen.nodeID == nodeID else {
+            throw ServerControlError.wrongState(
+                "\(endpoint.name) has restarted while the site was fenced, so it may have lost a part of the data")
+        }
         return GTID(domain: domain, server: seen.counter.server, sequence: seen.counter.sequence + 1)
     }
 
@@ -179,7 +192,11 @@ struct SiteDataReloadTarget {
         // After a power cut, an IST would bring a node the marker's removal, but not its position.
         try await bridge.site.syncToDisk(endpoints)
         guard try await lastWrite() == last else {
-            throw ServerControlError.wrongState("somebody has written at \(endpoint.name)")
+            throw ServerControlError.wrongState(
+                """
+                somebody has written at \(endpoint.name) while the site was fenced; stop the clients that ignore \
+                read_only
+                """)
         }
         // The marker's table stays, because dropping it would take another GTID.
         try await endpoint.connection.commit(.clearReloadMarker)

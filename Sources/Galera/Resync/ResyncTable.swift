@@ -179,7 +179,8 @@ struct ResyncTable {
     func image(of row: ResyncRow) throws -> [UInt8] {
         guard row.values.count == selections.count, let image = encoder.image(of: imagePositions.map { row.values[$0] })
         else {
-            throw DataTransferError("a row of \(name) does not fit the types of its columns")
+            throw DataTransferError(
+                "a row of \(name) does not fit the types of its columns; compare SHOW CREATE TABLE at both sites")
         }
         return image
     }

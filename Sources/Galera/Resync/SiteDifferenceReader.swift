@@ -26,7 +26,7 @@ struct SiteDifferenceReader: Sendable {
             guard case .checksums = frame, let table else { throw ResyncFrame.unreadable }
             try scratch.append(frame.encoded(), to: table.quoted.text)
         }
-        throw DataTransferError("the connection was lost")
+        throw DataTransferError("the connection was lost while the standby site was sending its checksums")
     }
 
     /// Sends the catalog, and the tables that differ.

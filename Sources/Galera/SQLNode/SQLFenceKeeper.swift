@@ -55,7 +55,9 @@ final class SQLFenceKeeper {
         do throws(SQLError) {
             let text = try await runner.query("SELECT CAST(UNIX_TIMESTAMP(SYSDATE(6)) * 1000000 AS SIGNED)").scalar
             if let microseconds = text.flatMap({ Int64($0) }) { return .microseconds(microseconds) }
-            throw SQLError(kind: .client, message: "the node's clock is outside the range of UNIX_TIMESTAMP()")
+            throw SQLError(
+                kind: .client,
+                message: "the node's clock is outside the range of UNIX_TIMESTAMP(); correct the time on that host")
         } catch {
             reconnect()
             throw error

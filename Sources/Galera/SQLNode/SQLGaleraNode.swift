@@ -332,7 +332,8 @@ package final class SQLGaleraNode: SiteNode {
     package func binlogPosition() async throws(SQLError) -> GTIDPosition {
         let text: String = try await control.query("SELECT @@GLOBAL.gtid_binlog_pos").scalar ?? ""
         if let position = GTIDPosition(text) { return position }
-        throw SQLError(kind: .client, message: "the server gives '\(text)' for gtid_binlog_pos")
+        throw SQLError(
+            kind: .client, message: "the server gives '\(text)' for gtid_binlog_pos, which is not a GTID position")
     }
 
     package func sample(after start: NodeBinlogOffset, in domain: UInt32) async throws(SQLError) -> NumberedSeqno? {

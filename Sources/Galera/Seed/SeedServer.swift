@@ -81,7 +81,9 @@ final class SeedServer: UsesBridgeActionExecutor {
             case nil: throw AgentError("the request cannot be read; run the same release on both hosts")
             }
         } catch {
-            logger.warning("cannot seed \(address): \(error)")
+            let message: String = "cannot seed \(address): \(error)".addingRemedy(
+                "Fix the cause, and run `wolfscale bridge seed` again on that host")
+            logger.warning("\(message)")
             reply = .refused(reason: "\(error)")
         }
         try await BlockingThread.run("seed") { [stream] in
@@ -132,7 +134,9 @@ final class SeedServer: UsesBridgeActionExecutor {
                     try spool.append($0, stallLimit: Self.stallMax)
                 }
             } catch {
-                logger.warning("cannot copy \(name) for a seed: \(error)")
+                let message: String = "cannot copy \(name) for a seed: \(error)".addingRemedy(
+                    "Fix the cause, and run `wolfscale bridge seed` again on the new node")
+                logger.warning("\(message)")
                 try spool.append(PhysicalCopyCodec.encode(.failed(reason: "\(error)")))
             }
         }
@@ -149,7 +153,11 @@ final class SeedServer: UsesBridgeActionExecutor {
         guard
             let origin = cluster.membership.members.compactMap(\.galera).first(where: { $0.stateID == backup.stateID })
         else {
-            throw AgentError("the backup is of the Galera cluster \(backup.stateID), which is no site of this bridge")
+            throw AgentError(
+                """
+                the backup is of the Galera cluster \(backup.stateID), which is no site of this bridge. Use a backup \
+                of one of its sites, or seed without --backup-dir
+                """)
         }
         let claimed: GTIDPosition = GTIDPosition(backup.binlog.gtids + backup.replicated.gtids)
         let isInLog: Bool = try await clock.wait(upTo: Self.settleMax) {

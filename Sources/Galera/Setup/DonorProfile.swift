@@ -55,7 +55,10 @@ struct DonorProfile {
         }
         if requiresMethod, !method.hasPrefix(Self.mariabackup) {
             return
-                "\(nodeName) has wsrep_sst_method = \(method), so it may lack mariadb-backup, socat or wsrep_sst_auth"
+                """
+                \(nodeName) has wsrep_sst_method = \(method), so it may lack mariadb-backup, socat or \
+                wsrep_sst_auth; set those up, and wsrep_sst_method = mariabackup
+                """
         }
         if rejectsQueries {
             return

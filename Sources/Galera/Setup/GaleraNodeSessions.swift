@@ -27,7 +27,11 @@ extension GaleraMember {
             return "the Galera node \(name) is in the cluster but reports no usable address (\(address)), so the agent "
                 + "cannot fence it; set its wsrep_node_incoming_address, or list it in [[galera.endpoint]]"
         }
-        return "the Galera node \(name) (\(address)) is in the cluster, but the agent cannot fence it: \(failure)"
+        return
+            """
+            the Galera node \(name) (\(address)) is in the cluster, but the agent cannot fence it: \(failure). Check \
+            that the agent can reach that address, and log in there
+            """
     }
 }
 

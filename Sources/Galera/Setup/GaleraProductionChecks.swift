@@ -19,7 +19,9 @@ package enum GaleraProductionChecks {
                 from: configuration.galeraAddresses, login: try SQLLogin(agentOf: configuration),
                 initStatements: GaleraProbe.initStatements)
             defer { survey.close() }
-            guard let first = survey.nodes.first else { throw AgentError("no Galera node answers") }
+            guard let first = survey.nodes.first else {
+                throw AgentError("no Galera node answers; check [[galera.endpoint]] and that the nodes run")
+            }
             return try size(survey.memberCount)
                 + survey.nodes.flatMap { settings(of: $0.name, try DatabaseProbe.variables($0.session, variables)) }
                 + [accounts(first.session, agent: configuration.database.user)]

@@ -162,7 +162,12 @@ package struct GaleraSettingChecks {
         }
         if Set(seen.map(\.seen.domain)).count > 1 {
             let variable = "wsrep_gtid_domain_id"
-            checks.append(.failed("\(variable) must be the same on all nodes of one cluster: \(values(variable))"))
+            checks.append(
+                .failed(
+                    """
+                    \(variable) must be the same on all nodes of one cluster: \(values(variable)). Correct it with \
+                    SET GLOBAL, and in the option file
+                    """))
         }
         let own = seen.compactMap { $0.settings["gtid_domain_id"] }
         if Set(own).count < own.count {
@@ -189,7 +194,7 @@ package struct GaleraSettingChecks {
             checks.append(
                 .warning(
                     "tables without a primary key are slow to apply and can't be deleted from in Galera: "
-                        + keyless.joined(separator: ", ")))
+                        + keyless.joined(separator: ", ") + "; ALTER TABLE … ADD PRIMARY KEY"))
         }
         if node.seen.isOrdinaryServer { return try checks + GaleraCompatibility.findings(session) }
         let foreign = try DatabaseProbe.nonTransactionalTables(session, limit: 20)

@@ -93,7 +93,11 @@ package struct GaleraSitePreparation {
         let survey = try connect()
         defer { survey.close() }
         guard record.describes(survey.nodes[0]) else {
-            throw CLIError("\(path) belongs to another Galera cluster (\(record.cluster)); nothing was changed")
+            throw CLIError(
+                """
+                \(path) belongs to another Galera cluster (\(record.cluster)); nothing was changed. Check that \
+                [[galera.endpoint]] lists the cluster that was prepared on this host
+                """)
         }
         let replicas = survey.nodes.topology.replicas.map(\.address)
         if record.changesGTIDs, !replicas.isEmpty, !isDryRun {

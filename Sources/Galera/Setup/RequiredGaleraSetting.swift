@@ -98,7 +98,11 @@ struct RequiredGaleraSetting {
                         "\(node.name) had a setting that the bridge cannot work with; the agent has set \(assignment.text)"
                     )
                 } catch {
-                    failures.append("\(node.name): the agent cannot correct a setting: \(error)")
+                    failures.append(
+                        """
+                        \(node.name): the agent cannot correct a setting: \(error). Run `wolfscale bridge prepare` \
+                        at this site
+                        """)
                 }
                 wasNeeded = true
             }

@@ -165,7 +165,8 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
     func settle() async throws {
         let domain = try site.requireDomain()
         guard let node, isAttached, node.isReachable, !site.isOutside(node) else {
-            throw ServerControlError.wrongState("the capture has ended")
+            throw ServerControlError.wrongState(
+                "the capture has ended, so the last writes cannot be read from the node's binary log")
         }
         let deadline = clock.now + Self.drainTimeout
         var reached = GTIDPosition()
@@ -175,7 +176,13 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
             let seen = try await site.observe(endpoint, inSync: true)
             endIfRestarted(endpoint, seen)
             try Task.checkCancellation()
-            guard seen.isReadOnly else { throw ServerControlError.wrongState("\(endpoint.name) takes writes again") }
+            guard seen.isReadOnly else {
+                throw ServerControlError.wrongState(
+                    """
+                    \(endpoint.name) takes writes again although it was fenced; stop the client or tool that turns \
+                    read_only off
+                    """)
+            }
             if endpoint === node || continuity.isInStep(endpoint) {
                 reached.advance(to: seen.binlogPosition.restricted(to: [domain]))
             }
@@ -183,11 +190,18 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
             members += seen.members ?? []
         }
         if let member = members.first(where: { !$0.isArbitrator && !fenced.contains($0.id) }) {
-            throw ServerControlError.wrongState("the Galera node \(member.name) is in the cluster, and was not fenced")
+            throw ServerControlError.wrongState(
+                """
+                the Galera node \(member.name) is in the cluster, and was not fenced; check that the agent can reach \
+                it
+                """)
         }
         let isDrained = try await clock.wait(upTo: deadline - clock.now, pollingEvery: .milliseconds(5)) {
             if captured.covers(reached), isSettled { return true }
-            guard isAttached else { throw ServerControlError.wrongState("the capture has ended") }
+            guard isAttached else {
+                throw ServerControlError.wrongState(
+                    "the capture has ended before the last writes were read from the node's binary log")
+            }
             return false
         }
         if isDrained { return }
@@ -212,7 +226,12 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
         intake.hold(.disk, isFull)
         intake.applyBackpressure()
         if isFull, !wasPaused {
-            logger.warning("the log is full; the capture waits until the other members have caught up")
+            logger.warning(
+                """
+                the log is full; the capture waits until the other members have caught up. New writes wait in the \
+                nodes' binary logs: check the other site and the link with `wolfscale status`, or raise \
+                wal.max_size_mb
+                """)
         }
     }
 
@@ -283,10 +302,17 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
             if site.otherDomains.contains(domain) {
                 // This cluster has applied a transaction of another site that the log never held.
                 logger.error(
-                    "a transaction of another site is not in the log", metadata: ["gtid": "\(transaction.gtid)"])
+                    """
+                    a transaction of another site is not in the log, so it reached this cluster without the bridge. \
+                    Look for a native channel with SHOW ALL SLAVES STATUS, and run `wolfscale verify`
+                    """, metadata: ["gtid": "\(transaction.gtid)"])
             } else {
                 logger.warning(
-                    "transactions that only one node of the cluster has (non-InnoDB tables, RSU) are not shipped, nor are those of native channels",
+                    """
+                    transactions that only one node of the cluster has (non-InnoDB tables, RSU) are not shipped, nor \
+                    are those of native channels. Repeat such changes at the other site; see \
+                    /usr/share/doc/wolfscale/docs/bridge/operate.md#warnings
+                    """,
                     metadata: ["gtid": "\(transaction.gtid)"])
             }
         }

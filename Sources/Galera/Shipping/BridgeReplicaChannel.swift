@@ -50,7 +50,11 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
     static func relayAddress(_ configuration: Configuration, port: Int) throws -> PeerAddress {
         if let advertised = configuration.relay.advertiseAddress {
             guard let address = PeerAddress(advertised) else {
-                throw AgentError("relay.advertise_address = \(advertised) is not host:port")
+                throw AgentError(
+                    """
+                    relay.advertise_address = \(advertised) is not host:port; name the port of relay.bind_address, \
+                    and restart the agent
+                    """)
             }
             return address
         }
@@ -83,7 +87,8 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
         }
         if !unproved.isEmpty {
             guard let reference = site.chosen else {
-                throw ServerControlError.wrongState("no node can report the cluster's members")
+                throw ServerControlError.wrongState(
+                    "no node can report the cluster's members, so the replica channel stays off")
             }
             let seen = try await site.observe(reference, inSync: true)
             comparator.remember(seen)
@@ -93,7 +98,10 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
             for (endpoint, failure) in unproved {
                 if isAllApplied || (seen.members.map { site.isOutside(endpoint, $0) } ?? false) { continue }
                 throw ServerControlError.wrongState(
-                    "\(endpoint.name) may still have the channel, is in the cluster and cannot be queried: \(failure)")
+                    """
+                    \(endpoint.name) may still have the channel, is in the cluster and cannot be queried: \
+                    \(failure). Restore the agent's access to that node, or stop the node
+                    """)
             }
         }
         holder = nil

@@ -117,7 +117,8 @@ final class GaleraAPIAccount: NodeComponent {
             warning = "\(Self.user) \(grants.deviation)"
             try await Self.run(grants.corrections, on: runner)
             let text: String = "corrected the HTTP API's account: \(Self.user) \(grants.deviation)"
-            logger.warning("\(text)")
+            logger.warning(
+                "\(text). The agent manages this account's privileges; set database.database instead of granting any")
             history.record("access", text)
             (credentials, grants) = (nil, try await readGrants(runner))
             uncorrectable = grants.corrections.isEmpty ? nil : grants

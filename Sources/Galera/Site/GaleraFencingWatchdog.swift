@@ -75,7 +75,10 @@ final class GaleraFencingWatchdog {
         // The node's clock is read first, so that the timer cannot outlast the lease.
         let issuedAt = try await node.readClock()
         let timer = LeaseTimer(issuedAt: issuedAt, duration: newExpiry.duration(since: clock.now), fences: fences)
-        guard timer.duration >= .milliseconds(1) else { throw ServerControlError.wrongState("the lease has expired") }
+        guard timer.duration >= .milliseconds(1) else {
+            throw ServerControlError.wrongState(
+                "the lease has expired, so this site may not take writes; check the link to the other members")
+        }
         if fences { expiry = max(expiry, newExpiry) }
         try await node.start(timer)
         if hasLapsed, confirmedExpiry != .zero { lapseSeenAt = clock.now }

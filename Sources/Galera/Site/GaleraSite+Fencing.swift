@@ -156,7 +156,8 @@ extension GaleraSite {
             try await endpoint.watchdog.enforce(expiry, tolerance: SiteWriteLease.durationMin / 2)
             isLeased = true
         } else if lease.status != .notRequired {
-            throw ServerControlError.wrongState("the lease has expired")
+            throw ServerControlError.wrongState(
+                "the lease has expired, so this site may not take writes; check the link to the other members")
         }
         // The site may have been fenced while the node's watchdog was being armed.
         guard policy == wanted, wanted == .open || wanted == .drill else { return }

@@ -53,7 +53,11 @@ extension GaleraSite {
             let position = GTIDPosition(
                 seen.slavePosition.gtids.filter { !otherDomains.contains($0.domain) } + proven.gtids)
             try await node.connection.setReplicaPosition(position)
-            logger.warning("set gtid_slave_pos of \(node.name) back to \(position); a filtered channel had advanced it")
+            logger.warning(
+                """
+                set gtid_slave_pos of \(node.name) back to \(position); a filtered channel had advanced it. Remove \
+                that native channel, if it still exists (SHOW ALL SLAVES STATUS)
+                """)
             isCorrected = true
         }
         if !wasFiltered, managedNodes.allSatisfy(\.verdict.isUsable) { memory.provenPosition = nil }

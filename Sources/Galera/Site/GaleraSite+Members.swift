@@ -56,7 +56,11 @@ extension GaleraSite {
         let known = (readings.map(\.route.seen) + misconfigured).map(\.nodeID)
         let members = readings.flatMap { $0.route.seen.members ?? [] }
         guard let name = members.first(where: { !$0.isArbitrator && !known.contains($0.id) })?.name else { return }
-        throw ServerControlError.wrongState("waiting for the Galera node \(name), whose binary log may be needed")
+        throw ServerControlError.wrongState(
+            """
+            waiting for the Galera node \(name), whose binary log may be needed; start it, or check that the agent \
+            can reach it
+            """)
     }
 
     /// Fences a site that seems to lack its own writes, and throws while a member is missing that may show a crash.

@@ -21,7 +21,8 @@ extension GaleraSite {
 
     func requireDomain() throws -> UInt32 {
         if let ownDomain { return ownDomain }
-        throw ServerControlError.wrongState("this member's Galera cluster is not in the membership")
+        throw ServerControlError.wrongState(
+            "this member's Galera cluster is not in the membership yet; see `wolfscale status`")
     }
 
     /// Reads a node's state. Throws unless the node is in this site's primary component.
@@ -74,7 +75,13 @@ extension GaleraSite {
             _ = try await $0.connection.lastSequence()
             try await $0.connection.setStrictGTIDs(true)
         }
-        for (node, reason) in unrestored { logger.warning("gtid_strict_mode stays off on \(node.name): \(reason)") }
+        for (node, reason) in unrestored {
+            logger.warning(
+                """
+                gtid_strict_mode stays off on \(node.name): \(reason). The agent had turned it off to repair GTIDs; \
+                run SET GLOBAL gtid_strict_mode = ON there
+                """)
+        }
         if let failure { throw failure }
     }
 

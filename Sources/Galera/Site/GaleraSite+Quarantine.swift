@@ -24,7 +24,12 @@ extension GaleraSite {
         if seen.binlog == .failed, !hasLostBinlog(endpoint) {
             memory.quarantined = (memory.quarantined ?? []).union([endpoint.name])
             let text: String = "the binary log of \(endpoint.name) has turned itself off; fencing that node"
-            logger.error("\(text)")
+            logger.error(
+                """
+                \(text). Its error log has the cause, usually a full disk. The node needs an SST; see \
+                /usr/share/doc/wolfscale/docs/bridge/runbook.md#a-nodes-binary-log-turned-itself-off
+                """
+            )
             history.record("galera", text)
         }
         guard seen.stateID == expected?.stateID else { return }

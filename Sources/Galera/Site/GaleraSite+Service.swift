@@ -42,7 +42,9 @@ extension GaleraSite {
     func setService(_ request: NodeServiceRequest) throws(AdministrationError) -> MonitoredGaleraNode {
         guard let endpoint = node(named: request.node) else {
             let names: String = endpoints.map(\.label).joined(separator: ", ")
-            throw .notFound(reason: "\(request.node) names no single node of this agent's site, which has \(names)")
+            throw .notFound(
+                reason:
+                    "\(request.node) names no single node of this agent's site, which has \(names); give one of those")
         }
         guard isOutOfService(endpoint) == request.inService else { return endpoint }
         if !request.inService {
@@ -68,7 +70,8 @@ extension GaleraSite {
         let wasInConflict: Bool = endpoint.drift.isInConflict(now: clock.now)
         endpoint.drift.recordReversal(at: clock.now)
         let text: String = "another client has set \(change) on \(endpoint.label), and the agent has changed it back"
-        logger.warning("\(text)")
+        logger.warning(
+            "\(text). Find the person or tool that does this; see /usr/share/doc/wolfscale/docs/bridge/fence.md")
         // A program that fights every second must not push everything else out of the timeline.
         if !wasInConflict { history.record("galera.setting", text) }
     }

@@ -87,12 +87,21 @@ extension GaleraSite {
     /// Sends a request to the primary site's agent, and returns its survey of that site afterwards.
     @discardableResult
     func askPrimary(_ request: SiteSetupRequest) async throws -> SiteSummary {
-        guard let primary = cluster.sourceSite else { throw AgentError("there is no other site") }
+        guard let primary = cluster.sourceSite else {
+            throw AgentError("there is no other site in this bridge; `wolfscale members` lists the sites")
+        }
         let message = PeerRequest.setup(id: identity.nodeID, request)
         let answer = try await peers.client.ask(message, cluster.address(of: primary), within: Self.surveyDeadline)
             .get()
         if case .refused(let reason) = answer { throw AgentError("\(primary.id) answers: \(reason)") }
-        guard case .summary(let summary) = answer else { throw AgentError("\(primary.id) answers: \(answer)") }
+        guard case .summary(let summary) = answer else {
+            throw AgentError(
+                """
+                \(primary.id) answers: \(answer), which this agent does not expect; run the same release at both \
+                sites
+                """
+            )
+        }
         rememberTopology(summary.topology, of: primary.id)
         return summary
     }

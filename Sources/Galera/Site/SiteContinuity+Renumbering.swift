@@ -54,7 +54,10 @@ extension SiteContinuity {
 
         guard cluster.isLeader, cluster.term == term, var own = cluster.membership[identity.number],
             var galera = site.galeraIdentity
-        else { throw ServerControlError.wrongState("this agent no longer leads") }
+        else {
+            throw ServerControlError.wrongState(
+                "this agent no longer leads, so it has stopped repairing the site's GTIDs")
+        }
         galera.unproven = unshipped == .accepted ? earlier?.reason ?? reason : nil
         switch unshipped {
         case .accepted: galera.accepted = marker.description

@@ -72,7 +72,9 @@ final class SiteContinuity: GaleraSiteComponent {
     func raiseDoubt(_ reason: String, mayHaveOwnWrites: Bool = true) {
         if let known = record.doubt, known.mayHaveOwnWrites || !mayHaveOwnWrites { return }
         record.doubt = .init(reason: reason, mayHaveOwnWrites: mayHaveOwnWrites)
-        logger.warning("this site is unproven, so the sites must be resynchronised: \(reason)")
+        let message: String = "this site is unproven, so the sites must be resynchronised: \(reason)".addingRemedy(
+            "The resynchronisation starts automatically; follow it with `wolfscale status`")
+        logger.warning("\(message)")
         history.record("site.unproven", reason)
     }
 
@@ -95,7 +97,10 @@ final class SiteContinuity: GaleraSiteComponent {
             for try await reading in group { readings.append(reading) }
             return readings.sorted { $0.node.id < $1.node.id }
         }
-        if readings.isEmpty { throw ServerControlError.wrongState("no Galera node of this site is usable") }
+        if readings.isEmpty {
+            throw ServerControlError.wrongState(
+                "no Galera node of this site is usable; `wolfscale status` shows each node's state")
+        }
         surveyedNodes = Set(readings.map(\.route.seen.nodeID))
         return readings
     }
@@ -206,7 +211,7 @@ final class SiteContinuity: GaleraSiteComponent {
 extension [SiteContinuity.Reading] {
     func route(of node: MonitoredGaleraNode) throws -> BinlogRoute {
         if let reading = first(where: { $0.node === node }) { return reading.route }
-        throw ServerControlError.wrongState("\(node.name) is no longer usable")
+        throw ServerControlError.wrongState("\(node.name) is no longer usable; `wolfscale status` shows its state")
     }
 
     /// Whether the nodes will give the next transaction the same GTID, and a new one. The site must be idle.

@@ -130,12 +130,19 @@ final class SiteWriteLeaseKeeper: GaleraSiteComponent {
         }
         guard case .held(let expiry) = status, expiry > clock.now + duration else {
             return logger.warning(
-                "no majority recorded this stop, so the nodes become read-only when the lease expires")
+                """
+                no majority recorded this stop, so the nodes become read-only when the lease expires. Start this \
+                agent again soon, and check that the other members run
+                """)
         }
         for (endpoint, reason) in await site.failures(
             at: site.ownReachableNodes, { try await $0.watchdog.enforce(expiry) })
         {
-            logger.warning("cannot extend the lease of \(endpoint.name)", metadata: ["error": "\(reason)"])
+            logger.warning(
+                """
+                cannot extend the lease of \(endpoint.name), so that node may become read-only while this agent is \
+                stopped. Start the agent again soon
+                """, metadata: ["error": "\(reason)"])
         }
         logger.notice(
             "this site stays the primary for \(SiteWriteLease.restartGrace.components.seconds) s; without its agent, it is then fenced"

@@ -85,7 +85,8 @@ extension CrossSiteDataCheck {
 
     private func pass(only: String?, _ nodes: ComparedNodes) async throws -> CrossSiteSchemaComparison.Findings {
         guard case .sourcing(.running(let id), _) = site.state else {
-            throw AgentError("this site does not send its transactions now (it is \(site.state.name))")
+            throw AgentError(
+                "this site does not send its transactions now (it is \(site.state.name)); see `wolfscale status`")
         }
         let primary = SiteSchemaReader(site[id].login, serviceAccounts: configuration.galera.serviceAccounts)
         defer { primary.close() }

@@ -152,7 +152,9 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
             let text =
                 "compared the rows of both sites: \(count) of \(status.tables) tables differ, "
                 + "and \(status.definitions?.count ?? 0) definitions"
-            logger.log(level: status.differs ? .error : .notice, "\(text)")
+            let advice: String =
+                status.differs ? ". Run `wolfscale verify` to see the differences, and how to repair them" : ""
+            logger.log(level: status.differs ? .error : .notice, "\(text)\(advice)")
             history.record("verification", text)
         } onFailure: { [logger] error in
             logger.warning("cannot compare the rows of the two sites: \(error). Run `wolfscale verify` again")
@@ -283,9 +285,9 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
             try Task.checkCancellation()
             let text =
                 "cannot repair \(table.description) at \(other.id): \((error as? SQLError)?.redactedMessage ?? "\(error)")"
-            logger.error("\(text)")
-            verifier.status.failure =
-                status.failure ?? "\(text). Fix the cause and try again, or run `wolfscale bridge reload` at that site"
+            let failure: String = "\(text). Fix the cause and try again, or run `wolfscale bridge reload` at that site"
+            logger.error("\(failure)")
+            verifier.status.failure = status.failure ?? failure
             return false
         }
         verifier.recordRepair(of: table, at: other.id, endpoint: nodes.endpoint)
@@ -367,7 +369,7 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
             throw DataVerificationRunner.noTable(only, reason: found.skipped.first)
         }
         if let (table, reason) = found.unreadable.first {
-            throw AgentError("\(table) cannot be read at this site: \(reason)")
+            throw AgentError("\(table) cannot be read at this site: \(reason). Run CHECK TABLE on this site's nodes")
         }
         return verifier.comparableTables(in: found, except: differing)
     }

@@ -28,7 +28,9 @@ struct CrossSiteTableRepair {
     private static let requestTimeout: Duration = .seconds(120)
 
     func run() async throws {
-        guard table.hasKey else { throw AgentError("it has no primary key, or one with an ENUM or SET") }
+        guard table.hasKey else {
+            throw AgentError("it has no primary key, or one with an ENUM or SET, so single rows cannot be repaired")
+        }
         var remainder: KeyRange? = KeyRange()
         var differing: [KeyRange] = []
         while let start = remainder {
@@ -115,7 +117,9 @@ struct CrossSiteTableRepair {
     private static func batches(of rows: [TableChecksumQueries.RowSummary], in range: KeyRange) throws -> [Batch] {
         var (batches, open, bytes) = ([Batch](), Batch(range: range), 0)
         for row in rows {
-            guard row.bytes <= rowBytesMax else { throw AgentError("a differing row exceeds \(rowBytesMax >> 20) MB") }
+            guard row.bytes <= rowBytesMax else {
+                throw AgentError("a differing row exceeds \(rowBytesMax >> 20) MB, which is the limit for a repair")
+            }
             if bytes + row.bytes > batchBytesMax, let last = open.rows.last {
                 open.range.through = last.key
                 batches.append(open)

@@ -72,7 +72,8 @@ final class SiteSnapshotAligner: UsesBridgeActionExecutor {
         -> ConsistentReadSession
     {
         guard case .sourcing(.running(let id), _) = site.state, let domain = site.ownDomain else {
-            throw AgentError("this site does not send its transactions now (it is \(site.state.name))")
+            throw AgentError(
+                "this site does not send its transactions now (it is \(site.state.name)); see `wolfscale status`")
         }
         let (endpoint, other): (MonitoredGaleraNode, Member) = (nodes.primaryNode ?? site[id], nodes.standby)
         try await endpoint.require(.verify)
@@ -88,7 +89,7 @@ final class SiteSnapshotAligner: UsesBridgeActionExecutor {
         let snapshot = try await ConsistentReadSession(endpoint.login)
         do {
             guard let last = snapshot.position[domain] else {
-                throw AgentError("\(endpoint.name) does not report its binlog position")
+                throw AgentError("\(endpoint.name) does not report its binlog position; check that log_bin is on there")
             }
             let lsn = try await entry(of: last)
             let repair = table.map { SiteComparisonRequest.repair(.begin($0, through: lsn, gtid: "\(last)")) }
@@ -105,7 +106,8 @@ final class SiteSnapshotAligner: UsesBridgeActionExecutor {
         var lsn: LSN? { bridge.capture.recent.lsn(of: gtid) }
         try await clock.wait(upTo: Self.captureMax, pollingEvery: Self.capturePoll) { lsn != nil }
         if let lsn { return lsn }
-        throw AgentError("transaction \(gtid) of this site did not arrive in the log within 5 seconds")
+        throw AgentError(
+            "transaction \(gtid) of this site did not arrive in the log within 5 seconds; see `wolfscale status`")
     }
 
     /// Writes a transaction that every site can apply. `bridge prepare` creates and fills the table at each site separately, so

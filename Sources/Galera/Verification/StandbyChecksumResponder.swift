@@ -53,12 +53,12 @@ final class StandbyChecksumResponder: UsesBridgeActionExecutor {
                 return .checks(others.map { ChecksumResult([$0.name, $0.comparisonObstacle, nil]) })
             case .atNode(let name, let request):
                 guard node == nil, let other = site.managedNodes.first(where: { $0.name == name }) else {
-                    throw AgentError("it has no node \(name)")
+                    throw AgentError("the standby site has no node \(name)")
                 }
                 try await other.require(.verify)
                 return await answer(request, at: other)
             case .wholeSum(let table):
-                guard let snapshot else { throw ServerControlError.wrongState("the site's snapshot is closed") }
+                guard let snapshot else { throw ServerControlError.wrongState("the standby site's snapshot is closed") }
                 postponeExpiry()
                 return .checks(try await checksum.poll(table, in: snapshot))
             case .repair(let step): return try await answer(step)
@@ -85,9 +85,20 @@ final class StandbyChecksumResponder: UsesBridgeActionExecutor {
     private func pauseApplier() throws {
         close()
         guard case .following(.running) = site.state else {
-            throw ServerControlError.wrongState("the site is \(site.state.name)")
+            throw ServerControlError.wrongState(
+                """
+                the site is \(site.state.name), and only a running standby can be compared; see `wolfscale status` \
+                there
+                """)
         }
-        guard !applyDelay.isInForce else { throw ServerControlError.wrongState("the site is delayed") }
+        guard !applyDelay.isInForce else {
+            throw ServerControlError.wrongState(
+                """
+                the site is delayed; run `wolfscale delay suspend` there first, and `wolfscale delay resume` \
+                afterwards
+                """
+            )
+        }
         consensus.relay.limit = consensus.relay.committed
         pauseCount += 1
         resumeApplier(after: Self.holdMax)
@@ -106,7 +117,7 @@ final class StandbyChecksumResponder: UsesBridgeActionExecutor {
 
     private func openSnapshot(through lsn: LSN, _ gtid: GTID) async throws {
         guard let held = consensus.relay.limit, let holder = bridge.channel.holder else {
-            throw ServerControlError.wrongState("the site's applier is not paused")
+            throw ServerControlError.wrongState("the standby site's applier is not paused any more")
         }
         consensus.relay.limit = max(held, lsn)
         let endpoint = site[holder]
@@ -123,7 +134,11 @@ final class StandbyChecksumResponder: UsesBridgeActionExecutor {
                 opened.close()
                 // The last transaction is visible a moment after it is in the binary log.
                 if let seen, seen.sequence > gtid.sequence {
-                    throw ServerControlError.wrongState("\(endpoint.name) is past \(gtid), at \(seen)")
+                    throw ServerControlError.wrongState(
+                        """
+                        \(endpoint.name) is past \(gtid), at \(seen), so its rows cannot be compared at that \
+                        transaction
+                        """)
                 }
             }
             try await clock.sleep(for: Self.pollInterval)
@@ -141,7 +156,8 @@ final class StandbyChecksumResponder: UsesBridgeActionExecutor {
         let opened: ConsistentReadSession = try await ConsistentReadSession(node.login)
         guard pause == pauseCount, consensus.relay.limit != nil else {
             opened.close()
-            throw ServerControlError.wrongState("\(node.name) is too far behind its cluster")
+            throw ServerControlError.wrongState(
+                "\(node.name) is too far behind its cluster; check that node's disk and load")
         }
         snapshot = opened
     }
@@ -156,7 +172,11 @@ final class StandbyChecksumResponder: UsesBridgeActionExecutor {
     {
         // A standby site asks the primary too, to prove that a statement has changed nothing.
         guard let holder = bridge.inUse else {
-            throw ServerControlError.wrongState("the site is \(site.state.name)")
+            throw ServerControlError.wrongState(
+                """
+                the site is \(site.state.name), and only a running standby can be compared; see `wolfscale status` \
+                there
+                """)
         }
         _ = try await node?.observe(inSync: true)
         let definitions = SiteSchemaReader(
@@ -166,7 +186,7 @@ final class StandbyChecksumResponder: UsesBridgeActionExecutor {
     }
 
     private func read(_ statement: SQL) async throws -> [ChecksumResult] {
-        guard let snapshot else { throw ServerControlError.wrongState("the site's snapshot is closed") }
+        guard let snapshot else { throw ServerControlError.wrongState("the standby site's snapshot is closed") }
         return try await snapshot.checksums(statement)
     }
 }

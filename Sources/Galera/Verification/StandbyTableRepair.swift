@@ -63,7 +63,7 @@ final class StandbyTableRepair {
 
     func insert(_ fragment: Data, isLast: Bool) async throws {
         guard pendingEvents.count + fragment.count <= Self.pendingBytesMax else {
-            throw AgentError("a row is too large")
+            throw AgentError("a row is too large to be repaired")
         }
         pendingEvents += fragment
         guard isLast else { return }
@@ -81,7 +81,7 @@ final class StandbyTableRepair {
         try await onEachNode { session throws(SQLError) in
             // A runner replaces a lost session, in which COMMIT would succeed.
             guard try session.query("SELECT @@in_transaction").scalar == "1" else {
-                throw SQLError(kind: .lost, message: "the connection was lost")
+                throw SQLError(kind: .lost, message: "the connection was lost during the repair")
             }
             try session.query("COMMIT")
         }

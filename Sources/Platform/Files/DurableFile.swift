@@ -85,7 +85,7 @@ package enum DurableFile {
         let draft = path + ".new"
         try delete(draft)
         do { try FileManager.default.copyItem(atPath: source, toPath: draft) } catch {
-            throw CLIError("\(source) cannot be copied to \(path): \(error.localizedDescription)")
+            throw CLIError("\(source) cannot be copied to \(path): \(error.localizedDescription). \(diskAdvice)")
         }
         try publish(draft, as: path)
     }
@@ -118,7 +118,7 @@ package enum DurableFile {
         case S_IFDIR:
             let names: [String]
             do { names = try FileManager.default.contentsOfDirectory(atPath: path) } catch {
-                throw CLIError("\(path) cannot be read: \(error.localizedDescription)")
+                throw CLIError("\(path) cannot be read: \(error.localizedDescription). \(diskAdvice)")
             }
             for name in names { try syncTree("\(path)/\(name)") }
             try sync(path)
@@ -160,7 +160,7 @@ package enum DurableFile {
     private static func delete(_ path: String) throws(CLIError) {
         guard access(path, F_OK) == 0 else { return }
         do { try FileManager.default.removeItem(atPath: path) } catch {
-            throw CLIError("\(path) cannot be removed: \(error.localizedDescription)")
+            throw CLIError("\(path) cannot be removed: \(error.localizedDescription). \(diskAdvice)")
         }
     }
 
@@ -168,7 +168,9 @@ package enum DurableFile {
         URL(fileURLWithPath: path).deletingLastPathComponent().path
     }
 
+    private static let diskAdvice: String = "Check its permissions and its disk"
+
     private static func failure(_ path: String, _ participle: String, _ code: CInt = errno) -> CLIError {
-        CLIError("\(path) cannot be \(participle): \(String(cString: strerror(code)))")
+        CLIError("\(path) cannot be \(participle): \(String(cString: strerror(code))). \(diskAdvice)")
     }
 }

@@ -41,7 +41,7 @@ extension FileManager {
         }
         closedir(directory)
         do { return try contentsOfDirectory(atPath: path) } catch {
-            throw AgentError("cannot read \(path): \(error.localizedDescription)")
+            throw AgentError("cannot read \(path): \(error.localizedDescription). Check its owner and its disk")
         }
     }
 

@@ -57,7 +57,11 @@ package final class DiskStallMonitor {
             }
         guard found != fault else { return }
         fault = found
-        if let found { logger.error("\(found)") } else { logger.notice("the disk of \(directory) works again") }
+        guard let found else { return logger.notice("the disk of \(directory) works again") }
+        let advice: String =
+            sample.failure == nil && isEmptied
+            ? "`wolfscale status` says how to restore them" : "Check that disk, and the kernel log (dmesg)"
+        logger.error("\(found). \(advice)")
     }
 
     package func stop() { probe.stop() }

@@ -34,6 +34,7 @@ package enum FreePortProbe {
             let port = Int.random(in: 20_000..<32_000)
             if tryBinding(host: "127.0.0.1", port: port) == .free { return port }
         }
-        throw CLIError("there is no free port")
+        throw CLIError(
+            "there is no free port on 127.0.0.1 between 20000 and 31999; check that the loopback interface is up")
     }
 }

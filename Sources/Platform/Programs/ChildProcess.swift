@@ -91,7 +91,10 @@ package enum ChildProcess {
         )
     {
         let file = outputFile.map { BlockingFileDescriptor(open($0, O_WRONLY | O_CLOEXEC)) }
-        if let outputFile, file?.number == -1 { throw ServerControlError.commandFailed("can't write \(outputFile)") }
+        if let outputFile, file?.number == -1 {
+            throw ServerControlError.commandFailed(
+                "can't write \(outputFile); check the free space and the owner of its folder")
+        }
         defer { file?.close() }
         let (reader, writer) = try BlockingFileDescriptor.pipe()
         defer { reader.close() }

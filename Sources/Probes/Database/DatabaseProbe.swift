@@ -182,7 +182,9 @@ struct ServerVariables {
 
     func text(_ name: String) throws(SQLError) -> String {
         guard let value = values[name] else {
-            throw SQLError(kind: .client, message: "the server does not report \(name)")
+            throw SQLError(
+                kind: .client,
+                message: "the server does not report \(name); check that it is a supported release of MariaDB")
         }
         return value
     }
@@ -190,7 +192,13 @@ struct ServerVariables {
     func parsed<Value>(_ name: String, _ parse: (String) -> Value?) throws(SQLError) -> Value {
         let text = try text(name)
         guard let value = parse(text) else {
-            throw SQLError(kind: .client, message: "the server reports '\(text)' for \(name)")
+            throw SQLError(
+                kind: .client,
+                message:
+                    """
+                    the server reports '\(text)' for \(name), which the agent cannot parse; check that it is a \
+                    supported release of MariaDB
+                    """)
         }
         return value
     }

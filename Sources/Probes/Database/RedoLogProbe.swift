@@ -25,7 +25,9 @@ public enum RedoLogProbe {
     private static func lsn(_ kind: String, _ session: SQLSession) throws(SQLError) -> UInt64 {
         let name = "Innodb_lsn_" + kind
         guard let lsn = try DatabaseProbe.status(session, like: name).values.first.flatMap({ UInt64($0) }) else {
-            throw SQLError(kind: .client, message: "the server does not report \(name)")
+            throw SQLError(
+                kind: .client,
+                message: "the server does not report \(name); check that it is a supported release of MariaDB")
         }
         return lsn
     }

@@ -159,7 +159,13 @@ private struct ServerVariableValues {
     func parsed<Value>(_ name: String, _ parse: (String) -> Value?) throws(SQLError) -> Value {
         let text = text(name)
         guard let value = parse(text) else {
-            throw SQLError(kind: .client, message: "the server gives '\(text)' for \(name)")
+            throw SQLError(
+                kind: .client,
+                message:
+                    """
+                    the server gives '\(text)' for \(name), which the agent cannot parse; check that it is a \
+                    supported release of MariaDB
+                    """)
         }
         return value
     }

@@ -25,7 +25,9 @@ package final class SeedDirectory: Sendable {
             throw CLIError("cannot read \(path). To create it, run: sudo install -d -o mysql -g mysql \(path)")
         }
         lock = BlockingFileDescriptor(open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC))
-        guard flock(lock.number, LOCK_EX | LOCK_NB) == 0 else { throw CLIError("another command is seeding \(path)") }
+        guard flock(lock.number, LOCK_EX | LOCK_NB) == 0 else {
+            throw CLIError("another command is seeding \(path); wait for it to end, or stop it")
+        }
         if !isComplete, let name = names.sorted().first(where: { ![Self.workName, "lost+found"].contains($0) }) {
             throw CLIError(
                 "\(path) is not empty (it has \(name)), and a seed never overwrites anything. Stop MariaDB, and move its "
@@ -40,7 +42,11 @@ package final class SeedDirectory: Sendable {
     func requireRoom(for bytes: UInt64) throws {
         let free: UInt64 = try DiskSpace(of: path).availableBytes
         if bytes < free - free / 9 { return }
-        throw CLIError("\(path) has \(free >> 20) MB free, and the copy needs \(bytes >> 20) MB and an eighth more")
+        throw CLIError(
+            """
+            \(path) has \(free >> 20) MB free, and the copy needs \(bytes >> 20) MB and an eighth more. Free some \
+            space, or use a larger disk
+            """)
     }
 
     /// Moves the files into place, and gives them to the directory's owner.

@@ -136,7 +136,11 @@ final class SeedDownload: BlockingByteReader {
                 return connection = (reader, channel)
             } catch let error as CLIError { throw error } catch {
                 guard .now < deadline else {
-                    throw CLIError("\(link.address) has been unreachable for an hour: \(error)")
+                    throw CLIError(
+                        """
+                        \(link.address) has been unreachable for an hour: \(error). Restore the link to that agent, \
+                        and run the command again
+                        """)
                 }
             }
         }

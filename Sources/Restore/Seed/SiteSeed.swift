@@ -48,7 +48,11 @@ package struct SiteSeed {
             progress("preparing the files")
         }
         guard case .inTable(let position)? = PhysicalCopyReceiver.mark(in: directory.draft) else {
-            throw CLIError("the copy does not record its GTID position")
+            throw CLIError(
+                """
+                the copy does not record its GTID position. Check that the donor has log_bin on, and run the command \
+                again
+                """)
         }
         return try finish(program, download.answer.settings) { _ in
             SeedRecord(bridge: download.answer.bridge, position: position, isRestored: false)
@@ -60,7 +64,10 @@ package struct SiteSeed {
         let original: BackupInfoFiles = BackupInfoFiles(in: source)
         guard original.isFullBackup, let version = original.serverVersion, let binlog = original.binlogPosition else {
             throw CLIError(
-                "\(source) is not the unpacked --target-dir of a full mariadb-backup, of all tables of a node with a binary log"
+                """
+                \(source) is not the unpacked --target-dir of a full mariadb-backup, of all tables of a node with a \
+                binary log. Correct --backup-dir, or seed without it
+                """
             )
         }
         let program: String = try TemporaryServer.program(for: version, isPhysical: true)
@@ -79,13 +86,19 @@ package struct SiteSeed {
         }
         if let release = ServerVersion(version) { try UpgradeInfoFile.write(release, in: directory.draft) }
         guard let (stateID, seqno) = BackupInfoFiles(in: directory.draft).galeraPosition else {
-            throw CLIError("\(source) is not the backup of a Galera node")
+            throw CLIError(
+                """
+                \(source) is not the backup of a Galera node. Back up a node of the primary site, or seed without \
+                --backup-dir
+                """)
         }
         let replicated: GTIDPosition = try withServer(program, SiteServerSettings([:]), Self.replicatedPosition)
         let (answer, _, channel) = try link.askFirst(
             .locate(BackupCoordinates(stateID: stateID, seqno: seqno, binlog: binlog, replicated: replicated)))
         channel.close(promise: nil)
-        guard let position = answer.position else { throw CLIError("\(link.address) reports no position") }
+        guard let position = answer.position else {
+            throw CLIError("\(link.address) reports no position for this backup; run the same release on both hosts")
+        }
         return try finish(program, answer.settings) { _ in
             SeedRecord(bridge: answer.bridge, position: position, isRestored: false)
         }
