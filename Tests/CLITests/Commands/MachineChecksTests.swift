@@ -34,7 +34,8 @@ import Testing
     @Test func twoListenersOnOnePortAreFound() throws {
         let text = "[api]\nbind_address = \"127.0.0.1:9999\"\n[proxy]\nbind_address = \"0.0.0.0:9999\"\n"
         #expect(
-            failures(try configuration(text)).contains("proxy.bind_address and api.bind_address both take port 9999"))
+            failures(try configuration(text)).contains(
+                "proxy.bind_address and api.bind_address both take port 9999; change one of them"))
     }
 
     @Test func aSecretThatIsNotThereIsFound() throws {
