@@ -89,7 +89,11 @@ package final class APITokenSync: NodeComponent {
             return
         }
         guard payload.readableBytes <= network.configuration.controlFrameBytesMax else {
-            return logger.error("there are too many API tokens to send to the other members")
+            return logger.error(
+                """
+                there are too many API tokens to send to the other members, so new tokens and revocations may not \
+                reach them. Make tokens with --expires, since those are forgotten 30 days after their expiry
+                """)
         }
         network.sendControl(payload, to: peer)
     }
@@ -180,7 +184,10 @@ package struct APITokenFile: Sendable {
     /// Reads the tokens. A missing file counts as an empty list.
     package func read(now: Date = Date()) throws(AgentError) -> APITokenRegistry {
         guard let stamp = FileStatus(path) else { return APITokenRegistry() }
-        guard stamp.bytes <= Self.bytesMax else { throw AgentError("\(path) is larger than any list of tokens") }
+        guard stamp.bytes <= Self.bytesMax else {
+            throw AgentError(
+                "\(path) is larger than any list of tokens; replace it with a copy of another member's file")
+        }
         do {
             return try APITokenRegistry(try Data(contentsOf: URL(fileURLWithPath: path)), now: now)
         } catch let error as DecodingError {
@@ -215,14 +222,19 @@ package struct APITokenFile: Sendable {
         let path = folder + "/lock"
         let descriptor = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
         guard descriptor >= 0 else {
-            throw AgentError("\(path) cannot be opened: \(String(cString: strerror(errno)))")
+            throw AgentError(
+                """
+                \(path) cannot be opened: \(String(cString: strerror(errno))); the file and its folder must belong to \
+                the user that runs the agent
+                """)
         }
         DurableFile.giveToOwnerOfFolder(path)
         while flock(descriptor, LOCK_EX) != 0 {
             guard errno == EINTR else {
                 let reason = String(cString: strerror(errno))
                 close(descriptor)
-                throw AgentError("\(path) cannot be locked: \(reason)")
+                throw AgentError(
+                    "\(path) cannot be locked: \(reason); check that its file system supports locks, and try again")
             }
         }
         return descriptor

@@ -77,7 +77,11 @@ package struct CertificateEnrolmentClient {
                 case .tryLater(let reason): throw AgentError("\(address): \(reason)")
                 case .welcome, .done, .askLeader, .baseline, .checks, .accounts, .session, .recovery, .orphans,
                     .formation, .addresses, .summary:
-                    throw AgentError("\(address) sent an unexpected answer")
+                    throw AgentError(
+                        """
+                        \(address) sent an unexpected answer to the request for a certificate; run the same release \
+                        on both hosts
+                        """)
                 }
             } catch let error as PeerNetworkError {
                 guard error.code != .refused, clock.now < deadline else {

@@ -31,7 +31,11 @@ package struct CertificateIssuer: Sendable {
         } catch let error as TLSCredentialError {
             return .refused(reason: error.description)
         } catch {
-            logger.error("cannot issue a certificate", metadata: ["error": "\(error)"])
+            logger.error(
+                """
+                cannot issue a certificate to a joining node. Check the CA's files here with `wolfscale cert show`, \
+                then join that node again
+                """, metadata: ["error": "\(error)"])
             return .refused(reason: "the certificate cannot be issued; the log of the node that was asked says why")
         }
     }
@@ -41,7 +45,11 @@ package struct CertificateIssuer: Sendable {
         do {
             let request = try NodeCSR(pem: text)
             guard request.node == member else {
-                return .refused(reason: "\(member) asks for \(request.node)'s certificate")
+                return .refused(
+                    reason: """
+                        \(member) asks for \(request.node)'s certificate, but a member may renew only its own; check \
+                        node.id and tls.certificate there
+                        """)
             }
             let issued = try await threads.runIfActive { () -> PeerAnswer.IssuedCertificate? in
                 FileManager.default.fileExists(atPath: files.caKey) ? try files.renew(request, isWanted: isWanted) : nil
@@ -51,7 +59,11 @@ package struct CertificateIssuer: Sendable {
             logger.notice("renewed a member's certificate", metadata: ["id": "\(member)"])
             return .certificate(issued)
         } catch {
-            logger.warning("cannot renew a member's certificate", metadata: ["id": "\(member)", "error": "\(error)"])
+            logger.warning(
+                """
+                cannot renew a member's certificate. The member asks again later; if this repeats, check the CA's \
+                files here with `wolfscale cert show`
+                """, metadata: ["id": "\(member)", "error": "\(error)"])
             return .refused(reason: "\(error)")
         }
     }
@@ -133,7 +145,12 @@ package struct JoinTokenStore: Sendable {
             guard now <= entry.expires else {
                 return "the token has expired; `wolfscale cert token` makes a new one"
             }
-            if let only = entry.node, only != node { return "the token is for \(only), not for \(node)" }
+            if let only = entry.node, only != node {
+                return """
+                    the token is for \(only), not for \(node); correct node.id, or run `wolfscale cert token --node \
+                    \(node)`
+                    """
+            }
             if let used = entry.usedFor {
                 return used == key && entry.usedBy == node
                     ? nil : "the token has been used already; `wolfscale cert token` makes a new one"

@@ -61,7 +61,9 @@ extension Configuration {
 extension PeerAddress {
     /// Parses a listen address. The error names the `setting` that holds it.
     package init(_ text: String, setting: String) throws(AgentError) {
-        guard let address = PeerAddress(text) else { throw AgentError("\(setting) = \(text) is not host:port") }
+        guard let address = PeerAddress(text) else {
+            throw AgentError("\(setting) = \(text) is not host:port; write it like 127.0.0.1:8080")
+        }
         self = address
     }
 }

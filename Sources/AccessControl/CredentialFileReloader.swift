@@ -85,7 +85,10 @@ package final class CredentialFileReloader {
             // Files may be half replaced, so a failure counts only if they are the same at the next poll.
             if isForced || item.failed == stamps {
                 let text = "cannot use the new \(item.name); the old ones stay in use"
-                if isForced || item.failure == nil { logger.error("\(text)", metadata: ["error": "\(error)"]) }
+                if isForced || item.failure == nil {
+                    logger.error(
+                        "\(text)", metadata: ["error": "\(error)", "advice": "correct the files; no restart is needed"])
+                }
                 item.failure = "\(text): \(error)"
             } else {
                 item.failure = nil

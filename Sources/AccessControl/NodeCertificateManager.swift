@@ -86,7 +86,13 @@ package final class NodeCertificateManager: NodeComponent {
         let hasTokens = try? await threads.runIfActive { [clock] in tokens.hasTokens(now: clock.date) }
         guard let hasTokens, hasTokens != allowsEnrolment else { return }
         allowsEnrolment = hasTokens
-        do { try use(material) } catch { logger.error("cannot use the certificates", metadata: ["error": "\(error)"]) }
+        do { try use(material) } catch {
+            logger.error(
+                """
+                cannot use the certificates of this node, so new hosts may be unable to join here. Check them with \
+                `wolfscale cert show`
+                """, metadata: ["error": "\(error)"])
+        }
     }
 
     private func use(_ fresh: TLSMaterial) throws {
@@ -97,7 +103,12 @@ package final class NodeCertificateManager: NodeComponent {
     /// Logs a refused peer request. The log is rate-limited, because anybody may connect while join tokens exist.
     package func logRefusal(_ hello: PeerHello, _ reason: String) {
         let who = hello.certificate?.name ?? "a caller without a certificate"
-        refusals.warn(logger, "refused a request of \(who) at \(hello.remoteAddress): \(reason)")
+        refusals.warn(
+            logger,
+            """
+            refused a request of \(who) at \(hello.remoteAddress): \(reason). If that host is yours, see \
+            /usr/share/doc/wolfscale/docs/run/security.md#a-new-host-is-refused
+            """)
     }
 
     package func status() -> NodeStatus.TLS {
@@ -199,9 +210,12 @@ extension TLSFiles {
         // During a CA rotation, two hosts may have a CA key. Only the new CA may sign.
         let authorities = try CertificateDetails.all(inPEM: trusted)
         guard authorities.first == authority.details else {
-            throw AgentError("its CA is being replaced by another host's")
+            throw AgentError(
+                "its CA is being replaced by another host's; the host with the new CA's key issues the certificates")
         }
-        guard isWanted || !authorities.isRotating else { throw AgentError("the CA is being replaced") }
+        guard isWanted || !authorities.isRotating else {
+            throw AgentError("the CA is being replaced; automatic renewals wait until that is finished")
+        }
         return PeerAnswer.IssuedCertificate(certificate: try authority.issue(request), ca: trusted)
     }
 }

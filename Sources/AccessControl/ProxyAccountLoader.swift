@@ -50,7 +50,7 @@ package final class ProxyAccountLoader: ProxyAccountSource {
         let rows: [GlobalPrivRow]
         do {
             guard await !isOutdated(), let runner = await runner else {
-                throw AgentError("this node has no current database at the moment")
+                throw AgentError("this node has no current database at the moment; `wolfscale status` says why")
             }
             rows = try await GlobalPrivRow.read(named: user, runner)
         } catch {

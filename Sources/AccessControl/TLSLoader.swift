@@ -92,7 +92,11 @@ extension TLSFiles {
     /// The trusted CA certificates: the content of `ca.pem`.
     package func trustedAuthorities() throws(CLIError) -> String {
         do { return try String(contentsOfFile: ca, encoding: .utf8) } catch {
-            throw CLIError("\(ca) cannot be read (\(error.localizedDescription))")
+            throw CLIError(
+                """
+                \(ca) cannot be read (\(error.localizedDescription)); check tls.ca, and run this as the agent's user \
+                or root
+                """)
         }
     }
 }

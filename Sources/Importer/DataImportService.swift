@@ -52,7 +52,11 @@ package final class DataImportService: NodeComponent {
             hasFailed = false
         } onFailure: { [self, previous = job.failure] error in
             hasFailed = true
-            if job.failure != previous { logger.warning("the import has stopped, and is tried again: \(error)") }
+            if job.failure != previous {
+                logger.warning(
+                    "the import has stopped, and is tried again: \(error)",
+                    metadata: ["advice": "fix the cause, and follow the import with `wolfscale import status`"])
+            }
         }
     }
 
@@ -118,7 +122,10 @@ package final class DataImportService: NodeComponent {
 
     package func answer(_ request: ImportRequest) async throws(AdministrationError) -> ImportStatus {
         guard database.isPrimary else {
-            throw .unavailable(reason: "the leader's database takes no writes now", retryAfterSeconds: 2)
+            throw .unavailable(
+                reason:
+                    "the leader's database takes no writes now; try again when `wolfscale status` shows a writable leader",
+                retryAfterSeconds: 2)
         }
         do {
             // A new leader's job may still be waiting for the same query.
@@ -213,7 +220,8 @@ package final class DataImportService: NodeComponent {
         worker?.cancel()
         await job.waitUntilFinished()
         guard let state = try await load() else {
-            throw AdministrationError.refused(reason: "there is no import")
+            throw AdministrationError.refused(
+                reason: "there is no import to abort; `wolfscale import start` begins one")
         }
         let source = state.record.source
         guard state.record.phase != .finished else {
@@ -297,7 +305,13 @@ enum StoredSecretCipher {
     static func open(_ sealed: String, key: [UInt8]) throws -> String {
         guard let data = Data(base64Encoded: sealed),
             let text = try? AESGCMKey(CryptoHash.sha256(key)).open(Array(data))
-        else { throw DataTransferError("the stored password of the source is damaged, or belongs to another cluster") }
+        else {
+            throw DataTransferError(
+                """
+                the stored password of the source is damaged, or belongs to another cluster. End the import with \
+                `wolfscale import abort --keep-data`
+                """)
+        }
         return String(decoding: text, as: UTF8.self)
     }
 }

@@ -163,7 +163,11 @@ struct ImportBinlogApplier {
             guard error.kind == .server, error.errno != 1290 else { throw importError(error) }
             // Report only the verb, because the statement may hold a password.
             let verb = String(decoding: text.prefix { $0 != UInt8(ascii: " ") }, as: UTF8.self).uppercased()
-            progress.note("not taken over: a change of an account (\(verb)): \(error.redactedMessage)")
+            progress.note(
+                """
+                not taken over: a change of an account (\(verb)): \(error.redactedMessage). Repeat it in the cluster \
+                by hand
+                """)
         }
     }
 

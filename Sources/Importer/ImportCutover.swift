@@ -101,7 +101,8 @@ struct ImportCutover {
             if record.hasStoppedEvents == true {
                 // Scheduled events of privileged accounts would keep writing despite `read_only`.
                 do { try ImportSourceServer.setEvents(false, settings.source) } catch {
-                    progress.note("events still run at the source: \(error)")
+                    progress.note(
+                        "events still run at the source: \(error). Run there: SET GLOBAL event_scheduler = OFF")
                 }
             }
             target = try ImportSourceServer.position(source)

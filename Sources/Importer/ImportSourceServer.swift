@@ -42,7 +42,10 @@ struct ImportSourceServer: Codable, Sendable, Equatable {
     static func check(_ session: SQLSession, _ login: SQLConfiguration, _ scope: ImportDatabaseFilter) throws {
         guard session.serverVersion.contains("MariaDB") else {
             throw DataTransferError(
-                "the source is not a MariaDB server (\(session.serverVersion)); only those can be imported")
+                """
+                the source is not a MariaDB server (\(session.serverVersion)); only those can be imported. Load a \
+                dump of it instead
+                """)
         }
         guard try session.query("SELECT @@log_bin").scalar == "1" else {
             throw DataTransferError(
@@ -71,10 +74,15 @@ struct ImportSourceServer: Codable, Sendable, Equatable {
         }
         let present = try session.applicationDatabases()
         for name in scope.databases?.sorted() ?? [] where !present.map(\.exact).contains(name) {
-            throw DataTransferError("the source has no database \(name)")
+            throw DataTransferError(
+                "the source has no database \(name); check --databases against SHOW DATABASES there")
         }
         guard present.contains(where: scope.includes) else {
-            throw DataTransferError("the source has no databases to import")
+            throw DataTransferError(
+                """
+                the source has no databases to import; check its address, and that the account can see them with SHOW \
+                DATABASES
+                """)
         }
         try checkEngines(session, scope)
     }
@@ -117,7 +125,8 @@ struct ImportSourceServer: Codable, Sendable, Equatable {
     static func checkCluster(_ here: SQLSession, against there: SQLSession, _ scope: ImportDatabaseFilter) throws {
         let identity: SQL = "SELECT CONCAT_WS(' ', @@hostname, @@port, @@datadir)"
         guard try here.query(identity).scalar != there.query(identity).scalar else {
-            throw DataTransferError("the source is this cluster's own leader")
+            throw DataTransferError(
+                "the source is this cluster's own leader; give the address of the server that you want to import from")
         }
         let names = try there.applicationDatabases().filter(scope.includes).map(\.exact)
         let occupied: [String] = try here.query("SELECT DISTINCT BINARY TABLE_SCHEMA FROM information_schema.TABLES")
@@ -144,7 +153,7 @@ struct ImportSourceServer: Codable, Sendable, Equatable {
 
     static func position(_ session: SQLSession) throws -> GTIDPosition {
         guard let text = try session.query("SELECT @@gtid_binlog_pos").scalar, let position = GTIDPosition(text) else {
-            throw DataTransferError("the source does not report its binlog position")
+            throw DataTransferError("the source does not report its binlog position; check that log_bin is on there")
         }
         return position
     }

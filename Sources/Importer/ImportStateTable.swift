@@ -33,7 +33,12 @@ enum ImportStateTable {
             state.notes = (row[4] ?? "").split(separator: "\n").map(String.init)
             return state
         } catch {
-            throw SQLError(kind: .client, message: "\(name) was not written by this release: \(error)")
+            throw SQLError(
+                kind: .client,
+                message: """
+                    \(name) was not written by this release: \(error). Run the release that started the import on all \
+                    members
+                    """)
         }
     }
 

@@ -34,7 +34,10 @@ struct InitialImportCopy {
         state.position = try copy(tables, databases, session)
         guard try self.tables(session).map(\.identity) == tables.map(\.identity) else {
             throw DataTransferError(
-                "tables were created, altered or dropped at the source during the copy; it begins again")
+                """
+                tables were created, altered or dropped at the source during the copy; it begins again. Avoid DDL \
+                statements there until the copy has finished
+                """)
         }
         try correctDefaults(from: session, at: leader)
         progress.update { $0.step = "copying triggers, routines, views and accounts" }
@@ -125,7 +128,11 @@ struct InitialImportCopy {
         defer { snapshot.close() }
         for dump in dumps { try dump.loading.join() }
         guard try dumps.allSatisfy({ try $0.header.join().offset == offset }) else {
-            throw DataTransferError("the source was too busy to begin all parts of the copy at once")
+            throw DataTransferError(
+                """
+                the source was too busy to begin all parts of the copy at once; if this repeats, import when fewer \
+                clients write
+                """)
         }
         try copyRows(of: tables.filter(hasFloats), from: snapshot)
         return position
@@ -140,7 +147,10 @@ struct InitialImportCopy {
         try session.query("SET SESSION lock_wait_timeout = \(Self.lockSeconds)")
         do throws(SQLError) { try session.query("FLUSH TABLES WITH READ LOCK") } catch {
             throw DataTransferError(
-                "a long statement at the source keeps the copy from beginning: \(error.redactedMessage)")
+                """
+                a long statement at the source keeps the copy from beginning: \(error.redactedMessage). Find it with \
+                SHOW PROCESSLIST there, and let it finish
+                """)
         }
         defer {
             // If UNLOCK fails, closing the session releases the lock.
@@ -149,7 +159,7 @@ struct InitialImportCopy {
         let position = try ImportSourceServer.position(session)
         let row = try session.query("SHOW MASTER STATUS").rows.first ?? []
         guard row.count > 1, let file = row[0], let offset = row[1] else {
-            throw DataTransferError("the source does not report its binlog position")
+            throw DataTransferError("the source does not report its binlog position; check that log_bin is on there")
         }
         let snapshot = try ImportSourceServer.snapshot(settings.source)
         let dumps = try commands.map { try DumpLoadPipeline($0, programs, progress) }
@@ -243,7 +253,7 @@ struct SchemaObjectImporter {
     }
 
     private func note(_ name: String, _ error: SQLError) {
-        progress.note("not taken over: \(name): \(error.redactedMessage)")
+        progress.note("not taken over: \(name): \(error.redactedMessage). Create it in the cluster by hand")
     }
 
     private func existsDifferently(_ statement: String, _ name: SQL) throws(SQLError) -> Bool {

@@ -142,7 +142,11 @@ public final class MySQLProxy: Service {
                         try channel.pipeline.syncOperations.addHandlers(
                             DirectSocketWriter(), FlushReentrancyGuard(), session)
                     } else {
-                        logger.warning("the proxy is full: proxy.max_connections is reached")
+                        logger.warning(
+                            """
+                            the proxy is full: proxy.max_connections is reached, so new clients get error 1040. Make \
+                            the applications' pools smaller, or raise that setting and restart the agent
+                            """)
                         try channel.pipeline.syncOperations.addHandler(ConnectionLimitHandler())
                     }
                 }

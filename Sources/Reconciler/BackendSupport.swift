@@ -25,7 +25,8 @@ extension NodeComponent {
     /// Reads a value from the state store. If that fails, logs `warning` and returns nil.
     package func loadState<Value: Decodable>(_ key: String, _ warning: Logger.Message) -> Value? {
         do { return try history.store.load(Value.self, key) } catch {
-            logger.warning(warning, metadata: ["error": "\(error)"])
+            let advice: String = "check the disk, and that the agent's user owns \(history.store.path)"
+            logger.warning(warning, metadata: ["error": "\(error)", "advice": "\(advice)"])
             return nil
         }
     }

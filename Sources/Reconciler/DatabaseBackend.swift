@@ -133,7 +133,13 @@ extension DatabaseBackend {
     package var isPrimary: Bool { state == .primary }
     package func prepareHandover() async {}
     package func switchover(_ request: SwitchoverRequest) async throws(AdministrationError) -> SwitchoverResult? {
-        if request.force == true { throw .refused(reason: "only a site of a Galera bridge can take over by force") }
+        if request.force == true {
+            throw .refused(
+                reason: """
+                    only a site of a Galera bridge can take over by force. If most hosts of this cluster are lost for good, \
+                    see `wolfscale recover --help`
+                    """)
+        }
         return nil
     }
     package func obstacle(toRemoving id: String) -> String? { nil }
@@ -155,10 +161,10 @@ extension DatabaseBackend {
     package func fill(_ report: inout PeerStatusReport) {}
     package func answer(_ request: PeerRequest) async -> PeerAnswer? { nil }
     package func openCopy(for id: String) -> DatabaseCopyResponse {
-        .refused("\(identity.nodeID) has no database to copy")
+        .refused("\(identity.nodeID) has no database to copy; choose a member that has one")
     }
     package func openSeed(for address: String) -> DatabaseCopyResponse {
-        .refused("\(identity.nodeID) serves no Galera cluster")
+        .refused("\(identity.nodeID) serves no Galera cluster; use the address of a Galera site's agent")
     }
     package var tunnelTarget: TunnelTarget { .refused("\(identity.nodeID) has no database of its own") }
 

@@ -89,7 +89,11 @@ package final class LeadershipCoordinator: NodeComponent, LeaderCandidacy {
     }
 
     package func resign(_ reason: String) {
-        logger.warning("giving leadership up", metadata: ["reason": "\(reason)"])
+        logger.warning(
+            """
+            giving leadership up, because this member's database cannot serve writes. Check with `wolfscale status` \
+            that another member has taken over, and fix the cause here
+            """, metadata: ["reason": "\(reason)"])
         history.record("resigned", reason)
         transfer(to: nil)
     }

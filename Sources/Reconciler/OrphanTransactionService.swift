@@ -48,7 +48,10 @@ package final class OrphanTransactionService: NodeComponent {
         rejoining.startIfDue { [self] in
             do { try await rejoin(site, ifEmpty: OrphanExportFolder(directory: export.directory)) } catch {
                 logger.warning(
-                    "this cluster holds no orphans, but the site cannot rejoin yet; retrying",
+                    """
+                    this cluster holds no orphans, but the site cannot rejoin yet; retrying every 5 s. If this \
+                    repeats, fix the logged error; `wolfscale status` shows the site's state
+                    """,
                     metadata: ["error": "\(error)"])
             }
             rejoining.postpone(by: .seconds(5))
@@ -87,7 +90,10 @@ package final class OrphanTransactionService: NodeComponent {
         let export: OrphanExport
         do { export = try OrphanExport.write(cluster.log, from: first, to: directory, at: clock.date) } catch {
             logger.critical(
-                "transactions that only this log has cannot be exported, so this node stops and keeps them",
+                """
+                transactions that only this log has cannot be exported, so this node stops and keeps them. Check the \
+                free space and permissions at the logged path, then start the agent again
+                """,
                 metadata: ["path": "\(directory)", "error": "\(error)"])
             return (error as? WALError) ?? .diskFull(operation: "export", path: directory)
         }
@@ -97,7 +103,10 @@ package final class OrphanTransactionService: NodeComponent {
         let cause: String =
             cluster.isLeader ? "this site cannot apply the end of its log" : "the cluster continued without this node"
         logger.critical(
-            "\(cause); transactions that only its log had are exported",
+            """
+            \(cause); transactions that only its log had are exported. Review them with `wolfscale orphans show`, \
+            then apply or discard them
+            """,
             metadata: ["path": "\(directory)"])
         history.record("recovery", "\(export.count) transactions that only this log had are in \(directory)")
         return nil
@@ -185,7 +194,10 @@ package final class OrphanTransactionService: NodeComponent {
         }
         guard !isDryRun else {
             throw AdministrationError.refused(
-                reason: "conflicts cannot be predicted before this site has applied its log")
+                reason: """
+                    conflicts cannot be predicted before this site has applied its log; try again when `wolfscale \
+                    status` shows that it has
+                    """)
         }
         try await clock.wait(upTo: .seconds(60)) { backend.writableAddress != nil }
     }
@@ -202,7 +214,10 @@ package final class OrphanTransactionService: NodeComponent {
         _ name: String, isDryRun: Bool,
         _ decide: @NodeLoop (OrphanExportFolder) async throws -> (OrphanResolutionReport, OrphanExportSummary.State)
     ) async throws -> OrphanResolutionReport {
-        guard !isBusy else { throw AdministrationError.refused(reason: "another `wolfscale orphans` is running here") }
+        guard !isBusy else {
+            throw AdministrationError.refused(
+                reason: "another `wolfscale orphans` is running here; wait until it has finished, and try again")
+        }
         isBusy = true
         defer { isBusy = false }
         let folder = try await folder(named: name)

@@ -91,7 +91,8 @@ package final class PrimarySiteMigration: NodeComponent {
     /// Hands leadership to a host at `site`. Returns the reason if that fails.
     private func handOver(to site: String?) async -> String? {
         guard let target = cluster.succession.host(at: site) else {
-            return "no host at \(siteName(site)) can lead at the moment"
+            return
+                "no host at \(siteName(site)) can lead at the moment; `wolfscale members` shows the state of its hosts"
         }
         if let obstacle = await leadership.switchoverObstacle(to: target.number) { return obstacle }
         await leadership.backend?.prepareHandover()
@@ -112,7 +113,9 @@ package final class PrimarySiteMigration: NodeComponent {
         let deadline = clock.now + Self.moveTimeout
         while clock.now < deadline, progress.obstacle == nil, !cluster.isStopping {
             do { try await clock.sleep(for: .milliseconds(10)) } catch {
-                throw .unavailable(reason: "the request was cancelled, but the move continues", retryAfterSeconds: 1)
+                throw .unavailable(
+                    reason: "the request was cancelled, but the move continues; follow it with `wolfscale members`",
+                    retryAfterSeconds: 1)
             }
             if cluster.leaderMember?.site == site, let leader = await leadership.writableLeader(within: .seconds(1)),
                 leader.site == site
@@ -121,7 +124,11 @@ package final class PrimarySiteMigration: NodeComponent {
                 return SwitchoverResult(leaderID: leader.id, term: cluster.term, pauseMS: pause)
             }
         }
-        let reason = progress.obstacle ?? "its hosts did not get their votes within a minute"
+        let reason =
+            progress.obstacle ?? """
+                its hosts did not get their votes within a minute; check their state with `wolfscale members`, and try \
+                again
+                """
         if cluster.isLeader { try await setPrimary(home) }
         throw .refused(reason: "\(siteName(home)) stays primary: \(reason)")
     }

@@ -41,7 +41,10 @@ package final class QuorumLossRecovery: NodeComponent {
         let silent = Set(plan.absent.filter(\.role.votes).map(\.id))
         if let wrong = lost.subtracting(plan.absent.map(\.id)).first {
             let answers = plan.present.contains(wrong)
-            throw .refused(reason: answers ? "\(wrong) answers, so it is not lost" : "there is no member \(wrong)")
+            throw .refused(
+                reason: answers
+                    ? "\(wrong) answers, so it is not lost; leave it out of --lost"
+                    : "there is no member \(wrong); `wolfscale members` lists the names")
         }
         guard silent.isSubset(of: lost) else {
             let missing = silent.subtracting(lost).sorted().joined(separator: ", ")
@@ -125,7 +128,7 @@ package final class QuorumLossRecovery: NodeComponent {
     private func becomeCluster(lost: [String], site: String?) throws(AdministrationError) {
         let text =
             "recovered without \(lost.joined(separator: ", ")): this node's data is the cluster's, through entry \(cluster.last)"
-        logger.critical("\(text)")
+        logger.critical("\(text)", metadata: ["advice": "replace the lost hosts soon, and make a new backup"])
         history.record("recovery", text)
         do {
             var membership = cluster.membership.recovered(by: identity.number, site: site)

@@ -61,7 +61,10 @@ struct ProxyRoutingTable {
     /// Stores a member's response. Returns the reason if it is rejected, and otherwise nil.
     mutating func record(_ answer: MemberResponse, from api: String) -> String? {
         if let clusterID, clusterID != answer.route.clusterID {
-            return "it belongs to another cluster (\(answer.route.clusterID)) than the members before (\(clusterID))"
+            return """
+                it belongs to another cluster (\(answer.route.clusterID)) than the members before (\(clusterID)); \
+                correct proxy.members
+                """
         }
         clusterID = answer.route.clusterID
         answers[api] = answer

@@ -152,7 +152,11 @@ package final class ProxyTopologyPoller: Service {
             return state.table.unknownNames
         }
         for name in unknown {
-            logger.warning("proxy.read_weights names an unknown node", metadata: ["node": "\(name)"])
+            logger.warning(
+                """
+                proxy.read_weights names an unknown node, so that weight is ignored. Use a name from `wolfscale \
+                members`, and restart the proxy
+                """, metadata: ["node": "\(name)"])
         }
     }
 
@@ -160,7 +164,10 @@ package final class ProxyTopologyPoller: Service {
     private func reportFailure(_ reason: String, _ member: String) {
         if state.withLock({ $0.failures.updateValue(reason, forKey: member) }) != reason {
             logger.warning(
-                "cannot get the state of the cluster from a member",
+                """
+                cannot get the state of the cluster from a member. The proxy keeps asking; check that member's agent, \
+                and its address in proxy.members
+                """,
                 metadata: ["api": "\(member)", "reason": "\(reason)"])
         }
     }

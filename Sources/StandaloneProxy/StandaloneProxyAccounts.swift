@@ -30,7 +30,7 @@ package final class StandaloneProxyAccounts: ProxyAccountSource {
 
     package func accounts(named user: String) async throws -> [ProxyAccount] {
         guard let accounts = current.withLock({ $0?.accounts }) else {
-            throw AgentError("no member of the cluster has answered yet")
+            throw AgentError("no member of the cluster has answered yet; check proxy.members and api.token_file")
         }
         do { return try await accounts.accounts(named: user) } catch let error as SQLError
             where error.errno == Self.tableAccessDenied

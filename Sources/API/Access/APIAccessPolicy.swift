@@ -46,12 +46,21 @@ struct APIAccessPolicy: Sendable {
         if let proof = headers[.memberProof] {
             if passes?.accepts(proof, for: request) == true { return .success(.member) }
             return .failure(
-                .unauthorized("The node that forwarded this request is not a current member of this cluster."))
+                .unauthorized(
+                    """
+                    The node that forwarded this request is not a current member of this cluster. Send the request to \
+                    a host that `wolfscale members` lists.
+                    """))
         }
         if let header = headers[.forwardSecret] {
             let acceptsSecret = passes?.hasEarlierRelease ?? true
             if acceptsSecret, let clusterSecret, clusterSecret.matches(header) { return .success(.member) }
-            return .failure(.unauthorized("The cluster secret of the forwarding node is not this cluster's."))
+            return .failure(
+                .unauthorized(
+                    """
+                    The cluster secret of the forwarding node is not this cluster's. Send the request to a host that \
+                    `wolfscale members` lists.
+                    """))
         }
         if let header = headers[.authorization] {
             return bearer(header, now: now).flatMap { principal in
@@ -108,20 +117,30 @@ struct APIAccessPolicy: Sendable {
         guard let issued = IssuedAPIToken(parts[1]) else {
             return .failure(
                 .unauthorized(
-                    "The bearer token is neither one of `wolfscale token create` nor the secret of api.token_file."))
+                    """
+                    The bearer token is neither one of `wolfscale token create` nor the secret of api.token_file. \
+                    Check that it was copied completely.
+                    """))
         }
         switch tokens.verdict(on: issued, now: now) {
         case .valid(let record): return .success(.token(name: record.name, role: record.role))
         case .expired(let record):
             let end = record.expires.map { $0.formatted(.iso8601) } ?? "?"
-            return .failure(.unauthorized("The bearer token '\(record.name)' expired at \(end)."))
+            return .failure(
+                .unauthorized(
+                    "The bearer token '\(record.name)' expired at \(end). Make a new one with `wolfscale token create`."
+                ))
         case .revoked(let record):
             let end = record.revoked.map { $0.formatted(.iso8601) } ?? "?"
-            return .failure(.unauthorized("The bearer token was revoked at \(end)."))
+            return .failure(
+                .unauthorized("The bearer token was revoked at \(end). Make a new one with `wolfscale token create`."))
         case .unknown:
             return .failure(
                 .unauthorized(
-                    "The bearer token is unknown to this node. A new token reaches all nodes within a second."))
+                    """
+                    The bearer token is unknown to this node. A new token reaches all nodes within a second. If it is \
+                    older, check `wolfscale token list`.
+                    """))
         }
     }
 
@@ -169,7 +188,11 @@ extension HTTPProblem {
     {
         HTTPProblem(
             .forbidden, status: 403,
-            "The token '\(principal.name)' has the role \(principal.role.rawValue); this needs \(permission.role.rawValue)."
+            """
+            The token '\(principal.name)' has the role \(principal.role.rawValue); this needs \
+            \(permission.role.rawValue). Make such a token with `wolfscale token create --role \
+            \(permission.role.rawValue)`.
+            """
         )
     }
 }

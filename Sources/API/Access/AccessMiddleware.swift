@@ -57,7 +57,11 @@ struct AccessMiddleware: RouterMiddleware {
     private func limit(_ caller: String) throws(HTTPProblem) {
         guard let seconds = limiter?.secondsToWait(caller) else { return }
         throw HTTPProblem(
-            .tooManyRequests, status: 429, "More requests than api.rate_limit_per_second. Nothing was executed.",
+            .tooManyRequests, status: 429,
+            """
+            More requests than api.rate_limit_per_second. Nothing was executed. Try again after Retry-After, or \
+            raise that setting.
+            """,
             retryAfterSeconds: seconds)
     }
 }

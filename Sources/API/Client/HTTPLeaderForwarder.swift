@@ -53,7 +53,10 @@ struct HTTPLeaderForwarder: Sendable {
             return Self.response(response.head, ResponseBody(asyncSequence: response.body))
         } catch {
             throw .unavailable(
-                "The leader \(describe(to: target)) does not answer (\(error)). Nothing was read.", retryAfterSeconds: 1
+                """
+                The leader \(describe(to: target)) does not answer (\(error)). Nothing was read. Try again; if it \
+                persists, see `wolfscale members`.
+                """, retryAfterSeconds: 1
             )
         }
     }
@@ -73,7 +76,8 @@ struct HTTPLeaderForwarder: Sendable {
     ) async throws(HTTPProblem) -> AgentHTTPClient.Request {
         if request.headers[.forwardedBy] != nil {
             throw .unavailable(
-                "The leader changed while the request was in flight. Nothing was executed.", retryAfterSeconds: 1)
+                "The leader changed while the request was in flight. Nothing was executed. Try again.",
+                retryAfterSeconds: 1)
         }
         let (name, value) = try await credentialHeader(for: request, to: target)
         var headers: [String: String?] = [name.rawName: value, HTTPField.Name.forwardedBy.rawName: nodeID]

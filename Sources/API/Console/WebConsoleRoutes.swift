@@ -52,7 +52,7 @@ struct WebConsoleRoutes {
 
     private static func response(_ name: String, _ files: [String: StaticFile]) throws(HTTPProblem) -> Response {
         guard let file = files[name] else {
-            throw HTTPProblem(.notFound, status: 404, "The web console has no file '\(name)'.")
+            throw HTTPProblem(.notFound, status: 404, "The web console has no file '\(name)'. Reload the console at /.")
         }
         return Response(
             status: .ok,
@@ -109,7 +109,10 @@ actor WebConsoleFeed: Service {
     func listen() async throws(HTTPProblem) -> (first: ByteBuffer, updates: AsyncStream<ByteBuffer>) {
         guard listeners.count < Self.listenersMax else {
             throw .unavailable(
-                "\(Self.listenersMax) pages of the console are open on this node.", retryAfterSeconds: 10)
+                """
+                \(Self.listenersMax) pages of the console are open on this node. Close one, or use the console of \
+                another member.
+                """, retryAfterSeconds: 10)
         }
         if listeners.isEmpty { await refresh() }
         let (updates, listener) = AsyncStream.makeStream(of: ByteBuffer.self, bufferingPolicy: .bufferingNewest(1))
@@ -147,6 +150,10 @@ actor WebConsoleFeed: Service {
     }
 
     private func report(_ error: any Error) {
-        logger.warning("cannot write the data of the web console", metadata: ["error": "\(error)"])
+        logger.warning(
+            """
+            cannot write the data of the web console, so open pages are not updated. Use `wolfscale status` \
+            meanwhile, and report it as a bug
+            """, metadata: ["error": "\(error)"])
     }
 }

@@ -42,7 +42,10 @@ public struct APIQueryDispatcher: Sendable {
             if targets.leads, consistency.seesAllWrites, await !cluster.holdsLease() {
                 query.stop()
                 throw .unavailable(
-                    "This node is not certain that it is still the only leader. Nothing was read.", retryAfterSeconds: 1
+                    """
+                    This node is not certain that it is still the only leader. Nothing was read. Try again; if it \
+                    persists, see `wolfscale members`.
+                    """, retryAfterSeconds: 1
                 )
             }
             return .here(query)
@@ -59,7 +62,9 @@ public struct APIQueryDispatcher: Sendable {
             wasForwarded
             ? "The leader changed while the request was in flight."
             : targets.reason.isEmpty ? "This node's database has not caught up yet." : targets.reason
-        return .unavailable("\(reason) Nothing was read.", retryAfterSeconds: 1)
+        return .unavailable(
+            "\(reason.withFullStop) Nothing was read. Try again; if it persists, see `wolfscale status`.",
+            retryAfterSeconds: 1)
     }
 }
 

@@ -60,7 +60,11 @@ final class APIQueryHandle: Sendable {
     }
 
     private static let timedOut = HTTPProblem(
-        .queryTimeout, status: 504, "No answer from MariaDB in time. Nothing was changed.")
+        .queryTimeout, status: 504,
+        """
+        No answer from MariaDB in time. Nothing was changed. Try again, or raise 'timeout_ms' and \
+        api.query_timeout_ms.
+        """)
 }
 
 /// Executes one query on a SQL session's thread and writes the encoded response into a ``QueryResponseBuffer``.
@@ -220,12 +224,19 @@ extension HTTPProblem {
                 "The query timed out. Nothing was changed. See 'timeout_ms' and api.query_timeout_ms."
             )
         case .server where error.errno == 1290:
-            self = .badRequest("The statement may change something, and this database is read only.")
+            self = .badRequest(
+                "The statement may change something, and this database is read only. Send changes to POST /write/…")
         case .lost, .cancelled:
-            self = .unavailable("\(error.description). Nothing was changed.", retryAfterSeconds: 1)
+            self = .unavailable(
+                "\(error.description). Nothing was changed. Try again; if it persists, see `wolfscale status`.",
+                retryAfterSeconds: 1)
         case .client where error.errno == 2020:
             self = HTTPProblem(
-                .tooLarge, status: 422, "A row of the result is larger than \(APIQueryDispatcher.rowBytesMax) bytes.")
+                .tooLarge, status: 422,
+                """
+                A row of the result is larger than \(APIQueryDispatcher.rowBytesMax) bytes. Select fewer columns, \
+                or read large values through the proxy.
+                """)
         default:
             self.init(error)
         }

@@ -73,7 +73,10 @@ struct ReadOnlyStatement: Sendable, Hashable {
         let text = TokenizedStatement(sql, dialect: [])
         guard text.parameterCount == parameterCount else {
             throw .badRequest(
-                "The statement has \(text.parameterCount) '?', and 'params' has \(parameterCount) values.")
+                """
+                The statement has \(text.parameterCount) '?', and 'params' has \(parameterCount) values. Send one \
+                value for each '?'.
+                """)
         }
         self.sql = sql
         route = text.summary.route
@@ -83,24 +86,36 @@ struct ReadOnlyStatement: Sendable, Hashable {
     /// - Parameter dialect: The session's SQL dialect, which determines where string literals end.
     static func refusal(_ sql: String, dialect: SQLDialect) -> String? {
         let text = TokenizedStatement(sql, dialect: dialect)
-        guard let verb = text.firstWord else { return "The field 'sql' holds no statement." }
+        guard let verb = text.firstWord else {
+            return "The field 'sql' holds no statement. Send one statement that reads, such as SELECT."
+        }
         guard verbs.contains(verb) else {
             return
                 "POST /query takes statements that read: SELECT, WITH, VALUES, SHOW, DESCRIBE, EXPLAIN; it begins with "
                 + "'\(verb.prefix(40))'. Changes go to POST /write/…"
         }
         let effects = text.summary.effects
-        guard text.summary.isSingle else { return "The field 'sql' takes one statement." }
+        guard text.summary.isSingle else {
+            return "The field 'sql' takes one statement. Send each in a request of its own."
+        }
         if effects.contains(.opaque) {
-            return "The statement has an executable comment, or an unterminated string, name or comment."
+            return """
+                The statement has an executable comment, or an unterminated string, name or comment. Remove /*! … */, \
+                or close the quote or comment.
+                """
         }
         if effects.contains(.writes) {
-            return "INTO, and taking values from sequences, is not possible here: it writes."
+            return """
+                INTO, and taking values from sequences, is not possible here: it writes. Use POST /write/transaction \
+                or the proxy.
+                """
         }
         if effects.contains(.userVariables) {
             return "Each query has a session of its own, without user variables; use 'params'."
         }
-        if effects.contains(.serverState) { return "A named lock would end with the query." }
+        if effects.contains(.serverState) {
+            return "A named lock would end with the query. Use GET_LOCK() through the proxy instead."
+        }
         for (first, second) in zip(text.words, text.words.dropFirst()) {
             switch (first, second) {
             case ("FOR", "UPDATE"), ("FOR", "SHARE"), ("LOCK", "IN"):

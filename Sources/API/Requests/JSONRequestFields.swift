@@ -114,7 +114,11 @@ struct JSONRequestFields {
             throw .badRequest("The field '\(name)' must be an array, not \(value.kindName).")
         }
         guard elements.count <= JSONRequestFields.parametersMax else {
-            throw .badRequest("One statement takes at most \(JSONRequestFields.parametersMax) values in '\(name)'.")
+            throw .badRequest(
+                """
+                One statement takes at most \(JSONRequestFields.parametersMax) values in '\(name)'. Split it into \
+                several statements.
+                """)
         }
         return try elements.indices.map { index throws(HTTPProblem) in
             try SQLValue(elements[index], field: "\(name)[\(index)]")

@@ -163,9 +163,16 @@ extension HTTPProblem {
         switch error.kind {
         case .connect:
             self = .unavailable(
-                "The leader's MariaDB accepts no connections: \(error.description)", retryAfterSeconds: 1)
+                """
+                The leader's MariaDB accepts no connections: \(error.description). Try again; if it persists, see \
+                `wolfscale status`.
+                """, retryAfterSeconds: 1)
         case .busy, .closed:
-            self = .unavailable("Nothing was executed: \(error.message).", retryAfterSeconds: 1)
+            self = .unavailable(
+                """
+                Nothing was executed: \(error.message). Try again; if it persists, look for slow statements, or raise \
+                database.pool_size.
+                """, retryAfterSeconds: 1)
         case .timeout, .lost, .cancelled:
             self = .unknownOutcome(error.description, id: id)
         case .client:
@@ -203,7 +210,11 @@ extension HTTPProblem {
             return HTTPProblem(.forbidden, status: 403, detail)
         case 1290 where detail.contains("read-only") || detail.contains("read_only"), 1792, 1836:
             return HTTPProblem(
-                .retry, status: 503, "The database has just ceased to be the leader's: \(detail).", retryAfterSeconds: 1
+                .retry, status: 503,
+                """
+                The database has just ceased to be the leader's: \(detail). Try again; the request then goes to \
+                the new leader.
+                """, retryAfterSeconds: 1
             )
         case _ where error.isTransactionConflict, 1317, 1969:
             return HTTPProblem(.retry, status: 503, detail, retryAfterSeconds: 1)
@@ -247,4 +258,9 @@ extension HTTPProblem {
 extension SQLError {
     /// Whether a Galera node has refused to commit a transaction that changed tables of several engines.
     var mixesEngines: Bool { errno == 1180 && message.hasPrefix("Transactional commit not supported") }
+}
+
+extension String {
+    /// The text with a final full stop, so that another sentence can follow it in a problem's detail.
+    var withFullStop: String { hasSuffix(".") ? self : self + "." }
 }

@@ -163,7 +163,11 @@ extension HTTPProblem {
     init(_ error: AdministrationError) {
         switch error {
         case .notLeader:
-            self = .unavailable("No leader is known, or its API is switched off.", retryAfterSeconds: 2)
+            self = .unavailable(
+                """
+                No leader is known, or its API is switched off. Check `wolfscale members`; if there is a leader, set \
+                api.enabled = true there.
+                """, retryAfterSeconds: 2)
         case .invalid(let reason): self = .badRequest(reason)
         case .notFound(let reason): self = HTTPProblem(.notFound, status: 404, reason)
         case .refused(let reason): self = HTTPProblem(.refused, status: 409, reason)

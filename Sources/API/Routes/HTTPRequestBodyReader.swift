@@ -38,7 +38,9 @@ struct HTTPRequestBodyReader: Sendable {
     }
 
     private var tooLarge: HTTPProblem {
-        HTTPProblem(.tooLarge, status: 413, "The request body is limited to \(bodyBytesMax) bytes.")
+        HTTPProblem(
+            .tooLarge, status: 413,
+            "The request body is limited to \(bodyBytesMax) bytes. Split the request into smaller ones.")
     }
 
     /// Guards against CSRF: a browser sends other content types across origins without a preflight, but not JSON.

@@ -21,7 +21,7 @@ struct HealthRoutes {
                 throw HTTPProblem(
                     .notFound, status: 404,
                     wanted.map { "No Galera endpoint \($0) is configured." }
-                        ?? "This node bridges no Galera cluster.")
+                        ?? "This node bridges no Galera cluster. Use GET /health instead.")
             }
             if await !policy.mayRead(request, context) {
                 for index in endpoints.indices { endpoints[index].reason = nil }
@@ -47,7 +47,12 @@ struct HealthRoutes {
             router.get(RouterPath("/health/\(role.rawValue)")) { request, context in
                 let query: RoleHealthQuery = try query(for: role, in: request)
                 guard let health = await roleHealth(query) else {
-                    throw HTTPProblem(.notFound, status: 404, "No database is known here as \(query.endpoint ?? "").")
+                    throw HTTPProblem(
+                        .notFound, status: 404,
+                        """
+                        No database is known here as \(query.endpoint ?? ""). Use a node's wsrep_node_name or \
+                        HOST:PORT, as `wolfscale status` shows it.
+                        """)
                 }
                 return response(health, showsReason: await policy.mayRead(request, context))
             }

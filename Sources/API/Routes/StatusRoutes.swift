@@ -22,7 +22,12 @@ struct StatusRoutes {
                 await cluster.proxyPolled(proxy, drained: query["drained"].flatMap { UInt32($0) } ?? 0)
             }
             guard let route = await cluster.route() else {
-                throw HTTPProblem(.notFound, status: 404, "This node has no routing information for proxies.")
+                throw HTTPProblem(
+                    .notFound, status: 404,
+                    """
+                    This node has no routing information for proxies. List only members with an agent in \
+                    proxy.members.
+                    """)
             }
             return JSONResponseBuilder.json(route)
         }

@@ -32,7 +32,9 @@ struct WriteAPIRoutes {
         case .forward(let target):
             return try await intake.forwarder.forward(request, body: body, to: target, timeout: executor.timeout)
         case .unavailable(let reason, let retryAfterSeconds):
-            throw HTTPProblem.unavailable("\(reason) Nothing was executed.", retryAfterSeconds: retryAfterSeconds)
+            throw HTTPProblem.unavailable(
+                "\(reason.withFullStop) Nothing was executed. Try again; if it persists, see `wolfscale status`.",
+                retryAfterSeconds: retryAfterSeconds)
         }
     }
 

@@ -39,7 +39,11 @@ struct ErrorResponseMiddleware: RouterMiddleware {
         } catch let error as any HTTPResponseError {
             return problem(error, request)
         } catch {
-            context.logger.error("\(request.method) \(request.uri.path) failed", metadata: ["error": "\(error)"])
+            context.logger.error(
+                """
+                \(request.method) \(request.uri.path) failed with an unexpected error, and the client got status 500. \
+                If this repeats, report it as a bug
+                """, metadata: ["error": "\(error)"])
             return HTTPProblem(.internalError, status: 500, "\(error)").response
         }
     }
@@ -51,7 +55,13 @@ struct ErrorResponseMiddleware: RouterMiddleware {
         case 404:
             let methods = allowed.methods(for: request.uri.path)
             guard methods.isEmpty else { return HTTPProblem.methodNotAllowed(request, methods) }
-            return HTTPProblem(.notFound, status: 404, "There is no \(request.method) \(request.uri.path).").response
+            return HTTPProblem(
+                .notFound, status: 404,
+                """
+                There is no \(request.method) \(request.uri.path). The routes are in \
+                /usr/share/doc/wolfscale/docs/use/http-api.md.
+                """
+            ).response
         case 413:
             return HTTPProblem(.tooLarge, status: 413, reason ?? "The body is too large.").response
         case 400..<500:

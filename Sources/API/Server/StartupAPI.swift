@@ -31,7 +31,9 @@ public struct StartupAPI: Sendable {
         HealthRoutes.addChecks(to: router, policy: policy, health: health, readiness: health) { _ in await health() }
         for path: RouterPath in ["/status", "/cluster", "/cluster/nodes", "/metrics"] {
             router.get(path) { [reason] request, context -> Response in
-                let detail = await policy.mayRead(request, context) ? await reason() : "This node is starting."
+                let detail =
+                    await policy.mayRead(request, context)
+                    ? await reason() : "This node is starting. Try again in a moment."
                 throw HTTPProblem(.unavailable, status: 503, detail)
             }
         }

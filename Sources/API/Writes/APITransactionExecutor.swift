@@ -94,7 +94,10 @@ struct APITransactionExecutor: Sendable {
         if let wanted = step.expectRows, wanted != answer.affectedRows {
             throw HTTPProblem(
                 .unexpectedRows, status: 409,
-                "It affected \(answer.affectedRows) rows, and 'expect_rows' is \(wanted). Everything was rolled back.")
+                """
+                It affected \(answer.affectedRows) rows, and 'expect_rows' is \(wanted). Everything was rolled back. \
+                Read the rows again before you repeat the request.
+                """)
         }
         let made = answer.lastInsertID == 0 ? nil : PrimaryKeyValue.number(answer.lastInsertID)
         return APITransactionStepResult(affectedRows: answer.affectedRows, id: step.id ?? made)
@@ -164,7 +167,10 @@ extension HTTPProblem {
             return
         }
         self = .unavailable(
-            "\(error.description). Nothing was executed: the transaction was not yet committed.", retryAfterSeconds: 1)
+            """
+            \(error.description). Nothing was executed: the transaction was not yet committed. Try again; if it times \
+            out again, look for locks, or raise api.write_timeout_ms.
+            """, retryAfterSeconds: 1)
     }
 }
 

@@ -46,7 +46,9 @@ extension APIWriteExecutor {
             if [.busy, .closed, .connect].contains(error.kind) { reservation.end() }
             guard error.isOutcomeUnknown else { throw HTTPProblem(error) }
             if latch.abandon() {
-                throw .unavailable("\(error.description). Nothing was executed.", retryAfterSeconds: 1)
+                throw .unavailable(
+                    "\(error.description). Nothing was executed. Try again; if it persists, see `wolfscale status`.",
+                    retryAfterSeconds: 1)
             }
             throw .unknownOutcome(error.description, isKeyed: true)
         }

@@ -161,7 +161,10 @@ extension APIWriteExecutor {
             case .missingKeyTable(let account):
                 guard mayCreateKeyTable else {
                     throw .unavailable(
-                        "The table of idempotency keys can't be used by \(account).", retryAfterSeconds: 5)
+                        """
+                        The table of idempotency keys can't be used by \(account). Try again; if it persists, check \
+                        that account's grants with SHOW GRANTS.
+                        """, retryAfterSeconds: 5)
                 }
                 mayCreateKeyTable = false
                 try await createKeyTable(for: account)
@@ -174,7 +177,10 @@ extension APIWriteExecutor {
             try await cluster.prepareIdempotency(account: account)
         } catch {
             throw .unavailable(
-                "The table of idempotency keys could not be made: \(error). Nothing was executed.", retryAfterSeconds: 1
+                """
+                The table of idempotency keys could not be made: \(error). Nothing was executed. Try again; if it \
+                persists, see `wolfscale status`.
+                """, retryAfterSeconds: 1
             )
         }
     }
@@ -194,7 +200,10 @@ extension APIWriteExecutor {
             // This also covers errors that the SQL thread threw, which always precede COMMIT.
             if latch.abandon() {
                 throw .unavailable(
-                    "\(error.description). It was not yet committed and is rolled back: nothing was executed.",
+                    """
+                    \(error.description). It was not yet committed and is rolled back: nothing was executed. Try \
+                    again; if it times out again, look for locks, or raise api.write_timeout_ms.
+                    """,
                     retryAfterSeconds: 1)
             }
             throw .unknownOutcome(error.description, isKeyed: key != nil)

@@ -83,7 +83,11 @@ public enum IdempotencyStore {
                 stored.results = try JSONDecoder().decode([APITransactionStepResult].self, from: Data(answer.utf8))
             } catch {
                 throw SQLError(
-                    kind: .client, message: "the answer kept for this idempotency key can't be read: \(error)")
+                    kind: .client,
+                    message: """
+                        the answer kept for this idempotency key can't be read: \(error). Check whether the write was \
+                        executed before you repeat it with a new key
+                        """)
             }
         }
         return stored
@@ -134,7 +138,10 @@ public enum IdempotencyStore {
         retryAfterSeconds: 1)
     static let reused = HTTPProblem(
         .keyReused, status: 422,
-        "This Idempotency-Key belongs to another request: the body or path differs. Nothing was executed.")
+        """
+        This Idempotency-Key belongs to another request: the body or path differs. Nothing was executed. Use a new \
+        key for each new request.
+        """)
     static let unfinished = HTTPProblem(
         .unknownOutcome, status: 409,
         "A request with this Idempotency-Key changed the schema, or was about to, when its leader was lost: whether it was "
@@ -181,7 +188,11 @@ struct IdempotencyCleaner: Sendable {
         } catch let error as SQLError {
             // The table does not exist until a client first uses an idempotency key.
             if IdempotencyStore.isMissing(error) { return }
-            logger.warning("old idempotency keys could not be deleted", metadata: ["error": "\(error)"])
+            logger.warning(
+                """
+                old idempotency keys could not be deleted, so their table keeps growing. The agent tries again later; \
+                if this repeats, check the grants of the API's database account
+                """, metadata: ["error": "\(error)"])
         } catch {
             // The task was cancelled during the pause between two batches.
         }

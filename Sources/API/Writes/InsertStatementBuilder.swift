@@ -64,7 +64,11 @@ struct InsertStatementBuilder: Sendable {
         } catch {
             // Only metadata was read so far, so the write was certainly not executed.
             if error.isOutcomeUnknown {
-                throw .unavailable("The leader's MariaDB does not answer: \(error.description)", retryAfterSeconds: 1)
+                throw .unavailable(
+                    """
+                    The leader's MariaDB does not answer: \(error.description). Try again; if it persists, see \
+                    `wolfscale status`.
+                    """, retryAfterSeconds: 1)
             }
             throw HTTPProblem(error)
         }

@@ -46,7 +46,11 @@ struct DMLStatement: Sendable, Hashable {
         if let reason = DMLStatement.refusal(sql, dialect: []) { throw .badRequest(reason) }
         let marks = TokenizedStatement(sql, dialect: []).parameterCount
         guard marks == parameters.count else {
-            throw .badRequest("The statement has \(marks) '?', and 'params' has \(parameters.count) values.")
+            throw .badRequest(
+                """
+                The statement has \(marks) '?', and 'params' has \(parameters.count) values. Send one value for each \
+                '?'.
+                """)
         }
         self.sql = sql
         self.parameters = parameters
@@ -56,7 +60,9 @@ struct DMLStatement: Sendable, Hashable {
     /// - Parameter dialect: The session's SQL dialect, which determines where string literals end.
     static func refusal(_ sql: String, dialect: SQLDialect) -> String? {
         let text = TokenizedStatement(sql, dialect: dialect)
-        guard let verb = text.firstWord else { return "The field 'sql' holds no statement." }
+        guard let verb = text.firstWord else {
+            return "The field 'sql' holds no statement. Send one INSERT, REPLACE, UPDATE or DELETE."
+        }
         if let reason = reasons[verb] { return "\(verb) is not possible here: \(reason)." }
         guard verbs.contains(verb) else {
             return "The field 'sql' takes INSERT, REPLACE, UPDATE or DELETE; it begins with '\(verb.prefix(40))'."
@@ -68,15 +74,24 @@ struct DMLStatement: Sendable, Hashable {
             return "User variables (@…) would outlive the request; send values in 'params'."
         }
         if text.summary.effects.contains(.serverState) {
-            return "A named lock would outlive the request; a row locked by the transaction does not."
+            return """
+                A named lock would outlive the request; a row locked by the transaction does not. Lock a row by \
+                updating it instead.
+                """
         }
         if text.summary.effects.contains(.opaque) {
-            return "The statement has an executable comment, or an unterminated string, name or comment."
+            return """
+                The statement has an executable comment, or an unterminated string, name or comment. Remove /*! … */, \
+                or close the quote or comment.
+                """
         }
         if let word = text.words.first(where: { ["RETURNING", "OUTFILE", "DUMPFILE"].contains($0) }) {
             return word == "RETURNING"
-                ? "RETURNING is not possible here: an operation returns only row counts."
-                : "INTO \(word) is not possible here."
+                ? """
+                RETURNING is not possible here: an operation returns only row counts. Read the rows with POST \
+                /query afterwards.
+                """
+                : "INTO \(word) is not possible here. Run the statement through the proxy instead."
         }
         return nil
     }
@@ -95,12 +110,14 @@ struct DMLStatement: Sendable, Hashable {
             "LOCK", "UNLOCK", "FLUSH", "GRANT", "REVOKE", "ANALYZE", "OPTIMIZE", "CHECK", "REPAIR", "LOAD", "INSTALL",
             "UNINSTALL", "CHANGE", "RESET", "STOP", "KILL", "SHUTDOWN", "CACHE", "PURGE", "BACKUP",
         ] {
-            reasons[verb] = "it does not change rows, and may commit the operations before it"
+            reasons[verb] = "it does not change rows, and may commit the operations before it; run it through the proxy"
         }
         for verb in ["SET", "USE", "PREPARE", "EXECUTE", "DEALLOCATE", "HANDLER"] {
-            reasons[verb] = "it would change the session, which other requests use afterwards"
+            reasons[verb] = "it would change the session, which other requests use afterwards; run it through the proxy"
         }
-        for verb in ["CALL", "DO"] { reasons[verb] = "what it does can't be seen beforehand; a procedure may commit" }
+        for verb in ["CALL", "DO"] {
+            reasons[verb] = "what it does can't be seen beforehand; a procedure may commit. Run it through the proxy"
+        }
         for verb in ["SELECT", "WITH", "VALUES", "SHOW", "DESCRIBE", "DESC", "EXPLAIN", "TABLE"] {
             reasons[verb] = "read with POST /query; a condition belongs into WHERE, with 'expect_rows'"
         }
@@ -143,12 +160,20 @@ struct DDLStatement: Sendable, Hashable {
             }
             let keyword = word(token).uppercased()
             if keyword == "TEMPORARY", ["CREATE", "REPLACE", "DROP"].contains(previous) {
-                throw .badRequest("A temporary table lives in one session only, and this one ends here.")
+                throw .badRequest(
+                    """
+                    A temporary table lives in one session only, and this one ends here. Use temporary tables through \
+                    the proxy instead.
+                    """)
             }
             if keyword == "BEGIN" { isCompound = true }
             previous = keyword
             if end < bytes.count {
-                throw .badRequest("The field 'ddl' takes one statement; something follows the first semicolon.")
+                throw .badRequest(
+                    """
+                    The field 'ddl' takes one statement; something follows the first semicolon. Send each statement \
+                    in a request of its own.
+                    """)
             }
         }
         sql = SQL(unchecked: String(decoding: bytes[..<end], as: UTF8.self))

@@ -219,7 +219,7 @@ extension AppliedLSNProvider {
         case .refused(let reason), .tryLater(let reason): throw AgentError(reason)
         case .welcome, .done, .askLeader, .certificate, .baseline, .checks, .session, .recovery, .orphans, .formation,
             .addresses, .summary:
-            throw AgentError("the leader has changed")
+            throw AgentError("the leader has changed while this node asked it for an account; log in again")
         }
     }
 

@@ -80,7 +80,11 @@ final class AutomaticBootstrap {
             case .join(let members):
                 status = "it is joining through \(members.joined(separator: ", "))"
                 do { return try await join(members) } catch let error as JoinTimeout {
-                    logger.warning("no member answered the request to join; retrying", metadata: ["reason": "\(error)"])
+                    logger.warning(
+                        """
+                        no member answered the request to join; retrying. If this repeats, check that the agents in \
+                        cluster.peers run and have a leader
+                        """, metadata: ["reason": "\(error)"])
                     var report = formation.report
                     (report.epoch, report.isJoining) = (.random(in: 0 ... .max), false)
                     formation = ClusterFormation(report)

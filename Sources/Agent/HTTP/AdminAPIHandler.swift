@@ -115,7 +115,11 @@ struct AdminAPIHandler: ClusterAdministration {
 
     private func ownStatus() throws(AdministrationError) -> MemberStatus {
         guard let member = node.cluster.membership[node.identity.number] else {
-            throw .unavailable(reason: "this node is not a member yet", retryAfterSeconds: 2)
+            throw .unavailable(
+                reason: """
+                    this node is not a member yet, because it is still joining the cluster; try again when `wolfscale \
+                    members` lists it
+                    """, retryAfterSeconds: 2)
         }
         return node.clusterStatus.memberStatus(member)
     }
@@ -130,7 +134,8 @@ struct AdminAPIHandler: ClusterAdministration {
 
     /// Refuses a command for which the backend lacks the capability.
     private func require<Capability>(
-        _ capability: Capability?, or reason: String = "a witness has no database"
+        _ capability: Capability?,
+        or reason: String = "a witness has no database; run the command on a member that has one"
     ) throws(AdministrationError) -> Capability {
         guard let capability else { throw .refused(reason: reason) }
         return capability
@@ -151,7 +156,9 @@ struct AdminAPIHandler: ClusterAdministration {
     }
 
     private func site() throws(AdministrationError) -> any SiteRepairOperations {
-        try require(features.siteRepair, or: "this node bridges no Galera cluster")
+        try require(
+            features.siteRepair,
+            or: "this node bridges no Galera cluster; run the command on the agent of a Galera site")
     }
 
     private func requireLeader() throws(AdministrationError) -> Self {

@@ -39,14 +39,22 @@ final class MembershipCommands: NodeComponent {
         switch await dispatcher.answer(.join(applicant)) {
         case .welcome(let welcome):
             guard let member = welcome.membership[welcome.number] else {
-                throw .unavailable(reason: "the membership changed meanwhile", retryAfterSeconds: 1)
+                throw .unavailable(
+                    reason: """
+                        the membership changed meanwhile; check `wolfscale members`, and repeat the request if the new \
+                        member is missing
+                        """, retryAfterSeconds: 1)
             }
             return MembershipChangeResult(member: member, lsn: cluster.membershipLSN)
         case .refused(let reason): throw .refused(reason: reason)
         case .tryLater(let reason): throw .unavailable(reason: reason, retryAfterSeconds: 1)
         case .askLeader, .done, .certificate, .baseline, .checks, .accounts, .session, .recovery, .orphans, .formation,
             .addresses, .summary:
-            throw .unavailable(reason: "leadership changed meanwhile", retryAfterSeconds: 1)
+            throw .unavailable(
+                reason: """
+                    leadership changed meanwhile; check `wolfscale members`, and repeat the request if the new member \
+                    is missing
+                    """, retryAfterSeconds: 1)
         }
     }
 
@@ -96,7 +104,11 @@ final class MembershipCommands: NodeComponent {
             throw .refused(reason: error.reason)
         }
         if role.votes, membership.isOfWrongKind(member) {
-            throw .refused(reason: "\(id) cannot vote: Galera sites and ordinary servers do not work in one cluster")
+            throw .refused(
+                reason: """
+                    \(id) cannot vote: Galera sites and ordinary servers do not work in one cluster. Remove it with \
+                    `wolfscale members remove \(id)`
+                    """)
         }
         if let reason = votePolicy?.obstacle(toGiving: member, role) { throw .refused(reason: reason) }
         if !changed.role.votes { try checkRemovable(member) }
@@ -122,7 +134,7 @@ final class MembershipCommands: NodeComponent {
 
     private func member(named id: String) throws(AdministrationError) -> Member {
         if let member = cluster.membership[id: id] { return member }
-        throw .notFound(reason: "there is no member \(id)")
+        throw .notFound(reason: "there is no member \(id); `wolfscale members` lists the names")
     }
 
     /// Refuses to remove or demote the leader, or a member that the cluster cannot do without.

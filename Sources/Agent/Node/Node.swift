@@ -188,9 +188,17 @@ final class Node: NodeComponent {
 
     /// Fences the database after a failed write to the log, because commits may be waiting in it. (I5)
     func fail(_ reason: String) async {
-        logger.critical("the agent has to stop", metadata: ["reason": "\(reason)"])
+        logger.critical(
+            """
+            the agent has to stop, because it cannot write its log or state. Check the disk of node.data_dir and its \
+            free space, then start the agent again
+            """, metadata: ["reason": "\(reason)"])
         do { try await stopBackend() } catch {
-            logger.critical("the database could not be fenced", metadata: ["error": "\(error)"])
+            logger.critical(
+                """
+                the database could not be fenced, so it may still confirm commits that no majority has. End mariadbd \
+                on this host with `kill -9`
+                """, metadata: ["error": "\(error)"])
         }
     }
 
@@ -208,20 +216,32 @@ final class Node: NodeComponent {
         if cluster.isLeader, !configuration.hasDatabase(that: \.outlivesAgent) {
             await backend.prepareHandover()
             if let obstacle = await leadership.switchover(to: nil) {
-                logger.warning("no other member could take over", metadata: ["reason": "\(obstacle.text)"])
+                logger.warning(
+                    """
+                    no other member could take over from this stopping leader. Writes wait until the other members \
+                    elect a leader, or this agent is started again
+                    """, metadata: ["reason": "\(obstacle.text)"])
             }
         }
         hooks.update(state: backend.state)
         await hooks.drain()
         do { try await stopBackend() } catch {
-            logger.error("the database could not be stopped", metadata: ["error": "\(error)"])
+            logger.error(
+                """
+                the database could not be stopped, so mariadbd may still run on this host. The agent takes it over at \
+                its next start; check before you touch its files
+                """, metadata: ["error": "\(error)"])
         }
         for timer in timers { timer.cancel() }
         orphanService.stop()
         environment.logDisk.stop()
         consensus.stop()
         do { try await network.close().get() } catch {
-            logger.warning("the peer links could not be closed", metadata: ["error": "\(error)"])
+            logger.warning(
+                """
+                the peer links could not be closed cleanly. No action is needed, because they close when the agent \
+                exits
+                """, metadata: ["error": "\(error)"])
         }
         cluster.log.close()
         history.flush()

@@ -42,7 +42,12 @@ final class PeerGateway: NodeComponent, PeerNetworkDelegate {
             case .tokens(let tokens): credentials.apiTokens.received(tokens, from: peer)
             case .rebuild(let options): repair?.requestRebuild(options)
             case let message?: consensus.received(message, from: peer)
-            case nil: logger.warning("ignored an unknown message from a member", metadata: ["peer": "\(peer)"])
+            case nil:
+                logger.warning(
+                    """
+                    ignored an unknown message from a member, which probably runs a newer release; run the same release \
+                    on all members
+                    """, metadata: ["peer": "\(peer)"])
             }
         }
     }
@@ -87,7 +92,10 @@ final class PeerGateway: NodeComponent, PeerNetworkDelegate {
                 }
                 return "\(hello.id) is not a member of this cluster; it joins with: wolfscale join HOST:PORT"
             }
-            guard member.id == hello.id else { return "member \(number) is \(member.id), not \(hello.id)" }
+            guard member.id == hello.id else {
+                return
+                    "member \(number) is \(member.id), not \(hello.id); check node.id and node.data_dir of \(hello.id)"
+            }
             return consensus.members.removed.objection(to: hello.certificate)
         }
     }
@@ -100,7 +108,8 @@ final class PeerGateway: NodeComponent, PeerNetworkDelegate {
         NodeLoop.assumeIsolated {
             if let objection = unknownMember(hello) { return .refused(objection) }
             if hello.purpose == .api {
-                return configuration.apiSocket.map { .socketFile($0) } ?? .refused("\(identity.nodeID) has no HTTP API")
+                return configuration.apiSocket.map { .socketFile($0) }
+                    ?? .refused("\(identity.nodeID) has no HTTP API; set api.enabled = true there")
             }
             return configuration.proxy.tunnel
                 ? backend.tunnelTarget : .refused("proxy.tunnel is off at \(identity.nodeID); set it on all members")
@@ -138,8 +147,10 @@ final class PeerGateway: NodeComponent, PeerNetworkDelegate {
         if !hello.clusterID.isEmpty, hello.clusterID != identity.clusterID {
             return .refused(
                 reason:
-                    "this is the cluster \(identity.clusterName) (\(identity.clusterID)), and \(hello.id) belongs to "
-                    + "another one (\(hello.clusterID))")
+                    """
+                    this is the cluster \(identity.clusterName) (\(identity.clusterID)), and \(hello.id) belongs to \
+                    another one (\(hello.clusterID)); check the addresses in cluster.peers of \(hello.id)
+                    """)
         }
         guard network.isSecured, let certificates = credentials.certificates else {
             return await answerAdmitted(request, from: hello)
@@ -188,6 +199,11 @@ extension PeerRequest {
             return "this cluster uses TLS, and \(subject) has no certificate yet; it joins with a token: run "
                 + "`wolfscale cert token` where the CA's key is, then `wolfscale join HOST:PORT --token TOKEN`"
         }
-        return name == subject ? nil : "the certificate is \(name)'s, and it asks for \(subject)"
+        return name == subject
+            ? nil
+            : """
+            the certificate is \(name)'s, and it asks for \(subject); check node.id and tls.certificate of the \
+            caller
+            """
     }
 }

@@ -38,7 +38,7 @@ final class PeerRequestDispatcher: NodeComponent {
         switch request {
         // A new member would reply to the leader's old address, and never learn the new one.
         case .join where cluster.isLeader && locator.readdressed != nil:
-            return .tryLater(reason: "the leader has a new address, and is about to tell it")
+            return .tryLater(reason: "the leader has a new address, and is about to announce it; try again in a moment")
         case .join(let applicant):
             if let answer = await backend.prepareToAdmit(applicant) { return answer }
             let answer = await consensus.members.answer(request)
@@ -57,7 +57,8 @@ final class PeerRequestDispatcher: NodeComponent {
                 return .tryLater(reason: "\(error)")
             }
         case .checks, .accounts:
-            return await backend.answer(request) ?? .refused(reason: "\(identity.nodeID) has no database of its own")
+            return await backend.answer(request)
+                ?? .refused(reason: "\(identity.nodeID) has no database of its own; use a member that has one")
         case .recover(_, let request):
             do throws(AdministrationError) {
                 return .recovery(try await QuorumLossRecovery(consensus).recover(request))
@@ -66,7 +67,9 @@ final class PeerRequestDispatcher: NodeComponent {
             }
         case .orphans(let id, let request): return await orphans.answer(request, from: id)
         case .session(_, let question): return .session(await proxy?.find(question))
-        case .site, .setup: return await backend.answer(request) ?? .refused(reason: "there is no Galera cluster here")
+        case .site, .setup:
+            return await backend.answer(request)
+                ?? .refused(reason: "there is no Galera cluster here; use the address of a Galera site's agent")
         }
     }
 }

@@ -48,7 +48,9 @@ final class ClientRouter: NodeComponent {
             }
             return .here
         }
-        return remoteLeader { "the leader \($0) has no HTTP API" }
+        return remoteLeader {
+            "the leader \($0) has no HTTP API for other hosts (see api.enabled and api.bind_address there)"
+        }
     }
 
     /// Throws unless this node leads. The error makes the API forward the administrative request, if it can.

@@ -78,11 +78,21 @@ final class LinkStatusReporter: NodeComponent {
         warnings.add(.diskFull, flow.obstacle)
         warnings.add(.commitsThrottled, flow.throttleReason)
         for link in records {
-            if let obstacle = link.obstacle { warnings.add(.peerDiskFull, "\(link.peer) accepts no data: \(obstacle)") }
+            if let obstacle = link.obstacle {
+                warnings.add(
+                    .peerDiskFull,
+                    """
+                    \(link.peer) accepts no data: \(obstacle). Free space on the disk of node.data_dir there; replication \
+                    then resumes automatically
+                    """)
+            }
             if let refusal = link.congestionRefused {
                 warnings.add(
                     .congestionControlRefused,
-                    "the link to \(link.peer) uses \(link.congestion ?? "the host's choice") instead of \(refusal)")
+                    """
+                    the link to \(link.peer) uses \(link.congestion ?? "the host's choice") instead of \(refusal). \
+                    Allow that TCP congestion control algorithm in the kernel, or change link.congestion
+                    """)
             }
         }
         return warnings

@@ -71,14 +71,26 @@ final class ProblemCollector: NodeComponent {
                 .rowsDiffer, "\(one.place) has other rows in \(one.table) than the leader; see `wolfscale verify`")
         }
         if let backup = backups.status {
-            problems.add(.backupFailed, backup.failure.map { "the last backup failed: \($0)" })
+            if let failure = backup.failure {
+                let advice: String = "run `wolfscale backup now` when the cause is fixed"
+                problems.append(Problem(.backupFailed, reason: "the last backup failed: \(failure)", advice: advice))
+            }
             problems.add(.backupDegraded, backup.warnings ?? [])
-            problems.add(
-                .trialRestoreFailed, backup.proofFailure.map { "a backup could not be restored for a trial: \($0)" })
+            if let failure = backup.proofFailure {
+                problems.append(
+                    Problem(
+                        .trialRestoreFailed, reason: "a backup could not be restored for a trial: \(failure)",
+                        advice: "run `wolfscale backup check` when the cause is fixed"))
+            }
         }
         if cluster.leader == nil {
             let obstacle: String = raftLog.lastElectionObstacle.map { ": \($0)" } ?? ""
-            problems.add(.noLeader, "no leader is known\(obstacle)")
+            problems.add(
+                .noLeader,
+                """
+                no leader is known\(obstacle). An election needs a majority of the voters; `wolfscale members` shows \
+                which are missing
+                """)
         }
         problems.add(.addressChanged, locator.warning)
         return problems

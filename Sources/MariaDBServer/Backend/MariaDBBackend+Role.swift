@@ -66,16 +66,21 @@ extension MariaDBBackend: RoleActionExecutor {
 
     package func failed(_ action: DatabaseAction, _ error: any Error) -> RoleActionResult {
         let reason = error.conciseDescription
-        logger.warning("database: \(action) failed: \(reason)")
+        logger.warning(
+            "database: \(action) failed: \(reason)",
+            metadata: [
+                "advice": "the agent retries, or lets another member lead; if this repeats, run `wolfscale status`"
+            ])
         if action == .follow { driver.health.followFailure = reason }
         return .failed(reason: reason)
     }
 
     package func report(_ note: DatabaseNotice) {
+        let metadata: Logger.Metadata? = note.advice.map { ["advice": "\($0)"] }
         switch note.kind {
-        case .guaranteeBroken, .diverged, .needsProvision: logger.critical("\(note.text)")
+        case .guaranteeBroken, .diverged, .needsProvision: logger.critical("\(note.text)", metadata: metadata)
         case .lost, .fenced, .promotionFailed, .drainFailed, .rebuildFailed:
-            logger.warning("\(note.text)")
+            logger.warning("\(note.text)", metadata: metadata)
         case .started, .adopted, .following, .promoted, .drained, .repairing, .rebuilding, .rebuilt, .restarting:
             logger.notice("\(note.text)")
         }
@@ -111,14 +116,22 @@ extension MariaDBBackend: RoleActionExecutor {
                     try await control.enableEvents(except: Set(disabled.map(\.exact)))
                 }
             } catch {
-                logger.warning("cannot enable the events of the cluster here", metadata: ["error": "\(error)"])
+                logger.warning(
+                    """
+                    cannot enable the events of the cluster here, so scheduled events may not run on this new leader. \
+                    Check SHOW EVENTS, and enable them with ALTER EVENT
+                    """, metadata: ["error": "\(error)"])
             }
             do {
                 guard let password = try configuration.databasePassword() else { return }
                 try await control.ensureApplication(
                     user: database.user, password: password, database: database.database)
             } catch {
-                logger.warning("cannot create the application's account", metadata: ["error": "\(error)"])
+                logger.warning(
+                    """
+                    cannot create the application's account. Fix the logged error, or create database.user and \
+                    database.database by hand on this leader
+                    """, metadata: ["error": "\(error)"])
             }
         }
     }
@@ -152,7 +165,11 @@ extension MariaDBBackend {
 
     package func willBecomeIneligible() {
         guard cluster.isLeader, vetoesLeadership, let stall else { return }
-        logger.warning("giving leadership up as soon as another member can take it", metadata: ["reason": "\(stall)"])
+        logger.warning(
+            """
+            giving leadership up as soon as another member can take it, because commits are stalled here. Check this \
+            host's disks and its kernel log (dmesg)
+            """, metadata: ["reason": "\(stall)"])
         history.record("resigned", stall)
     }
 
@@ -165,7 +182,11 @@ extension MariaDBBackend {
         else { return }
         nextHandoverForDamage = clock.now + timeouts.damageHandover
         let reason = "\(damage.object) is damaged on this host, and not on \(leadership.nextLeaderID(next))"
-        logger.warning("handing leadership on: \(reason)")
+        logger.warning(
+            """
+            handing leadership on: \(reason). This host then needs a copy; follow that with `wolfscale status`, and \
+            check its disk
+            """)
         history.record("resigned", reason)
         handle(.stepDown(target: next))
     }
@@ -223,5 +244,21 @@ extension DatabaseNotice {
             case .restarting: "restarting the database"
             }
         return "\(event): \(reason)"
+    }
+
+    /// What the operator should do. It is logged apart from ``text``, whose reason may end with a remedy of its own.
+    var advice: String? {
+        switch kind {
+        case .lost: "the agent restarts the server; if this repeats, read MariaDB's error log (mariadbd.err)"
+        case .fenced:
+            "no action is needed: the agent starts the server again. A clean stop could confirm waiting commits"
+        case .promotionFailed: "the agent retries, or lets another member lead; check with `wolfscale status`"
+        case .drainFailed: "this member still leads; fix the cause, and repeat `wolfscale switchover`"
+        case .diverged: "review the transactions that only this database has with `wolfscale orphans show`"
+        case .needsProvision: "`wolfscale status` shows whether the copy starts automatically, or how to start it"
+        case .guaranteeBroken: "see /usr/share/doc/wolfscale/docs/cluster/runbook.md#commits-without-a-quorum"
+        case .rebuildFailed: "fix the cause if this repeats; `wolfscale status` shows whether the agent retries"
+        case .started, .adopted, .following, .promoted, .drained, .repairing, .rebuilding, .rebuilt, .restarting: nil
+        }
     }
 }

@@ -112,7 +112,10 @@ package final class MariaDBBackend: DatabaseBackend, UsesLocalDatabase {
     package func restart() throws(AdministrationError) {
         guard configuration.database.managed else {
             throw .refused(
-                reason: "this node has no server that the agent runs itself (database.managed = true)")
+                reason: """
+                    this node has no server that the agent runs itself (database.managed = true); restart its MariaDB \
+                    with your own service manager
+                    """)
         }
         guard !cluster.isLeader || cluster.isOnlyDatabase else {
             throw .refused(reason: "\(identity.nodeID) leads; hand leadership over first: wolfscale switchover")

@@ -46,14 +46,18 @@ package final class PhysicalCopyDonor: Sendable {
     /// Blocks until the receiver's request has arrived.
     package func request() throws -> PhysicalCopyRequest {
         guard case .request(let request) = try PhysicalCopyCodec.read(from: socket) else {
-            throw DataTransferError("a member asks for a copy in a way that this release cannot read")
+            throw DataTransferError(
+                "a member asks for a copy in a way that this release cannot read; run the same release on all members")
         }
         return request
     }
 
     /// The error for DDL on a non-InnoDB table during the copy, which is then repeated.
     static let tablesChanged = DataTransferError(
-        "a table outside InnoDB was made, altered or dropped during the copy; the copy is made again")
+        """
+        a table outside InnoDB was made, altered or dropped during the copy; the copy is made again. If this repeats, \
+        convert such tables to InnoDB
+        """)
     /// The size limit for the list of tables without data files, so that it fits into one message.
     private static let listBytesMax = 1 << 20
 

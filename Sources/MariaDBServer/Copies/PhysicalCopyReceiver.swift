@@ -35,7 +35,8 @@ package struct PhysicalCopyReceiver: Sendable {
         case .begin(let beginning)?: return beginning
         case .failed(let reason)?: throw DataTransferError("the donor cannot give a copy: \(reason)")
         case nil, .request?, .data?, .end?:
-            throw DataTransferError("the donor ended the connection before the copy began")
+            throw DataTransferError(
+                "the donor ended the connection before the copy began; the log of the donor's agent says why")
         }
     }
 
@@ -60,7 +61,11 @@ package struct PhysicalCopyReceiver: Sendable {
         if needsAllData, let known = end.withoutData,
             let table = DatadirTableLister(in: directory).withoutData.subtracting(known).min()
         {
-            throw DataTransferError("the copy lacks the data of the table \(table); it is made again")
+            throw DataTransferError(
+                """
+                the copy lacks the data of the table \(table); it is made again. If this repeats, run CHECK TABLE for \
+                it on all members
+                """)
         }
         if let tables = end.tables.flatMap({ ServerVersion($0) }) { try UpgradeInfoFile.write(tables, in: directory) }
         let logged = end.binlogPosition.flatMap { GTIDPosition($0) } ?? GTIDPosition()
@@ -136,8 +141,14 @@ package struct PhysicalCopyReceiver: Sendable {
                 try sync?.join()
                 return end
             case .failed(let reason)?: throw DataTransferError("the donor could not finish the copy: \(reason)")
-            case nil: throw DataTransferError("the connection to the donor ended in the middle of the copy")
-            case .request?, .begin?: throw DataTransferError("the donor sent an unexpected message")
+            case nil:
+                throw DataTransferError(
+                    """
+                    the connection to the donor ended in the middle of the copy; check the network, and the log of the \
+                    donor's agent
+                    """)
+            case .request?, .begin?:
+                throw DataTransferError("the donor sent an unexpected message; run the same release on all members")
             }
         }
     }
@@ -153,7 +164,11 @@ package struct PhysicalCopyReceiver: Sendable {
 
     private func recordedPosition() throws -> GTIDPosition {
         if let position = BackupInfoFiles(in: directory).binlogPosition, !position.isEmpty { return position }
-        throw DataTransferError("the copy does not record its GTID position")
+        throw DataTransferError(
+            """
+            the copy does not record its GTID position; check that mariadb-backup has the same version as the server \
+            on both hosts
+            """)
     }
 
     /// Syncs the copy, then marks it as complete. The server that starts on it adopts the marker's position.

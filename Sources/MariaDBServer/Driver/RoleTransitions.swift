@@ -103,7 +103,11 @@ final class RoleTransitions: UsesMariaDBSupervisor {
     func attachCapture() async throws {
         do { try await connectCapture() } catch {
             try Task.checkCancellation()
-            logger.warning("the dump connection failed; reconnecting", metadata: ["error": "\(error)"])
+            logger.warning(
+                """
+                the dump connection failed; reconnecting. Commits wait until the agent reads the leader's binary log \
+                again; if this repeats, read MariaDB's error log
+                """, metadata: ["error": "\(error)"])
             try await holdCommits()
             try await connectCapture()
         }
@@ -197,7 +201,10 @@ final class RoleTransitions: UsesMariaDBSupervisor {
         }
         if isDrained { return }
         throw ServerControlError.wrongState(
-            "waiting commits got no majority within \(timeouts.drain.components.seconds) s")
+            """
+            waiting commits got no majority within \(timeouts.drain.components.seconds) s; check the followers with \
+            `wolfscale members`
+            """)
     }
 
     func releaseCommits() async throws {

@@ -55,7 +55,13 @@ final class ServerHousekeeping: UsesLocalDatabase {
                 } catch is SQLError {
                     // The server is down, which the monitor reports.
                 } catch {
-                    if reported != "\(error)" { logger.warning("cannot rotate a log of MariaDB: \(error)") }
+                    if reported != "\(error)" {
+                        logger.warning(
+                            """
+                            cannot rotate a log of MariaDB: \(error). The file keeps growing; check that the agent's user \
+                            may write to its folder
+                            """)
+                    }
                     reported = "\(error)"
                 }
             }

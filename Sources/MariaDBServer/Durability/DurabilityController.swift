@@ -37,7 +37,10 @@ final class DurabilityController: UsesLocalDatabase, DurabilityBarrier {
     /// Why the server keeps full durability although `log` is configured; nil if that is only temporary.
     var obstacle: String? {
         guard isWanted else { return nil }
-        if cluster.isOnlyDatabase { return "the cluster has no other database to recover from" }
+        if cluster.isOnlyDatabase {
+            return
+                "the cluster has no other database to recover from. Add a member with a database, or remove the setting"
+        }
         return truncatesUndo ? DurabilityStatements.undoTruncation : serverObstacle
     }
 
@@ -121,7 +124,11 @@ final class DurabilityController: UsesLocalDatabase, DurabilityBarrier {
                 if machine.isFull { database.relay.resume() }
             }
         } onFailure: { [database] in
-            database.warnOnce("cannot sync the database; DDL statements and role changes wait for that: \($0)")
+            database.warnOnce(
+                """
+                cannot sync the database; DDL statements and role changes wait for that: \($0). The agent retries; \
+                check the database's disk and mariadbd.err
+                """)
         }
     }
 

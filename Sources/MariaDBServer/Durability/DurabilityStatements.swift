@@ -46,7 +46,12 @@ enum DurabilityStatements {
             AND ENGINE NOT IN ('InnoDB', 'SEQUENCE') LIMIT 1
             """
         ).scalar
-        if let engine { return "the storage engine \(engine) is loaded, and its commits are not in InnoDB's redo log" }
+        if let engine {
+            return """
+                the storage engine \(engine) is loaded, and its commits are not in InnoDB's redo log. Uninstall that \
+                engine, or remove database.durability
+                """
+        }
         let positions = try session.query(
             "SELECT ENGINE FROM information_schema.TABLES WHERE TABLE_SCHEMA = 'mysql' AND TABLE_NAME = 'gtid_slave_pos'"
         ).scalar

@@ -98,7 +98,11 @@ package struct BinlogDirectory: Sendable {
             try binlog.seek(toOffset: offset - UInt64(end.count))
             return try binlog.read(upToCount: end.count).map { Array($0) } == end
         } catch {
-            logger.warning("cannot read the binary log", metadata: ["file": "\(file)", "error": "\(error)"])
+            logger.warning(
+                """
+                cannot read the binary log of the local database to check it against the agent's log. If this \
+                repeats, check the database's disk
+                """, metadata: ["file": "\(file)", "error": "\(error)"])
             return false
         }
     }

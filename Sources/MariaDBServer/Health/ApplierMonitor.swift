@@ -65,7 +65,11 @@ final class ApplierMonitor: UsesLocalDatabase {
         let blockers: ApplierBlockers
         do throws(SQLError) { blockers = try await runner.run(ApplierBlockers.init) } catch {
             guard error.kind == .server else { throw error }
-            return database.warnOnce("cannot find the client whose lock blocks the applier: \(error)")
+            return database.warnOnce(
+                """
+                cannot find the client whose lock blocks the applier: \(error). Look for it with SHOW PROCESSLIST on \
+                this member, and end its transaction
+                """)
         }
         lastSearch?.possible = blockers.possible
         // A statement need not name all that it locks. Then only sessions that had a lock at two searches in a row are suspects.
@@ -73,7 +77,10 @@ final class ApplierMonitor: UsesLocalDatabase {
         let sessions = try await runner.run { session throws(SQLError) in try ApplierBlockers.disconnect(ids, session) }
         guard !sessions.isEmpty else { return }
         logger.warning(
-            "disconnected clients whose locks kept this follower from applying the log (replication.max_apply_block_seconds)",
+            """
+            disconnected clients whose locks kept this follower from applying the log \
+            (replication.max_apply_block_seconds). End transactions on followers sooner, or raise that setting
+            """,
             metadata: ["sessions": "\(sessions.prefix(10).joined(separator: ", "))"])
     }
 }

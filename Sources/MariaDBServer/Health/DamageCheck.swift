@@ -66,7 +66,10 @@ final class DamageCheck: UsesLocalDatabase {
                 begun = clock.now
             } else {
                 database.warnOnce(
-                    "the error log reports damage in the file of \(table), but the server can read that table")
+                    """
+                    the error log reports damage in the file of \(table), but the server can read that table, so \
+                    nothing is repaired. To be sure, run CHECK TABLE for it, and check the disk
+                    """)
                 try await pause()
             }
         }

@@ -91,7 +91,11 @@ final class DatabaseFaultTracker: UsesLocalDatabase {
                         + "rpl_semi_sync_slave_enabled = OFF on that replica, then grant the privilege again on the leader"
                 ))
         } onFailure: { [logger] error in
-            logger.warning("cannot disconnect a semi-synchronous replica", metadata: ["error": "\(error)"])
+            logger.warning(
+                """
+                cannot disconnect a semi-synchronous replica, which can confirm commits that no majority has. Set \
+                rpl_semi_sync_slave_enabled = OFF on your own replicas of this leader, and restart their replication
+                """, metadata: ["error": "\(error)"])
         }
     }
 
@@ -182,13 +186,21 @@ final class DatabaseFaultTracker: UsesLocalDatabase {
         let damages = try await threads.runIfActive { try files?.findDamage() ?? [] }
         damages.forEach(found)
         do { keptDatabases = try await threads.runIfActive { try unlogged.keptDatabases() } } catch {
-            logger.warning("cannot look for former databases", metadata: ["error": "\(error)"])
+            logger.warning(
+                """
+                cannot look for former databases that may hold unlogged writes. Check the disk, and look for folders \
+                named mariadb.unlogged-* in node.data_dir
+                """, metadata: ["error": "\(error)"])
         }
     }
 
     func found(_ damage: CorruptTableOrFile) {
         guard damages.add(damage, at: clock.date) else { return }
-        logger.error("\(damage.object) is damaged on this host: \(damage.reason)")
+        logger.error(
+            """
+            \(damage.object) is damaged on this host: \(damage.reason). Check the disk; `wolfscale status` shows \
+            whether a copy of another member repairs it
+            """)
         records.replacedForDamage = damages.replacedFor
     }
 

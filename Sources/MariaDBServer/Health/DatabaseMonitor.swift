@@ -64,7 +64,11 @@ final class DatabaseMonitor: UsesLocalDatabase {
                 return
             } catch let error where !Self.isUnresponsive(error) {
                 answered = clock.now
-                database.warnOnce("cannot poll the database, although it responds: \(error)")
+                database.warnOnce(
+                    """
+                    cannot poll the database, although it responds: \(error). The agent leaves the server running and \
+                    keeps polling; check MariaDB's error log and the grants of the agent's account
+                    """)
             } catch {
                 let answers = await answersPing()
                 if Task.isCancelled { return }
@@ -279,7 +283,11 @@ final class PluginAndAccountMaintenance {
                 disabledEvents = try MariaDBAdminSession.disabledEvents(session)
                 isComplete = true
             } catch {
-                warnings.append("cannot maintain the agent's account and the plugins: \(error)")
+                warnings.append(
+                    """
+                    cannot maintain the agent's account and the plugins: \(error). The agent retries; if this \
+                    persists, look for locks on the schema mysql with SHOW PROCESSLIST
+                    """)
                 return
             }
             for library in wanted where !plugins.contains(library) {

@@ -62,7 +62,11 @@ final class CrashRepairRunner: UsesLocalDatabase {
                 if isTrusted {
                     for error in try await threads.runIfActive({ try replay.runBestEffort(repairs) }) {
                         logger.critical(
-                            "a confirmed change may be missing, and cannot be repeated: \(error.redactedMessage)"
+                            """
+                            a confirmed change may be missing, and cannot be repeated: \(error.redactedMessage). \
+                            Check the last changes of accounts, routines and XA transactions before the crash, and \
+                            repeat those that are missing
+                            """
                         )
                     }
                 } else {

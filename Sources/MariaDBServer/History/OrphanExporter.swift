@@ -49,7 +49,10 @@ final class OrphanExporter: UsesLocalDatabase {
         }
         hasExported = true
         logger.critical(
-            "this node holds transactions that the cluster lacks; they are exported, and the node needs a fresh copy",
+            """
+            this node holds transactions that the cluster lacks; they are exported, and the node needs a fresh copy. \
+            Review them with `wolfscale orphans show`, then apply or discard them
+            """,
             metadata: ["path": "\(directory)"])
     }
 

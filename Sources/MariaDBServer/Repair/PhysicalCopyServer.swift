@@ -28,7 +28,9 @@ final class PhysicalCopyServer: UsesMariaDBSupervisor {
 
     /// - Parameter isSpooled: The copy goes to this host's disk first, so that its receiver may be slow.
     func open(for id: String, isSpooled: Bool = false) -> DatabaseCopyResponse {
-        guard donor == nil else { return .refused("this node is already giving another member a copy") }
+        guard donor == nil else {
+            return .refused("this node is already giving another member a copy; try again when that copy has finished")
+        }
         let ends: (BlockingFileDescriptor, BlockingFileDescriptor)
         do { ends = try BlockingFileDescriptor.socketPair() } catch { return .refused("\(error)") }
         let donor = PhysicalCopyDonor(over: ends.0)
@@ -55,7 +57,12 @@ final class PhysicalCopyServer: UsesMariaDBSupervisor {
                 logger.notice("the copy of the database is sent", metadata: ["to": "\(id)"])
             } catch {
                 if error as? DataTransferError == PhysicalCopyDonor.tablesChanged { acceptsChanges = true }
-                logger.warning("could not send a copy of the database to \(id): \(error)")
+                logger.warning(
+                    "could not send a copy of the database to \(id): \(error)",
+                    metadata: [
+                        "advice":
+                            "`wolfscale status` on \(id) shows whether it asks again; fix the cause if this repeats"
+                    ])
             }
             self.donor = nil
         }
@@ -68,7 +75,11 @@ final class PhysicalCopyServer: UsesMariaDBSupervisor {
         // The wait ends if the database turns out to be damaged; the copy is then refused.
         while driver.damage == nil, try await !driver.waitUntilApplied(request.through, within: Self.pollInterval) {
             guard clock.now < deadline else {
-                throw DataTransferError("the donor's database is too far behind the log")
+                throw DataTransferError(
+                    """
+                    the donor's database is too far behind the log; let it catch up, or name another donor with \
+                    `wolfscale rebuild NODE --from DONOR`
+                    """)
             }
         }
         do { try await DirtyPageFlusher.write(server.administration, within: Self.flushTimeout) } catch {

@@ -39,20 +39,28 @@ package final class RebuildPermits: NodeComponent {
         id: String, _ request: MemberRebuildRequest, because reason: String? = nil
     ) throws(AdministrationError) -> Member {
         let membership = cluster.membership
-        guard let member = membership[id: id] else { throw .notFound(reason: "there is no member \(id)") }
+        guard let member = membership[id: id] else {
+            throw .notFound(reason: "there is no member \(id); `wolfscale members` lists the names")
+        }
         guard cluster.capabilities.controlsServer else {
             throw .refused(
                 reason:
                     "a Galera cluster copies its nodes itself. To replace a whole standby site, run `wolfscale bridge reload` there"
             )
         }
-        guard member.role.hasDatabase else { throw .refused(reason: "\(id) is a witness and has no database") }
+        guard member.role.hasDatabase else {
+            throw .refused(reason: "\(id) is a witness and has no database, so there is nothing to rebuild")
+        }
         guard member.number != identity.number else {
             throw .refused(reason: "\(id) leads; hand leadership over first: wolfscale switchover")
         }
         if let from = request.from {
             guard let donor = membership[id: from], donor.role.hasDatabase, from != id else {
-                throw .refused(reason: "\(from) is not another member with a database")
+                throw .refused(
+                    reason: """
+                        \(from) is not another member with a database; choose a donor from `wolfscale members`, or leave \
+                        --from out
+                        """)
             }
             guard !cluster.isDelayed(donor) else {
                 throw .refused(reason: "\(from) is delayed, so it cannot be copied; choose another member")

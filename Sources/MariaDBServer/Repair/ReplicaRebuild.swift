@@ -65,7 +65,13 @@ final class ReplicaRebuild: NodeComponent {
             lastRequestID = request.id ?? 0
             accept(request)
             runIfNeeded()
-        } catch { logger.warning("cannot decode a rebuild request", metadata: ["error": "\(error)"]) }
+        } catch {
+            logger.warning(
+                """
+                cannot decode a rebuild request from the leader, so it is ignored. Run the same release on all members, \
+                and repeat `wolfscale rebuild`
+                """, metadata: ["error": "\(error)"])
+        }
     }
 
     /// Provisions a new member from a copy instead of replaying the log.
@@ -119,7 +125,8 @@ final class ReplicaRebuild: NodeComponent {
         if cluster.isPaused { return "repairs are paused until \(cluster.pause.until)" }
         let missedRecovery = cluster.isLeftBehind && cluster.lastTerm.era < cluster.term.era
         if cluster.divergedAt != nil || database.hasAbandonedWrites || missedRecovery {
-            return "it may hold writes that the recovered cluster lacks; look at them first"
+            return
+                "it may hold writes that the recovered cluster lacks; look at them first with `wolfscale orphans show`"
         }
         guard configuration.database.rebuild == .automatic else { return "database.rebuild = \"ask\"" }
         return circuitBreaker.obstacle(for: reason)
@@ -134,12 +141,15 @@ final class ReplicaRebuild: NodeComponent {
             database.handle(.rebuild(reason: reason))
         case .refused(let why), .tryLater(let why):
             if obstacle != why {
-                logger.warning("the database cannot be rebuilt yet: \(why)")
+                logger.warning(
+                    "the database cannot be rebuilt yet: \(why)",
+                    metadata: ["advice": "see /usr/share/doc/wolfscale/docs/cluster/runbook.md#a-member-is-not-active"])
                 history.record("database.rebuild", why)
             }
             obstacle = why
             throw DataTransferError(why)
-        case let answer: throw DataTransferError("unexpected answer from the leader: \(answer)")
+        case let answer:
+            throw DataTransferError("unexpected answer from the leader: \(answer); run the same release on all members")
         }
     }
 
@@ -148,7 +158,7 @@ final class ReplicaRebuild: NodeComponent {
     /// - Parameter stop: Stops the local server. Called before its data or the log is touched.
     func replaceDatabase(stop: @NodeLoop () async throws -> Void) async throws {
         guard let donor = try chooseDonor() else {
-            throw DataTransferError("no other member has a database that could be copied")
+            throw DataTransferError("no other member has a database that could be copied; bring another member back")
         }
         if cluster.divergedAt != nil, !database.hasExported { try await database.exportOrphans() }
         if cluster.isLeftBehind || requested?.replacesLog == true || cluster.divergedAt != nil {
@@ -184,7 +194,11 @@ final class ReplicaRebuild: NodeComponent {
         let membership = cluster.knownMembership
         if let id = requested?.from {
             guard let member = membership[id: id], member.role.hasDatabase, member.number != identity.number else {
-                throw DataTransferError("\(id) is not a member with a database that could be copied")
+                throw DataTransferError(
+                    """
+                    \(id) is not a member with a database that could be copied; repeat `wolfscale rebuild` with \
+                    another --from, or without it
+                    """)
             }
             return member
         }
@@ -259,7 +273,11 @@ final class ReplicaRebuild: NodeComponent {
         cleanup.start { [files = database.files] in
             try await BlockingThread.run("copy") { try files.removeReplaced() }
         } onFailure: {
-            self.logger.warning("cannot remove the database that was replaced", metadata: ["error": "\($0)"])
+            self.logger.warning(
+                """
+                cannot remove the database that was replaced by a copy. It only takes up disk space; remove the \
+                folder that the error names
+                """, metadata: ["error": "\($0)"])
         }
     }
 }

@@ -72,7 +72,10 @@ extension ManagedMariaDB {
     package func makeRoom(for copy: PhysicalCopyHeader) throws {
         guard try room(for: copy) == .insteadOfOld else { return }
         logger.warning(
-            "there is no room for the old database beside the copy, so the old database is removed first",
+            """
+            there is no room for the old database beside the copy, so the old database is removed first. If this copy \
+            fails, the host has no database until another succeeds; more free space avoids that next time
+            """,
             metadata: ["path": "\(paths.files)"])
         try DurableFile.move(paths.files, to: paths.replaced)
         try DurableFile.remove(paths.replaced)

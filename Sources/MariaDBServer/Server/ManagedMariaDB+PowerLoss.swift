@@ -26,7 +26,11 @@ extension ManagedMariaDB {
                 try checkpointFile.remove()
             }
         } catch {
-            logger.warning("cannot sync the logs of the stopped database; it recovers as after a power cut: \(error)")
+            logger.warning(
+                """
+                cannot sync the logs of the stopped database; it recovers as after a power cut: \(error). Check the \
+                database's disk and the kernel log (dmesg)
+                """)
         }
     }
 

@@ -76,7 +76,11 @@ extension ManagedMariaDB {
         if let problem = Self.folderProblem(ofSocket: socket)
             ?? (Self.isInUse(socket) ? "another server listens there" : nil)
         {
-            logger.error("MariaDB cannot listen on database.socket: \(problem). It listens on \(paths.socket) instead")
+            logger.error(
+                """
+                MariaDB cannot listen on database.socket: \(problem). It listens on \(paths.socket) instead; fix that \
+                or change database.socket, and restart the agent
+                """)
             options.socket = nil
         } else {
             try DurableFile.makeLink(at: paths.socket, to: socket)
@@ -152,7 +156,11 @@ extension ManagedMariaDB {
             logger.notice("the system tables are those of MariaDB \(running.series)")
         } catch {
             // A failed upgrade is not fatal: the server mostly works with older system tables.
-            logger.error("mariadb-upgrade has failed, and runs again at the next start of the database: \(error)")
+            logger.error(
+                """
+                mariadb-upgrade has failed, and runs again at the next start of the database: \(error). Fix the \
+                cause, and run `wolfscale upgrade next`
+                """)
         }
     }
 

@@ -100,7 +100,10 @@ package struct ManagedMariaDB: DatabaseServer {
             return running
         }
         logger.warning(
-            "the running server does not respond; killing and restarting it", metadata: ["pid": "\(running.pid)"])
+            """
+            the running server does not respond; killing and restarting it. If this repeats, read \(paths.errorLog), \
+            and check the host's disk and memory
+            """, metadata: ["pid": "\(running.pid)"])
         await running.fence()
         await syncAfterExit()
         return nil

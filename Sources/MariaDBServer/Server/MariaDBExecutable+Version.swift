@@ -9,7 +9,12 @@ extension MariaDBExecutable {
 
     package static func check(_ server: String) -> DiagnosticCheck {
         guard let version = version(of: server) else {
-            return DiagnosticCheck("mariadbd", .failed, "\(server) --version gave no version of MariaDB")
+            return DiagnosticCheck(
+                "mariadbd", .failed,
+                """
+                \(server) --version gave no version of MariaDB; run that command to see why, and reinstall the \
+                MariaDB server if it fails
+                """)
         }
         return check(server, version)
     }

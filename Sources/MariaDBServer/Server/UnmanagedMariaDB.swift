@@ -55,7 +55,10 @@ package struct UnmanagedMariaDB: DatabaseServer, RunningMariaDBHandle {
             }
             guard isUp else {
                 throw ServerControlError.unresponsive(
-                    "database.start_command succeeded, but \(administration.address) did not answer within 120 s")
+                    """
+                    database.start_command succeeded, but \(administration.address) did not answer within 120 s; read \
+                    the server's error log, and check database.host and database.port
+                    """)
             }
         }
         try await prepare()
@@ -138,7 +141,11 @@ package struct UnmanagedMariaDB: DatabaseServer, RunningMariaDBHandle {
     func fence() async throws {
         try await shell(fenceCommand, key: "database.fence_command")
         guard await !answers(threads) else {
-            throw ServerControlError.wrongState("database.fence_command succeeded, but the server still answers")
+            throw ServerControlError.wrongState(
+                """
+                database.fence_command succeeded, but the server still answers. Kill mariadbd by hand, and correct \
+                the command so that it does
+                """)
         }
     }
 

@@ -46,7 +46,11 @@ final class DDLCrashProtection: UsesLocalDatabase {
                 try await syncSchemaFiles()
                 if !Task.isCancelled { synced = position }
             } catch  where !Task.isCancelled {
-                database.warnOnce("cannot sync the files of the database's schemas: \(error)")
+                database.warnOnce(
+                    """
+                    cannot sync the files of the database's schemas: \(error). A power cut could lose recent DDL \
+                    statements here; check the database's disk
+                    """)
             }
             try await clock.sleep(for: min((clock.now - start) * 100, Self.syncPauseMax))
         }

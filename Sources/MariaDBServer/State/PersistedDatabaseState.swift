@@ -66,7 +66,11 @@ package final class PersistedDatabaseState: NodeComponent {
     init(_ environment: NodeEnvironment) {
         self.environment = environment
         do { applied = try history.store.loadApplied() } catch {
-            logger.warning("cannot read the database's applied position", metadata: ["error": "\(error)"])
+            logger.warning(
+                """
+                cannot read the database's applied position from state.sqlite. Check the disk of node.data_dir, and \
+                that the agent's user owns that file
+                """, metadata: ["error": "\(error)"])
         }
         replicaCheckpoint = loadState(
             Self.replicaCheckpointKey,

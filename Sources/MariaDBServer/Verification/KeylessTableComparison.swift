@@ -73,7 +73,8 @@ final class KeylessTableComparison: UsesMariaDBSupervisor {
             snapshot.close()
             try await clock.sleep(for: Self.retryDelay)
         }
-        throw AgentError("no snapshot of the leader fits the log")
+        throw AgentError(
+            "no snapshot of the leader fits the log; run `wolfscale verify` again when fewer clients write")
     }
 
     private func ask(_ request: SiteComparisonRequest, _ member: Member) async throws -> [ChecksumResult] {

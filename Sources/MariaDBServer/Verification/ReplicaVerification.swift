@@ -82,7 +82,11 @@ final class ReplicaVerification: DataVerificationBackend, UsesMariaDBSupervisor 
 
     func begin(_ request: DataVerificationRequest) throws(AdministrationError) -> DataVerificationStatus {
         guard driver.isPrimary else {
-            throw .unavailable(reason: "the leader's database takes no writes now", retryAfterSeconds: 2)
+            throw .unavailable(
+                reason: """
+                    the leader's database takes no writes now, so the comparison cannot start; try again when `wolfscale \
+                    status` shows a writable leader
+                    """, retryAfterSeconds: 2)
         }
         begin(table: request.table, share: 1, repairs: request.repair == true ? .minority : .nothing)
         return status
@@ -110,7 +114,9 @@ final class ReplicaVerification: DataVerificationBackend, UsesMariaDBSupervisor 
         } onFailure: { [self] error in
             if let damage = damageReport(only: table) { verifier.status.failure = damage }
             if status.differs { verifier.status.differedAt = clock.date.formatted(.iso8601) }
-            logger.warning("the comparison of the members' rows was given up: \(error)")
+            logger.warning(
+                "the comparison of the members' rows was given up: \(error)",
+                metadata: ["advice": "run `wolfscale verify` when all members are active"])
             // An `AgentError` means that the table cannot be compared at all, so it is not retried.
             rescheduleSuspects(after: repairs, of: table, isDone: error is AgentError)
         }
@@ -132,7 +138,11 @@ final class ReplicaVerification: DataVerificationBackend, UsesMariaDBSupervisor 
             differences.isEmpty
             ? "no differences among the members that took part: \(status.tables) tables compared"
             : "members differ: " + differences.joined(separator: "; ")
-        logger.log(level: differences.isEmpty ? .notice : .error, "\(text)")
+        if differences.isEmpty {
+            logger.notice("\(text)")
+        } else {
+            logger.error("\(text)", metadata: ["advice": "see /usr/share/doc/wolfscale/docs/run/verify.md#repair"])
+        }
         history.record("verification", text)
     }
 

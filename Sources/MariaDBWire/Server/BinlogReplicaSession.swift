@@ -72,7 +72,11 @@ public final class BinlogReplicaSession: @unchecked Sendable {  // all state is 
             sentBytes += UInt64(events.readableBytes)
             if pending.readableBytes >= pendingBytesMax { flush() }
         } catch {
-            logger.error("the relay got bytes that are not binlog events: \(error)")
+            logger.error(
+                """
+                the relay got bytes that are not binlog events: \(error). The replica is disconnected; check this \
+                agent's log with `wolfscale wal inspect`
+                """)
             close()
         }
     }

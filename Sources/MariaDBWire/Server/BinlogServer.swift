@@ -129,7 +129,11 @@ public final class BinlogServer: @unchecked Sendable {  // all state is confined
             connections.removeValue(forKey: oldest)?.close()
         }
         guard connections.count < configuration.connectionsMax else {
-            configuration.logger.warning("the relay refuses a connection: \(connections.count) are open")
+            configuration.logger.warning(
+                """
+                the relay refuses a connection: \(connections.count) are open. Only this site's databases need the \
+                relay; block other hosts from relay.bind_address
+                """)
             throw MySQLProtocolError.unexpected("connection beyond the limit")
         }
         repeat { lastConnectionID &+= 1 } while lastConnectionID == 0 || connections[lastConnectionID] != nil

@@ -58,7 +58,11 @@ final class BinlogServerConnection: ChannelInboundHandler {
             while let packet = try packets.next(from: &inbound) { try receive(packet) }
             inbound.discardReadBytes()
         } catch {
-            server.configuration.logger.warning("the relay closes connection \(connectionID): \(error)")
+            server.configuration.logger.warning(
+                """
+                the relay closes connection \(connectionID): \(error). If this repeats, block hosts other than this \
+                site's databases from relay.bind_address
+                """)
             close()
         }
     }
@@ -114,7 +118,11 @@ final class BinlogServerConnection: ChannelInboundHandler {
         case .refused(let error):
             let isExpected = NIODeadline.now() < server.expectsOldLoginUntil
             server.configuration.logger.log(
-                level: isExpected ? .debug : .warning, "the relay refuses a login: \(error)")
+                level: isExpected ? .debug : .warning,
+                """
+                the relay refuses a login: \(error). No action is needed while `wolfscale status` shows that \
+                replication works; only the agent's own replica channel may log in
+                """)
             send([error.payload], after: sequence)
             close()
         }
@@ -129,7 +137,8 @@ final class BinlogServerConnection: ChannelInboundHandler {
         do {
             try DirectSocketWriter.addNearestToSocket(TLSHandler(accepting: context), to: pipeline.syncOperations)
         } catch {
-            server.configuration.logger.warning("the relay cannot begin TLS: \(error)")
+            server.configuration.logger.warning(
+                "the relay cannot begin TLS: \(error). Check relay.tls_certificate and relay.tls_private_key")
             return close()
         }
         if rest.readableBytes > 0 { pipeline.fireChannelRead(rest) }

@@ -54,7 +54,7 @@ struct ReplicaCommandResponder {
             return fatal("The relay serves by GTID only: CHANGE MASTER TO MASTER_USE_GTID=slave_pos")
         }
         guard request.serverID != serverID else {
-            return fatal("Replica and relay have the same server id, \(serverID)")
+            return fatal("Replica and relay have the same server id, \(serverID); give the replica another server_id")
         }
         return .stream(request)
     }

@@ -68,16 +68,21 @@ public struct BinlogClientError: Error, Sendable, Equatable, CustomStringConvert
         case .checksumsOff: "SET GLOBAL binlog_checksum=CRC32, and start after the files written before that"
         case .semiSyncRefused: "Use a MariaDB server that supports semi-sync replication (10.3 or later)"
         case .positionPurged: "Keep the server's binary logs for longer (binlog_expire_logs_seconds)"
-        case .positionUnknown: "The server lacks transactions of the log: refill or provision it before it leads"
-        case .positionDiverged: "The server has transactions missing from the log: export them and provision it again"
+        case .positionUnknown:
+            "The server lacks transactions of the log: it needs a copy before it can lead, see `wolfscale status`"
+        case .positionDiverged:
+            """
+            The server has transactions missing from the log: review them with `wolfscale orphans show` before it \
+            gets a copy
+            """
         case .eventTooLarge:
             "A statement has changed a row of more than 1 GB, which cannot be replicated: store smaller values"
         case .replaced: "Give each replica its own server id and run one agent for each server"
         case .corruptEvent:
-            "Connect again; if the error persists, run mariadb-binlog --verify-binlog-checksum on the file"
-        case .protocolViolation: "Connect again; if the error persists, report it with the server's version"
+            "The agent reconnects; if the error persists, run mariadb-binlog --verify-binlog-checksum on the file"
+        case .protocolViolation: "The agent reconnects; if the error persists, report it with the server's version"
         case .serverError: "See the server's error log"
-        case .disconnected: "Connect again at the committed position"
+        case .disconnected: "The agent reconnects; if this repeats, check the server's error log and the network"
         }
     }
 }

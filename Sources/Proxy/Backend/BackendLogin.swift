@@ -50,7 +50,11 @@ struct BackendLogin {
         self.greeting = greeting
         salt = greeting.salt
         guard greeting.capabilities.isSuperset(of: [.protocol41, .pluginAuthentication, .sessionTracking]) else {
-            return .broken("\(greeting.serverVersion) is too old a server: it can't track sessions")
+            return .broken(
+                """
+                \(greeting.serverVersion) is too old a server: it can't track sessions. Use a supported MariaDB \
+                release behind the proxy
+                """)
         }
         capabilities = agreed(greeting)
         response.capabilities = isEncrypted ? capabilities.union(.tls) : capabilities
@@ -112,7 +116,10 @@ struct BackendLogin {
             let request = try AuthenticationSwitch(packet.payload)
             guard request.plugin == NativePassword.plugin else {
                 return .broken(
-                    "the account authenticates with \(request.plugin), which the proxy cannot use on its behalf")
+                    """
+                    the account authenticates with \(request.plugin), which the proxy cannot use on its behalf; \
+                    connect to the database itself, or change the account's plugin
+                    """)
             }
             salt = request.data
             return .send(ByteBuffer(bytes: secret.nativeReply(salt: request.data)), sequence: packet.sequence &+ 1)

@@ -18,7 +18,11 @@ extension ProxySessionMachine {
         if let error = reason.refusal { return .refuse(.error(error)) }
         if hasRelayedLogin { return refuse("The leader's database was lost during the login; try again") }
         if role == .replica {
-            return refuse("Neither the leader's database nor the replica can be reached: \(reason)")
+            return refuse(
+                """
+                Neither the leader's database nor the replica can be reached: \(reason). Try again; if it persists, \
+                see `wolfscale status`
+                """)
         }
         retry.isPaused = true
         return next()

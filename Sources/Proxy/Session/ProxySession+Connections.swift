@@ -170,7 +170,10 @@ extension ProxySession {
             }
         } catch {
             logger.error(
-                "unexpected packet from the database; closing the connection", metadata: ["from": "\(backend.address)"])
+                """
+                unexpected packet from the database; closing the connection. The client must reconnect; if this \
+                repeats, report it as a bug, with the client's statement
+                """, metadata: ["from": "\(backend.address)"])
             close()
         }
     }

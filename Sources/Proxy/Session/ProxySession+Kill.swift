@@ -66,7 +66,12 @@ extension ProxySession {
         guard let request = machine.current, let range = request.summary.idRange
         else { return finishKill(1094, "Unknown thread id") }
         guard let connection = connection(to: target) else {
-            return finishKill(1105, "The proxy can't log you in to the server of that thread to kill it")
+            return finishKill(
+                1105,
+                """
+                The proxy can't log you in to the server of that thread to kill it; connect to that server directly, \
+                and run KILL there
+                """)
         }
         let payload = request.payload(replacing: range, with: "\(target.threadID)")
         let kill = PendingKill(connection: connection, payload: payload, victim: victim)
@@ -99,7 +104,12 @@ extension ProxySession {
     func killFailed(_ reason: BackendCloseReason) {
         pendingKill = nil
         if case .serverError(let error, _) = reason { return perform(machine.finish(.error(error))) }
-        finishKill(1105, "The connection for KILL was lost: \(reason)")
+        finishKill(
+            1105,
+            """
+            The connection for KILL was lost: \(reason). Check SHOW PROCESSLIST, and repeat KILL if the thread still \
+            runs
+            """)
     }
 
     private func finishKill(_ code: UInt16, _ message: String) {

@@ -110,7 +110,11 @@ extension ProxySession {
             switch result {
             case .success(let found): decide(found, isFresh: fresh, reply: reply)
             case .failure(let error):
-                logger.warning("cannot read the database's accounts", metadata: ["error": "\(error)"])
+                logger.warning(
+                    """
+                    cannot read the database's accounts, so the proxy refuses this login. Check that the database \
+                    runs, and that the proxy's account has SELECT on mysql.global_priv
+                    """, metadata: ["error": "\(error)"])
                 refuse(1105, "HY000", "The proxy can't read the accounts at the moment; try again")
             }
         }
@@ -153,7 +157,11 @@ extension ProxySession {
         switch account.transport {
         case .any: nil
         case .encrypted: login.isEncrypted ? nil : "the account needs TLS (REQUIRE SSL)"
-        case .certified: "the account needs a client certificate, which does not go through the proxy"
+        case .certified:
+            """
+            the account needs a client certificate, which does not go through the proxy; connect to the database \
+            itself
+            """
         }
     }
 
@@ -323,8 +331,13 @@ extension ProxySession {
             return true
         } catch {
             let reason = isAllowed ? "\(error)" : "\(login.clientAddress) is not in proxy.proxy_protocol_networks"
-            worker.shared.warnOfHeader(logger, "refused a PROXY header from \(login.clientAddress): \(reason)")
-            refuse(1043, "08S01", "Bad handshake: a PROXY header that can't be taken")
+            worker.shared.warnOfHeader(
+                logger,
+                """
+                refused a PROXY header from \(login.clientAddress): \(reason). If that host is your load balancer, \
+                check its PROXY protocol option and proxy.proxy_protocol_networks
+                """)
+            refuse(1043, "08S01", "Bad handshake: a PROXY header that can't be taken; the proxy's log says why")
             return false
         }
     }

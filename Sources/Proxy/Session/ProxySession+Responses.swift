@@ -108,7 +108,10 @@ extension ProxySession: BackendConnectionDelegate {
             case .done: return complete(&bytes, count)
             case .broken(let reason):
                 logger.error(
-                    "cannot read the answer of the database; closing the connection",
+                    """
+                    cannot read the answer of the database; closing the connection. The client must reconnect; if \
+                    this repeats, report it as a bug, with the client's statement
+                    """,
                     metadata: ["from": "\(backend.address)", "what": "\(reason)"])
                 return close()
             }
@@ -146,7 +149,11 @@ extension ProxySession: BackendConnectionDelegate {
         backend.run(.query(check), shape: .results) { [self] answer in
             guard machine.phase == .ready, machine.binlogChecked(answer) else {
                 logger.error(
-                    "a write is not confirmed, because the leader's binary log may be off",
+                    """
+                    a write is not confirmed, because the leader's binary log may be off. The client is disconnected, \
+                    and must check whether its write exists; see \
+                    /usr/share/doc/wolfscale/docs/cluster/runbook.md#the-binary-log-was-off
+                    """,
                     metadata: ["at": "\(backend.address)"])
                 return close()
             }

@@ -311,7 +311,8 @@ final class ProxySession: ChannelInboundHandler, DeferredFlushConnection, @unche
                 + "(\(reason)); try again"
             answer(.error(1290, "HY000", message))
         case .noLeader:
-            answer(.error(1105, "HY000", "There is no leader to log in to: \(view.reason)"), sequence: sequence)
+            answer(
+                .error(1105, "HY000", "There is no leader to log in to: \(view.reason); try again"), sequence: sequence)
         }
     }
 

@@ -87,7 +87,11 @@ package final class EventHooks: NodeComponent {
         request.headers["Content-Type"] = "application/json"
         if let path = hooks.tokenFile {
             guard let token = FileManager.default.text(atPath: path)?.split(whereSeparator: \.isWhitespace).first else {
-                throw AgentError("hooks.token_file (\(path)) is empty, or cannot be read")
+                throw AgentError(
+                    """
+                    hooks.token_file (\(path)) is empty, or cannot be read; it must hold the webhook's token, and be \
+                    readable by the agent's user
+                    """)
             }
             request.headers["Authorization"] = "Bearer \(token)"
         }
@@ -124,7 +128,11 @@ private final class HookQueue: NodeComponent {
         // A hook's own failure goes to the other hook. Sent to itself, it would begin and end without a pause.
         if event.alarm?.code == .hookFailed, event.alarm?.reason.hasPrefix(setting) == true { return }
         if waiting.count >= Self.waitingMax {
-            logger.error("\(setting) is too slow, so the event \(waiting.removeFirst().title) is dropped")
+            logger.error(
+                """
+                \(setting) is too slow, so the event \(waiting.removeFirst().title) is dropped. Make the hook return \
+                sooner, and do by hand what it has missed
+                """)
         }
         waiting.append(event)
         guard isIdle else { return }
@@ -144,7 +152,7 @@ private final class HookQueue: NodeComponent {
             warning = nil
             return history.record("hook", "\(setting) ran for \(event.title)")
         }
-        logger.warning("\(failure)")
+        logger.warning("\(failure)", metadata: ["advice": "fix the hook, and do by hand what it has missed"])
         history.record("hook", failure)
         warning = Problem(
             .hookFailed, reason: failure,

@@ -67,7 +67,8 @@ package final class FencingHook: NodeComponent {
             let reason: String =
                 "this member takes no writes, because hooks.fence_command has not fenced \(former.id): \(error)"
             if problem == nil {
-                logger.error("\(reason)")
+                logger.error(
+                    "\(reason)", metadata: ["advice": "fix the command; the agent repeats it until it succeeds"])
                 history.record("hook", reason)
             }
             problem = Problem(

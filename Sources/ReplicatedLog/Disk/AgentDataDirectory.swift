@@ -128,7 +128,7 @@ public enum DataDirectoryError: Error, Hashable, Sendable, CustomStringConvertib
         case .locked(let path, let holder):
             "\(path) is locked by \(holder.map { "the process with id \($0)" } ?? "another process"): an agent already "
                 + "runs on this data directory. Stop it, or give this one a node.data_dir of its own"
-        case .notADirectory(let path): "\(path) is not a directory"
+        case .notADirectory(let path): "\(path) is not a directory; move that file away, or correct node.data_dir"
         case .notOurs(let path, let found):
             "\(path) holds something that is not the agent's (\(found.joined(separator: ", "))): choose an empty "
                 + "directory"

@@ -60,7 +60,7 @@ extension WALError: CustomStringConvertible {
         case .invalidBatch(let fault):
             "not a valid batch: \(fault)"
         case .invalidEntries(let reason):
-            "these entries cannot form a batch: \(reason)"
+            "these entries cannot form a batch: \(reason). This is a bug in the agent; report it"
         case .tooLarge(let what, let actual, let limit):
             "\(what): \(actual) is more than the limit of \(limit)"
         case .notContiguous(let expected, let found):
@@ -71,7 +71,10 @@ extension WALError: CustomStringConvertible {
             "\(queued) bytes wait to be written (limit \(limit)): the disk does not keep up; append again after the "
                 + "next notice"
         case .io(let operation, let path, let errno):
-            "\(operation) \(path): \(String(cString: strerror(errno))) (errno \(errno))"
+            """
+            \(operation) \(path): \(String(cString: strerror(errno))) (errno \(errno)). Check the disk, and that the \
+            agent's user owns this path
+            """
         case .diskFull(let operation, let path):
             "\(operation) \(path): the file system is full. Free or add space there (old segments are purged according to "
                 + "wal.retention_hours and wal.max_size_mb), then restart the agent"
@@ -83,8 +86,10 @@ extension WALError: CustomStringConvertible {
                 + "LSN \(committed) was committed. Nothing was cut. Check the disk, move the wal directory aside, and "
                 + "start the agent again; it then rejoins its cluster through cluster.peers"
         case .corrupt(let segment, let offset, let lsn, let reason):
-            "\(segment) at offset \(offset): LSN \(lsn) cannot be read (\(reason)). Check the disk; the node can be "
-                + "provisioned again from its peers"
+            """
+            \(segment) at offset \(offset): LSN \(lsn) cannot be read (\(reason)). Check the disk; then replace the \
+            log as in /usr/share/doc/wolfscale/docs/cluster/runbook.md#replace-a-damaged-log
+            """
         case .badMetadata(let path, let reason):
             "\(path) cannot be used: \(reason). Without it the log cannot be trusted. Move the folder aside and start the "
                 + "agent again; it then rejoins its cluster through cluster.peers"
@@ -94,12 +99,17 @@ extension WALError: CustomStringConvertible {
         case .unknownKey(let path, let key):
             "\(path): \(LogBatchDecodingError.unknownKey(key)). Nothing was changed"
         case .purged(let requested, let first):
-            "LSN \(requested) is no longer kept, the log begins at LSN \(first): the reader needs provisioning"
+            """
+            LSN \(requested) is no longer kept, the log begins at LSN \(first): the member that asks for it needs a \
+            copy of a database; see `wolfscale status`
+            """
         case .beyondEnd(let requested, let last):
             "LSN \(requested) is not in the log yet, which ends at LSN \(last)"
         case .positionPurged(let position, let purged):
-            "a reader at '\(position)' needs transactions that are no longer kept: the log begins after '\(purged)'; "
-                + "provision the node"
+            """
+            a reader at '\(position)' needs transactions that are no longer kept: the log begins after '\(purged)'; \
+            its database needs a copy, see `wolfscale status`
+            """
         case .notOnBatchBoundary(let after, let first, let last):
             "cannot cut after LSN \(after): it lies inside the batch of LSN \(first) to \(last)"
         case .closed:

@@ -35,7 +35,13 @@ struct LogRecovery {
         let file = try openNewest(&prefix)
         try rewriteAndSync(prefix.segments[prefix.segments.count - 1], file)
         let report = try report(prefix, cut: cut, duration: clock.now - start)
-        if let cut { logger.warning("write-ahead log: \(cut)") }
+        if let cut {
+            logger.warning(
+                """
+                write-ahead log: \(cut). A crash left an unfinished write at the end; no action is needed unless this \
+                happens without a crash
+                """)
+        }
         return RecoveredLog(segments: prefix.segments, history: prefix.history, file: file, report: report)
     }
 

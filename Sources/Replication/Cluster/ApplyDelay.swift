@@ -135,7 +135,10 @@ package final class ApplyDelay {
         } onFailure: { [self] error in
             logger.log(
                 level: search.consecutiveFailures == 1 ? .warning : .debug,
-                "cannot read the log to find what is due; check it with `wolfscale wal inspect`",
+                """
+                this delayed member cannot read its log to find the transactions that are due. The agent retries; \
+                check the log with `wolfscale wal inspect`
+                """,
                 metadata: ["error": "\(error)"])
         }
     }

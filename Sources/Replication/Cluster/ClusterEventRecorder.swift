@@ -29,7 +29,13 @@ package final class ClusterEventRecorder: NodeComponent {
         startedMs = Int64(environment.clock.date.timeIntervalSince1970 * 1_000)
         do {
             timeline = try history.store.load(ClusterTimeline.self, Self.key) ?? ClusterTimeline()
-        } catch { logger.warning("cannot read the cluster's timeline", metadata: ["error": "\(error)"]) }
+        } catch {
+            logger.warning(
+                """
+                cannot read the cluster's timeline from state.sqlite, so status may lack earlier events. If this repeats, \
+                check the disk of node.data_dir
+                """, metadata: ["error": "\(error)"])
+        }
     }
 
     /// Records the changes in a member's report. This member's own reports come here too.
@@ -117,7 +123,8 @@ package final class ClusterEventRecorder: NodeComponent {
             switch line.kind {
             // Other members also send what happened before this agent started, which the log would show as news.
             case _ where line.atMs < startedMs: break
-            case .lost, .troubled: logger.warning("\(line.text)")
+            case .lost, .troubled:
+                logger.warning("\(line.text)", metadata: ["advice": "run `wolfscale status` for the next step"])
             case .back, .well, .leads: logger.notice("\(line.text)")
             }
             history.record("cluster", line.text, at: Date(timeIntervalSince1970: Double(line.atMs) / 1_000))

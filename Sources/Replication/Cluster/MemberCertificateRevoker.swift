@@ -25,7 +25,11 @@ package final class MemberCertificateRevoker {
     init(history: NodeEventAndStateWriter, logger: Logger) {
         self.history = history
         do { list = try history.store.load(RevocationList.self, Self.key) ?? list } catch {
-            logger.error("cannot read the list of removed members", metadata: ["error": "\(error)"])
+            logger.error(
+                """
+                cannot read the list of removed members from state.sqlite, so this node may accept their old \
+                certificates. Check the disk of node.data_dir, and restart the agent
+                """, metadata: ["error": "\(error)"])
         }
     }
 
@@ -73,7 +77,10 @@ package final class MemberCertificateRevoker {
         guard let certificate, let name = certificate.name else { return nil }
         let isOlder = { (moment: Date?) in moment.map { certificate.issuedAt.addingTimeInterval(1) < $0 } ?? false }
         if let renewed = list.renewed?[name], isOlder(renewed) {
-            return "the key of \(name) was replaced on \(renewed.formatted(.iso8601)), and this certificate is older"
+            return """
+                the key of \(name) was replaced on \(renewed.formatted(.iso8601)), and this certificate is older; \
+                make a new one with `wolfscale cert issue \(name)`
+                """
         }
         guard let removed = list.removed[name], isOlder(removed) else { return nil }
         return

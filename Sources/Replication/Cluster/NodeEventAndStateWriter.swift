@@ -68,7 +68,11 @@ package final class NodeEventAndStateWriter {
 
     private nonisolated func read(last count: Int) -> [NodeHistoryEvent] {
         do { return try store.events(last: count) } catch {
-            logger.warning("cannot read the event history", metadata: ["error": "\(error)"])
+            logger.warning(
+                """
+                cannot read the event history from \(store.path), so status shows no events. If this repeats, check \
+                the disk and the file's owner
+                """, metadata: ["error": "\(error)"])
             return []
         }
     }

@@ -34,7 +34,11 @@ package final class PeerMessenger {
         self.logger = logger
         client = PeerRequestClient(network: transport, logger: logger)
         do { cluster.pause = try history.store.load(AutoRepairPause.self, Self.pauseKey) ?? AutoRepairPause() } catch {
-            logger.warning("cannot read whether repairs are paused", metadata: ["error": "\(error)"])
+            logger.warning(
+                """
+                cannot read whether repairs are paused from state.sqlite. Check the disk of node.data_dir, and repeat \
+                `wolfscale pause` if you need the pause
+                """, metadata: ["error": "\(error)"])
         }
     }
 
@@ -71,7 +75,13 @@ package final class PeerMessenger {
                     sendMembership(to: member.number, ifNewerThan: .zero)
                 }
             }
-        } catch { logger.warning("cannot report to the other members", metadata: ["error": "\(error)"]) }
+        } catch {
+            logger.warning(
+                """
+                cannot report to the other members, so their status of this node is outdated. The agent retries; if this \
+                repeats, report it as a bug
+                """, metadata: ["error": "\(error)"])
+        }
     }
 
     func received(_ report: PeerStatusReport, from peer: NodeNumber) {
@@ -89,7 +99,9 @@ package final class PeerMessenger {
     private func sendMembership(to peer: NodeNumber, ifNewerThan known: LSN) {
         guard let record = cluster.replica.committedMembership, record.position.lsn > known else { return }
         do { sendControl(PeerMessage.encode(membership: try ByteBuffer(json: record)), to: peer) } catch {
-            logger.warning("cannot send the membership to a member", metadata: ["error": "\(error)"])
+            logger.warning(
+                "cannot send the membership to a member. The agent retries; if this repeats, report it as a bug",
+                metadata: ["error": "\(error)"])
         }
     }
 

@@ -36,7 +36,11 @@ package struct RaftClusterBootstrap {
     package func make(in directory: String, log: LogIncarnationID, holding data: InitialData?) throws -> MemberIdentity
     {
         guard configuration.node.role == .voter || galera != nil else {
-            throw AgentError("the first node of a cluster must be a voter, not a \(configuration.node.role.rawValue)")
+            throw AgentError(
+                """
+                the first node of a cluster must be a voter, not a \(configuration.node.role.rawValue). Set node.role \
+                = \"voter\", or bootstrap on another host and let this one join
+                """)
         }
         let identity = MemberIdentity(
             clusterName: configuration.cluster.name ?? "wolfscale", clusterID: UUID().uuidString.lowercased(),

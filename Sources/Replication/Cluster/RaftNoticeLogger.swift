@@ -62,13 +62,24 @@ extension RaftOperatorNotice {
         case .transferStarted(let member): "handing over to \(name(member))"
         case .transferAborted(_, let obstacle): "not done: \(obstacle.text)"
         case .needsProvision(let member, let last, let first):
-            "\(name(member)) needs a copy: it has the log through entry \(last), which is now kept from entry \(first) on"
+            """
+            \(name(member)) needs a copy: it has the log through entry \(last), which is now kept from entry \(first) \
+            on. `wolfscale status` shows whether the copy starts automatically, or which command starts it
+            """
         case .provisioned(let member, let lsn): "\(name(member)) follows the log again, from entry \(lsn) on"
         case .confirmedEntriesMissing(let member, let confirmed, let found):
             "\(name(member)) lost entries \(found + 1) to \(confirmed), which it had confirmed; it gets them again. Check its disk"
         case .diverged(let lsn, let leader):
-            "the log here differs from that of \(name(leader)) at entry \(lsn); this node needs a copy"
-        case .malformed(let member, let reason): "ignored a message of \(name(member)) that makes no sense: \(reason)"
+            """
+            the log here differs from that of \(name(leader)) at entry \(lsn); this node needs a copy. `wolfscale \
+            status` says how to get one; review `wolfscale orphans list` first, since the copy replaces this node's \
+            data
+            """
+        case .malformed(let member, let reason):
+            """
+            ignored a message of \(name(member)) that makes no sense: \(reason). If this repeats, check that all \
+            members run the same release, and report it as a bug
+            """
         }
     }
 }

@@ -51,7 +51,10 @@ package final class BinlogProposer {
         connect: @NodeLoop (BinlogDumpReceiver) async throws -> any BinlogStream
     ) async throws {
         disconnect()
-        guard consensus.replica.failure == nil else { throw ServerControlError.wrongState("the log cannot be written") }
+        guard consensus.replica.failure == nil else {
+            throw ServerControlError.wrongState(
+                "the log cannot be written; check the disk of node.data_dir, and restart the agent")
+        }
         gate.attach(
             at: start, logged: logged, end: consensus.raft.last, in: consensus.raft.term,
             acknowledging: committed)
@@ -66,7 +69,8 @@ package final class BinlogProposer {
         // The connection may have closed or been replaced during the await.
         guard self.attachment === attachment, !source.isClosed else {
             source.close()
-            throw ServerControlError.wrongState("the dump connection ended as soon as it was made")
+            throw ServerControlError.wrongState(
+                "the dump connection ended as soon as it was made; the server's error log may say why")
         }
         self.source = source
         if gate.isHeld { source.setReading(false) }

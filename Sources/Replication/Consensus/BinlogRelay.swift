@@ -88,9 +88,16 @@ package final class BinlogRelay: NodeComponent {
         session.close(error: 1236, sqlState: "HY000", message: "wolfscale: \(error)")
         if case WALError.positionPurged = error {
             logger.error(
-                "the local database needs a part of the log that was removed", metadata: ["reason": "\(error)"])
+                """
+                the local database needs a part of the log that was removed, so it needs a copy of another database. \
+                `wolfscale status` shows whether the copy starts automatically, or which command starts it
+                """, metadata: ["reason": "\(error)"])
         } else {
-            logger.error("cannot send the log to the local database", metadata: ["error": "\(error)"])
+            logger.error(
+                """
+                cannot send the log to the local database, so it applies no new writes. If this repeats, check the \
+                disk and run `wolfscale wal inspect`
+                """, metadata: ["error": "\(error)"])
         }
     }
 }

@@ -95,8 +95,11 @@ package final class CommitFlowControl {
 
     package var throttleReason: String? {
         lag.slowest.map {
-            "commits are slowed down until \($0.member), whose database is \($0.bytes >> 20) MB "
-                + "(\(Int($0.seconds)) s) behind, has caught up (replication.max_apply_lag_mb, _seconds)"
+            """
+            commits are slowed down until \($0.member), whose database is \($0.bytes >> 20) MB (\(Int($0.seconds)) s) \
+            behind, has caught up (replication.max_apply_lag_mb, _seconds). Check that member's disk and load, or \
+            raise these limits
+            """
         }
     }
 

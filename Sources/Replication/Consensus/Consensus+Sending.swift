@@ -45,7 +45,11 @@ extension Consensus {
     private func sendable(_ batch: LogBatch) -> LogBatch {
         guard compressesForLinks, batch.header.codec == .none else { return batch }
         do { return try batch.recoded(.lz4) } catch {
-            logger.error("cannot read a batch of the log", metadata: ["lsn": "\(batch.first)", "error": "\(error)"])
+            logger.error(
+                """
+                cannot read a batch of the log, so it cannot be sent to other members. Check this host's disk, and \
+                run `wolfscale wal inspect`
+                """, metadata: ["lsn": "\(batch.first)", "error": "\(error)"])
             return batch
         }
     }
@@ -68,7 +72,11 @@ extension Consensus {
         case .success(let batches):
             if !replica.isWanted(request, by: peer) || send(request, batches, to: peer) { pump(peer) }
         case .failure(let error):
-            logger.error("cannot read the log for another member", metadata: ["peer": "\(peer)", "error": "\(error)"])
+            logger.error(
+                """
+                cannot read the log for another member, which cannot catch up from this node. Check this host's disk, \
+                and run `wolfscale wal inspect`
+                """, metadata: ["peer": "\(peer)", "error": "\(error)"])
         }
     }
 }

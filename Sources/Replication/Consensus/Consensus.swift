@@ -204,7 +204,11 @@ package final class Consensus: NodeComponent {
     private func received(membership: ByteBuffer, from peer: NodeNumber) {
         do { if replica.updateMembership(try membership.decodeJSON(MembershipRecord.self)) { applyMembership() } } catch
         {
-            logger.warning("cannot read a membership", metadata: ["peer": "\(peer)", "error": "\(error)"])
+            logger.warning(
+                """
+                cannot read a membership list that another member sent, so it is ignored; run the same release on all \
+                members
+                """, metadata: ["peer": "\(peer)", "error": "\(error)"])
         }
     }
 

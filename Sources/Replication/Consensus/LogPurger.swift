@@ -47,7 +47,11 @@ package final class LogPurger: NodeComponent {
             logger.info("purged old segments", metadata: ["segments": "\(purged.segments)", "first": "\(log.first)"])
             consensus.handle(.trimmed(through: log.first.previous))
         } onFailure: { [logger] in
-            logger.warning("cannot remove old files of the log", metadata: ["error": "\($0)"])
+            logger.warning(
+                """
+                cannot remove old files of the log, so it keeps growing. Check the disk, and that the agent's user \
+                may write to the folder wal in node.data_dir
+                """, metadata: ["error": "\($0)"])
         }
     }
 }

@@ -35,7 +35,8 @@ package final class MembershipAdministration: NodeComponent {
             case .enrol: return .refused(reason: "this cluster has no certificates: join without a token")
             case .rebuild, .baseline, .checks, .accounts, .session, .site, .renew, .recover, .orphans, .formation,
                 .locate, .setup:
-                return .refused(reason: "only members may ask for that")
+                return .refused(
+                    reason: "only members may ask for that; join the cluster first with `wolfscale join HOST:PORT`")
             }
         } catch let error as ProposeError {
             return .tryLater(reason: Self.explain(error))
@@ -96,7 +97,9 @@ package final class MembershipAdministration: NodeComponent {
         case .addressIsTaken(let member):
             return .refused(
                 reason: "\(applicant.address) is the address of the member \(member.id); set node.advertise_address")
-        case .clusterIsFull: return .refused(reason: "the cluster is full (1,023 members)")
+        case .clusterIsFull:
+            return .refused(
+                reason: "the cluster is full (1,023 members); remove unused ones with `wolfscale members remove NODE`")
         }
     }
 
@@ -119,7 +122,8 @@ package final class MembershipAdministration: NodeComponent {
     private func readdress(_ member: Member) async throws -> PeerAnswer {
         let membership = cluster.membership
         guard var known = membership[member.number], known.id == member.id else {
-            return .refused(reason: "\(member.id) is not a member of this cluster")
+            return .refused(
+                reason: "\(member.id) is not a member of this cluster; it joins with: wolfscale join HOST:PORT")
         }
         if let reason = Self.obstacle(to: [member.site, member.address, member.api], member.galera) {
             return .refused(reason: reason)
@@ -258,8 +262,12 @@ package final class MembershipAdministration: NodeComponent {
         case .transferInProgress(let target): "leadership is being handed to member \(target); try again in a moment"
         case .termNotEstablished: "the new leader is not yet confirmed by a majority; try again in a moment"
         case .membershipChangePending: "another membership change is in progress; try again in a moment"
-        case .notOneStep: "only one voter can be changed at a time"
-        case .noVoter: "a cluster needs at least one voter with a database"
+        case .notOneStep: "only one voter can be changed at a time; change them one after the other"
+        case .noVoter:
+            """
+            a cluster needs at least one voter with a database; first give another member a vote with `wolfscale \
+            members role NODE voter`
+            """
         }
     }
 }

@@ -128,9 +128,12 @@ package final class SemiSyncBinlogCapture: LeaderBinlogCapture {
             case .reportIncident:
                 onEvent?(
                     .guaranteeBroken(
-                        reason: "only this member has some changes that \(transaction.gtid) made to tables outside "
-                            + "InnoDB: the server could not write them to its binary log. Replace the others by "
-                            + "copies of it"))
+                        reason: """
+                            only this member has some changes that \(transaction.gtid) made to tables outside InnoDB: \
+                            the server could not write them to its binary log. Replace the others by copies of it: \
+                            run `wolfscale rebuild NODE --from THIS_MEMBER` for each, which replaces that member's \
+                            data
+                            """))
             case .end(let reason):
                 disconnect()
                 onEvent?(.serverLost(reason: reason))

@@ -45,7 +45,10 @@ package final class NodeStateStore: Sendable {
                 try DurableFile.move(path + suffix, to: path + ".damaged" + suffix)
             }
             logger.error(
-                "the agent's state is damaged, and was reset. No write is lost, but this member forgets its event history and which members were removed",
+                """
+                the agent's state is damaged, and was reset. No write is lost, but this member forgets its event \
+                history and which members were removed
+                """,
                 metadata: ["moved_to": "\(path).damaged", "error": "\(error)"])
             return try open(in: directory)
         }
@@ -99,9 +102,15 @@ package enum NodeStateStoreError: Error, Hashable, Sendable, CustomStringConvert
         case .sqlite(let path, let code, let message):
             SQLite.Failure(code: code, message: message).isDiskFull
                 ? "\(path): the file system is full (\(message)). Free or add space there and restart the agent"
-                : "\(path): SQLite says: \(message) (code \(code))"
+                : """
+                \(path): SQLite says: \(message) (code \(code)). Check the disk, and that the agent's user owns \
+                the file
+                """
         case .invalidData(let path, let what):
-            "\(path): \(what). Restore the file from a backup or provision the node again"
+            """
+            \(path): \(what). The agent's state file is damaged; check the disk. If the agent does not start, replace \
+            this member as in /usr/share/doc/wolfscale/docs/cluster/runbook.md#replace-a-disk
+            """
         }
     }
 

@@ -100,7 +100,11 @@ final class BulkLinkReceiver {
     }
 
     private func fail(_ error: BulkLinkError) {
-        logger.warning("the bulk session with member \(peer) is restarted: \(error)")
+        logger.warning(
+            """
+            the bulk session with member \(peer) is restarted: \(error). The data is sent again; if this repeats, \
+            check the network, and that both run the same release
+            """)
         end(reason: error.description)
     }
 

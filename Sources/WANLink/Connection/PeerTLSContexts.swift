@@ -19,7 +19,10 @@ public struct PeerTLSContexts: Sendable {
             mutual = try TLSContext(identity, trusting: .signed(by: .only(authorities)), from: .v13)
             identity.issuers += authorities
             enrolling = try TLSContext(identity, trusting: .signedOrNone(by: .only(authorities)), from: .v13)
-        } catch { throw TLSCredentialError(.malformed, "TLS cannot use the certificates: \(error)") }
+        } catch {
+            throw TLSCredentialError(
+                .malformed, "TLS cannot use the certificates: \(error); check them with `wolfscale cert show`")
+        }
     }
 
     /// Adds client-side TLS to a channel on which `connection` will be the next handler. Call it on the event loop.

@@ -25,8 +25,10 @@ enum PeerHelloValidator {
         let mine = PeerHello.supportedProtocols
         guard hello.protocols.overlaps(mine) else {
             return .refusal(
-                "this node speaks link protocol \(mine.lowerBound) to \(mine.upperBound), "
-                    + "the caller \(hello.protocols.lowerBound) to \(hello.protocols.upperBound)")
+                """
+                this node speaks link protocol \(mine.lowerBound) to \(mine.upperBound), the caller \
+                \(hello.protocols.lowerBound) to \(hello.protocols.upperBound); upgrade the older agent
+                """)
         }
         if hello.purpose == .bulk, hello.stream == nil || !hello.features.contains(.bulkSessions) {
             return .refusal("the caller's release is too old for this node's bulk connections; upgrade it")
@@ -45,14 +47,23 @@ enum PeerHelloValidator {
     private static func objection(to hello: PeerHello, me: LocalHandshakeIdentity?) -> String? {
         guard let me else { return "this node does not belong to a cluster yet" }
         guard hello.clusterID == me.clusterID else {
-            return "wrong cluster: this node belongs to \(me.clusterID), the caller to \(hello.clusterID)"
+            return """
+                wrong cluster: this node belongs to \(me.clusterID), the caller to \(hello.clusterID); check the \
+                caller's cluster.peers and node.data_dir
+                """
         }
         guard let number = hello.number else { return "the caller has no member number" }
         guard number != me.number else {
-            return "the caller says that it is member \(number), which is this node (\(me.id))"
+            return """
+                the caller says that it is member \(number), which is this node (\(me.id)); check that no two agents \
+                use copies of one node.data_dir, and that no other member has this node's address
+                """
         }
         guard hello.to == nil || hello.to == me.number else {
-            return "wrong node: this is member \(me.number) (\(me.id)), the caller wants \(hello.to?.description ?? "")"
+            return """
+                wrong node: this is member \(me.number) (\(me.id)), the caller wants \(hello.to?.description ?? ""); \
+                check node.advertise_address of the wanted member
+                """
         }
         return nil
     }

@@ -103,7 +103,8 @@ final class PeerDialler: PeerConnectionDelegate {
         if logFilter.shouldLog(reason, now: .now()) {
             logger.log(
                 level: purpose == .control && owner?.usesCallbacks != true ? .warning : .debug,
-                "no \(purpose) connection to \(address): \(reason)")
+                "no \(purpose) connection to \(address): \(reason)",
+                metadata: ["advice": "this agent keeps trying; check the agent there, its log, and the firewall"])
         }
         // A long backoff from the time when the peer was offline must not delay the first callback.
         if purpose == .control, owner?.usesCallbacks == true, cause == .other { backoff = ReconnectBackoff() }

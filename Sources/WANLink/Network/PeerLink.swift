@@ -38,7 +38,10 @@ final class PeerLink: BulkLinkSenderDelegate {
         self.network = network
         guard let address = PeerAddress(address) else {
             network.configuration.logger.error(
-                "member \(peer) has the address \(address.printable), which is not host:port")
+                """
+                member \(peer) has the address \(address.printable), which is not host:port; correct \
+                node.advertise_address there, and restart that agent
+                """)
             return
         }
         let configuration = network.configuration
@@ -214,7 +217,11 @@ final class PeerLink: BulkLinkSenderDelegate {
     }
 
     func bulkFailed(_ reason: String) {
-        network?.configuration.logger.warning("the bulk session to member \(peer) is restarted: \(reason)")
+        network?.configuration.logger.warning(
+            """
+            the bulk session to member \(peer) is restarted: \(reason). The data is sent again; if this repeats, \
+            check the network, and that both run the same release
+            """)
         streams.first?.connection?.close(reason: reason)
     }
 }

@@ -34,7 +34,11 @@ final class PeerListener: PeerConnectionDelegate {
     func accept(_ channel: any Channel) throws {
         guard let network, accepted.count - tunnels.count < acceptedMax else {
             fullLimiter.warn(
-                logger, "\(acceptedMax) connections are open to the peer listener, a further one is closed")
+                logger,
+                """
+                \(acceptedMax) connections are open to the peer listener, a further one is closed. Allow only the \
+                members' hosts to reach this port in the firewall
+                """)
             throw PeerNetworkError(.refused, "too many connections")
         }
         let connection = PeerConnection(acceptedBy: self, limits: network.configuration.limits)
@@ -62,7 +66,12 @@ final class PeerListener: PeerConnectionDelegate {
         case .admit(.some(let oldest)):
             accepted[oldest]?.close(reason: "too many connections that do not belong to members")
         case .refuse:
-            fullLimiter.warn(logger, "\(host) connects too often, a further connection is closed")
+            fullLimiter.warn(
+                logger,
+                """
+                \(host) connects too often, a further connection is closed. If that host is no member, block it from \
+                the peer port in the firewall
+                """)
             throw PeerNetworkError(.refused, "too many connections")
         }
     }
@@ -118,7 +127,12 @@ final class PeerListener: PeerConnectionDelegate {
         }
         if case .refusal(let reason) = verdict {
             let who = "\(hello.id.printable) (member \(hello.number?.description ?? "none")) at \(hello.remoteAddress)"
-            refusalLimiter.warn(logger, "refused a \(hello.purpose) connection from \(who): \(reason.printable)")
+            refusalLimiter.warn(
+                logger,
+                """
+                refused a \(hello.purpose) connection from \(who): \(reason.printable). If that host is yours, see \
+                /usr/share/doc/wolfscale/docs/run/security.md#a-new-host-is-refused
+                """)
         }
         return verdict
     }
@@ -203,7 +217,12 @@ final class PeerListener: PeerConnectionDelegate {
 
     func connectionClosed(_ connection: PeerConnection, reason: String) {
         guard let hello = connection.hello else {
-            garbageLimiter.warn(logger, "closed a connection from \(connection.remoteAddress): \(reason)")
+            garbageLimiter.warn(
+                logger,
+                """
+                closed a connection from \(connection.remoteAddress): \(reason). If that host is a member, read its \
+                agent's log; otherwise block it from the peer port
+                """)
             return
         }
         guard hello.purpose != .request, !hello.purpose.isTunnel, connection.establishedAt != nil,

@@ -309,7 +309,11 @@ extension PeerNetwork {
             return fail("member \(peer) is not known here")
         }
         guard let wait = tunnelRateLimit.take(peer.rawValue, now: .now()) else {
-            return fail("too many tunnels to member \(peer) are being opened")
+            return fail(
+                """
+                too many tunnels to member \(peer) are being opened; try again, and let applications reuse their \
+                connections
+                """)
         }
         let parameters = TunnelDialParameters(
             route: route,

@@ -59,10 +59,14 @@ public struct CertificateAuthority: Sendable {
         let certificates = try PEM.certificates(certificatePEM)
         let key = try PEM.privateKey(keyPEM)
         guard let own = certificates.first(where: { $0.publicKey == key.publicKey }) else {
-            throw TLSCredentialError(.keyMismatch, "the authority's key belongs to none of its certificates")
+            throw TLSCredentialError(
+                .keyMismatch,
+                "the authority's key belongs to none of its certificates; put the matching ca.key and ca.pem together")
         }
         guard own.isAuthority else {
-            throw TLSCredentialError(.notAnAuthority, "the certificate \"\(own.subject)\" is not an authority's")
+            throw TLSCredentialError(
+                .notAnAuthority,
+                "the certificate \"\(own.subject)\" is not an authority's; use the CA that `wolfscale cert init` made")
         }
         self.init(certificate: own, key: key)
     }

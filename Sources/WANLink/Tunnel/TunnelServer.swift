@@ -59,7 +59,12 @@ final class TunnelServer {
     }
 
     func cannotReach(_ place: String, _ reason: String) {
-        limiter.warn(logger, "a tunnel can't reach \(place): \(reason)")
+        limiter.warn(
+            logger,
+            """
+            a tunnel can't reach \(place): \(reason). Other members cannot use it through this agent; run `wolfscale \
+            status` on this host
+            """)
     }
 
     // MARK: Pacing

@@ -196,7 +196,10 @@ import Testing
             directory.use(book)
             let refused = try await change(reader)
             #expect(refused.status == .forbidden)
-            #expect(try refused.problem.detail == "The token 'reader' has the role read; this needs admin.")
+            #expect(
+                try refused.problem.detail
+                    == "The token 'reader' has the role read; this needs admin. Make such a token with `wolfscale token create --role admin`."
+            )
             #expect(try await change(admin).status == .ok)
             let status = try await client.execute(
                 uri: "/status", method: .get, headers: [.authorization: "Bearer \(reader)"])

@@ -127,7 +127,9 @@ extension APIClient {
             cluster.state.withLock { $0.places = APIReadTargets(reason: "Nobody leads.") }
             let nowhere = try await client.query("SELECT 1")
             #expect(nowhere.status == .serviceUnavailable)
-            #expect(try nowhere.problem.detail == "Nobody leads. Nothing was read.")
+            #expect(
+                try nowhere.problem.detail
+                    == "Nobody leads. Nothing was read. Try again; if it persists, see `wolfscale status`.")
         }
     }
 

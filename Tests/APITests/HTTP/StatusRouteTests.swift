@@ -123,7 +123,7 @@ import Testing
             #expect(answer.status == .notFound)
             #expect(answer.headers[.contentType] == "application/problem+json")
             #expect(try answer.problem.kind == .notFound)
-            #expect(try answer.problem.detail == "There is no GET /nothing.")
+            #expect(try answer.problem.detail.hasPrefix("There is no GET /nothing. The routes are in "))
         }
     }
 }

@@ -248,7 +248,10 @@ import Testing
             let answer = try await client.post("/write/insert", #"{"table": "t", "values": {"id": 1}}"#)
             #expect(answer.status == .serviceUnavailable)
             #expect(answer.headers[.retryAfter] == "3")
-            #expect(try answer.problem.detail == "An election is going on. Nothing was executed.")
+            #expect(
+                try answer.problem.detail
+                    == "An election is going on. Nothing was executed. Try again; if it persists, see `wolfscale status`."
+            )
         }
     }
 }

@@ -23,7 +23,9 @@ import WANLink
 
     @Test func aNodeAsksForItselfOnly() throws {
         #expect(join("a").objection(to: try certificate("a")) == nil)
-        #expect(join("a").objection(to: try certificate("b")) == "the certificate is b's, and it asks for a")
+        #expect(
+            join("a").objection(to: try certificate("b"))
+                == "the certificate is b's, and it asks for a; check node.id and tls.certificate of the caller")
         #expect(join("a").objection(to: nil)?.contains("wolfscale cert token") == true)
         let member = Member(id: "a", number: NodeNumber(1), role: .voter, site: "", address: "x:1", api: "")
         #expect(PeerRequest.readdress(member).objection(to: try certificate("b")) != nil)
