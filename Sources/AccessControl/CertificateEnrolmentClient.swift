@@ -79,8 +79,8 @@ package struct CertificateEnrolmentClient {
                     .formation, .addresses, .summary:
                     throw AgentError(
                         """
-                        \(address) sent an unexpected answer to the request for a certificate; run the same release \
-                        on both hosts
+                        \(address) sent an unexpected answer to the request for a certificate; run the same release on \
+                        both hosts
                         """)
                 }
             } catch let error as PeerNetworkError {

@@ -147,8 +147,8 @@ package struct JoinTokenStore: Sendable {
             }
             if let only = entry.node, only != node {
                 return """
-                    the token is for \(only), not for \(node); correct node.id, or run `wolfscale cert token --node \
-                    \(node)`
+                    the token is for \(only), not for \(node); correct node.id, or run \
+                    `wolfscale cert token --node \(node)`
                     """
             }
             if let used = entry.usedFor {

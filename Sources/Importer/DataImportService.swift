@@ -124,7 +124,10 @@ package final class DataImportService: NodeComponent {
         guard database.isPrimary else {
             throw .unavailable(
                 reason:
-                    "the leader's database takes no writes now; try again when `wolfscale status` shows a writable leader",
+                    """
+                    the leader's database takes no writes now; try again when `wolfscale status` shows a writable \
+                    leader
+                    """,
                 retryAfterSeconds: 2)
         }
         do {

@@ -43,8 +43,8 @@ struct ImportSourceServer: Codable, Sendable, Equatable {
         guard session.serverVersion.contains("MariaDB") else {
             throw DataTransferError(
                 """
-                the source is not a MariaDB server (\(session.serverVersion)); only those can be imported. Load a \
-                dump of it instead
+                the source is not a MariaDB server (\(session.serverVersion)); only those can be imported. Load a dump \
+                of it instead
                 """)
         }
         guard try session.query("SELECT @@log_bin").scalar == "1" else {

@@ -136,8 +136,8 @@ extension DatabaseBackend {
         if request.force == true {
             throw .refused(
                 reason: """
-                    only a site of a Galera bridge can take over by force. If most hosts of this cluster are lost for good, \
-                    see `wolfscale recover --help`
+                    only a site of a Galera bridge can take over by force. If most hosts of this cluster are lost for \
+                    good, see `wolfscale recover --help`
                     """)
         }
         return nil

@@ -104,8 +104,8 @@ package final class OrphanTransactionService: NodeComponent {
             cluster.isLeader ? "this site cannot apply the end of its log" : "the cluster continued without this node"
         logger.critical(
             """
-            \(cause); transactions that only its log had are exported. Review them with `wolfscale orphans show`, \
-            then apply or discard them
+            \(cause); transactions that only its log had are exported. Review them with `wolfscale orphans show`, then \
+            apply or discard them
             """,
             metadata: ["path": "\(directory)"])
         history.record("recovery", "\(export.count) transactions that only this log had are in \(directory)")
@@ -195,8 +195,8 @@ package final class OrphanTransactionService: NodeComponent {
         guard !isDryRun else {
             throw AdministrationError.refused(
                 reason: """
-                    conflicts cannot be predicted before this site has applied its log; try again when `wolfscale \
-                    status` shows that it has
+                    conflicts cannot be predicted before this site has applied its log; try again when \
+                    `wolfscale status` shows that it has
                     """)
         }
         try await clock.wait(upTo: .seconds(60)) { backend.writableAddress != nil }

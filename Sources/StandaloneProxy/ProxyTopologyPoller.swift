@@ -154,8 +154,8 @@ package final class ProxyTopologyPoller: Service {
         for name in unknown {
             logger.warning(
                 """
-                proxy.read_weights names an unknown node, so that weight is ignored. Use a name from `wolfscale \
-                members`, and restart the proxy
+                proxy.read_weights names an unknown node, so that weight is ignored. Use a name from \
+                `wolfscale members`, and restart the proxy
                 """, metadata: ["node": "\(name)"])
         }
     }

@@ -190,8 +190,8 @@ extension HTTPProblem {
             .forbidden, status: 403,
             """
             The token '\(principal.name)' has the role \(principal.role.rawValue); this needs \
-            \(permission.role.rawValue). Make such a token with `wolfscale token create --role \
-            \(permission.role.rawValue)`.
+            \(permission.role.rawValue). Make such a token with \
+            `wolfscale token create --role \(permission.role.rawValue)`.
             """
         )
     }

@@ -59,8 +59,8 @@ struct AccessMiddleware: RouterMiddleware {
         throw HTTPProblem(
             .tooManyRequests, status: 429,
             """
-            More requests than api.rate_limit_per_second. Nothing was executed. Try again after Retry-After, or \
-            raise that setting.
+            More requests than api.rate_limit_per_second. Nothing was executed. Try again after Retry-After, or raise \
+            that setting.
             """,
             retryAfterSeconds: seconds)
     }

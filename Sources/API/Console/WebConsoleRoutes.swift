@@ -152,8 +152,8 @@ actor WebConsoleFeed: Service {
     private func report(_ error: any Error) {
         logger.warning(
             """
-            cannot write the data of the web console, so open pages are not updated. Use `wolfscale status` \
-            meanwhile, and report it as a bug
+            cannot write the data of the web console, so open pages are not updated. Use `wolfscale status` meanwhile, \
+            and report it as a bug
             """, metadata: ["error": "\(error)"])
     }
 }

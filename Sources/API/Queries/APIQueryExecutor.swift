@@ -62,8 +62,7 @@ final class APIQueryHandle: Sendable {
     private static let timedOut = HTTPProblem(
         .queryTimeout, status: 504,
         """
-        No answer from MariaDB in time. Nothing was changed. Try again, or raise 'timeout_ms' and \
-        api.query_timeout_ms.
+        No answer from MariaDB in time. Nothing was changed. Try again, or raise 'timeout_ms' and api.query_timeout_ms.
         """)
 }
 
@@ -234,8 +233,8 @@ extension HTTPProblem {
             self = HTTPProblem(
                 .tooLarge, status: 422,
                 """
-                A row of the result is larger than \(APIQueryDispatcher.rowBytesMax) bytes. Select fewer columns, \
-                or read large values through the proxy.
+                A row of the result is larger than \(APIQueryDispatcher.rowBytesMax) bytes. Select fewer columns, or \
+                read large values through the proxy.
                 """)
         default:
             self.init(error)

@@ -212,8 +212,8 @@ extension HTTPProblem {
             return HTTPProblem(
                 .retry, status: 503,
                 """
-                The database has just ceased to be the leader's: \(detail). Try again; the request then goes to \
-                the new leader.
+                The database has just ceased to be the leader's: \(detail). Try again; the request then goes to the \
+                new leader.
                 """, retryAfterSeconds: 1
             )
         case _ where error.isTransactionConflict, 1317, 1969:

@@ -25,8 +25,7 @@ struct StatusRoutes {
                 throw HTTPProblem(
                     .notFound, status: 404,
                     """
-                    This node has no routing information for proxies. List only members with an agent in \
-                    proxy.members.
+                    This node has no routing information for proxies. List only members with an agent in proxy.members.
                     """)
             }
             return JSONResponseBuilder.json(route)

@@ -139,8 +139,8 @@ public enum IdempotencyStore {
     static let reused = HTTPProblem(
         .keyReused, status: 422,
         """
-        This Idempotency-Key belongs to another request: the body or path differs. Nothing was executed. Use a new \
-        key for each new request.
+        This Idempotency-Key belongs to another request: the body or path differs. Nothing was executed. Use a new key \
+        for each new request.
         """)
     static let unfinished = HTTPProblem(
         .unknownOutcome, status: 409,

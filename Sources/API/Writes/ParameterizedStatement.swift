@@ -88,8 +88,8 @@ struct DMLStatement: Sendable, Hashable {
         if let word = text.words.first(where: { ["RETURNING", "OUTFILE", "DUMPFILE"].contains($0) }) {
             return word == "RETURNING"
                 ? """
-                RETURNING is not possible here: an operation returns only row counts. Read the rows with POST \
-                /query afterwards.
+                RETURNING is not possible here: an operation returns only row counts. Read the rows with POST /query \
+                afterwards.
                 """
                 : "INTO \(word) is not possible here. Run the statement through the proxy instead."
         }
@@ -171,8 +171,8 @@ struct DDLStatement: Sendable, Hashable {
             if end < bytes.count {
                 throw .badRequest(
                     """
-                    The field 'ddl' takes one statement; something follows the first semicolon. Send each statement \
-                    in a request of its own.
+                    The field 'ddl' takes one statement; something follows the first semicolon. Send each statement in \
+                    a request of its own.
                     """)
             }
         }

@@ -117,8 +117,8 @@ struct AdminAPIHandler: ClusterAdministration {
         guard let member = node.cluster.membership[node.identity.number] else {
             throw .unavailable(
                 reason: """
-                    this node is not a member yet, because it is still joining the cluster; try again when `wolfscale \
-                    members` lists it
+                    this node is not a member yet, because it is still joining the cluster; try again when \
+                    `wolfscale members` lists it
                     """, retryAfterSeconds: 2)
         }
         return node.clusterStatus.memberStatus(member)

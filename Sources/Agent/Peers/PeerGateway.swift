@@ -45,8 +45,8 @@ final class PeerGateway: NodeComponent, PeerNetworkDelegate {
             case nil:
                 logger.warning(
                     """
-                    ignored an unknown message from a member, which probably runs a newer release; run the same release \
-                    on all members
+                    ignored an unknown message from a member, which probably runs a newer release; run the same \
+                    release on all members
                     """, metadata: ["peer": "\(peer)"])
             }
         }
@@ -202,8 +202,7 @@ extension PeerRequest {
         return name == subject
             ? nil
             : """
-            the certificate is \(name)'s, and it asks for \(subject); check node.id and tls.certificate of the \
-            caller
+            the certificate is \(name)'s, and it asks for \(subject); check node.id and tls.certificate of the caller
             """
     }
 }

@@ -82,8 +82,8 @@ final class LinkStatusReporter: NodeComponent {
                 warnings.add(
                     .peerDiskFull,
                     """
-                    \(link.peer) accepts no data: \(obstacle). Free space on the disk of node.data_dir there; replication \
-                    then resumes automatically
+                    \(link.peer) accepts no data: \(obstacle). Free space on the disk of node.data_dir there; \
+                    replication then resumes automatically
                     """)
             }
             if let refusal = link.congestionRefused {

@@ -58,8 +58,8 @@ final class ServerHousekeeping: UsesLocalDatabase {
                     if reported != "\(error)" {
                         logger.warning(
                             """
-                            cannot rotate a log of MariaDB: \(error). The file keeps growing; check that the agent's user \
-                            may write to its folder
+                            cannot rotate a log of MariaDB: \(error). The file keeps growing; check that the agent's \
+                            user may write to its folder
                             """)
                     }
                     reported = "\(error)"

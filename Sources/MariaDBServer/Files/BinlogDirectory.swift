@@ -100,8 +100,8 @@ package struct BinlogDirectory: Sendable {
         } catch {
             logger.warning(
                 """
-                cannot read the binary log of the local database to check it against the agent's log. If this \
-                repeats, check the database's disk
+                cannot read the binary log of the local database to check it against the agent's log. If this repeats, \
+                check the database's disk
                 """, metadata: ["file": "\(file)", "error": "\(error)"])
             return false
         }

@@ -63,9 +63,9 @@ final class CrashRepairRunner: UsesLocalDatabase {
                     for error in try await threads.runIfActive({ try replay.runBestEffort(repairs) }) {
                         logger.critical(
                             """
-                            a confirmed change may be missing, and cannot be repeated: \(error.redactedMessage). \
-                            Check the last changes of accounts, routines and XA transactions before the crash, and \
-                            repeat those that are missing
+                            a confirmed change may be missing, and cannot be repeated: \(error.redactedMessage). Check \
+                            the last changes of accounts, routines and XA transactions before the crash, and repeat \
+                            those that are missing
                             """
                         )
                     }

@@ -58,8 +58,8 @@ package final class RebuildPermits: NodeComponent {
             guard let donor = membership[id: from], donor.role.hasDatabase, from != id else {
                 throw .refused(
                     reason: """
-                        \(from) is not another member with a database; choose a donor from `wolfscale members`, or leave \
-                        --from out
+                        \(from) is not another member with a database; choose a donor from `wolfscale members`, or \
+                        leave --from out
                         """)
             }
             guard !cluster.isDelayed(donor) else {

@@ -68,8 +68,8 @@ final class ReplicaRebuild: NodeComponent {
         } catch {
             logger.warning(
                 """
-                cannot decode a rebuild request from the leader, so it is ignored. Run the same release on all members, \
-                and repeat `wolfscale rebuild`
+                cannot decode a rebuild request from the leader, so it is ignored. Run the same release on all \
+                members, and repeat `wolfscale rebuild`
                 """, metadata: ["error": "\(error)"])
         }
     }
@@ -275,8 +275,8 @@ final class ReplicaRebuild: NodeComponent {
         } onFailure: {
             self.logger.warning(
                 """
-                cannot remove the database that was replaced by a copy. It only takes up disk space; remove the \
-                folder that the error names
+                cannot remove the database that was replaced by a copy. It only takes up disk space; remove the folder \
+                that the error names
                 """, metadata: ["error": "\($0)"])
         }
     }

@@ -158,8 +158,8 @@ extension ManagedMariaDB {
             // A failed upgrade is not fatal: the server mostly works with older system tables.
             logger.error(
                 """
-                mariadb-upgrade has failed, and runs again at the next start of the database: \(error). Fix the \
-                cause, and run `wolfscale upgrade next`
+                mariadb-upgrade has failed, and runs again at the next start of the database: \(error). Fix the cause, \
+                and run `wolfscale upgrade next`
                 """)
         }
     }

@@ -12,8 +12,8 @@ extension MariaDBExecutable {
             return DiagnosticCheck(
                 "mariadbd", .failed,
                 """
-                \(server) --version gave no version of MariaDB; run that command to see why, and reinstall the \
-                MariaDB server if it fails
+                \(server) --version gave no version of MariaDB; run that command to see why, and reinstall the MariaDB \
+                server if it fails
                 """)
         }
         return check(server, version)

@@ -143,8 +143,8 @@ package struct UnmanagedMariaDB: DatabaseServer, RunningMariaDBHandle {
         guard await !answers(threads) else {
             throw ServerControlError.wrongState(
                 """
-                database.fence_command succeeded, but the server still answers. Kill mariadbd by hand, and correct \
-                the command so that it does
+                database.fence_command succeeded, but the server still answers. Kill mariadbd by hand, and correct the \
+                command so that it does
                 """)
         }
     }

@@ -84,8 +84,8 @@ final class ReplicaVerification: DataVerificationBackend, UsesMariaDBSupervisor 
         guard driver.isPrimary else {
             throw .unavailable(
                 reason: """
-                    the leader's database takes no writes now, so the comparison cannot start; try again when `wolfscale \
-                    status` shows a writable leader
+                    the leader's database takes no writes now, so the comparison cannot start; try again when \
+                    `wolfscale status` shows a writable leader
                     """, retryAfterSeconds: 2)
         }
         begin(table: request.table, share: 1, repairs: request.repair == true ? .minority : .nothing)

@@ -72,8 +72,8 @@ public struct BinlogClientError: Error, Sendable, Equatable, CustomStringConvert
             "The server lacks transactions of the log: it needs a copy before it can lead, see `wolfscale status`"
         case .positionDiverged:
             """
-            The server has transactions missing from the log: review them with `wolfscale orphans show` before it \
-            gets a copy
+            The server has transactions missing from the log: review them with `wolfscale orphans show` before it gets \
+            a copy
             """
         case .eventTooLarge:
             "A statement has changed a row of more than 1 GB, which cannot be replicated: store smaller values"

@@ -159,8 +159,7 @@ extension ProxySession {
         case .encrypted: login.isEncrypted ? nil : "the account needs TLS (REQUIRE SSL)"
         case .certified:
             """
-            the account needs a client certificate, which does not go through the proxy; connect to the database \
-            itself
+            the account needs a client certificate, which does not go through the proxy; connect to the database itself
             """
         }
     }

@@ -109,8 +109,8 @@ extension ProxySession: BackendConnectionDelegate {
             case .broken(let reason):
                 logger.error(
                     """
-                    cannot read the answer of the database; closing the connection. The client must reconnect; if \
-                    this repeats, report it as a bug, with the client's statement
+                    cannot read the answer of the database; closing the connection. The client must reconnect; if this \
+                    repeats, report it as a bug, with the client's statement
                     """,
                     metadata: ["from": "\(backend.address)", "what": "\(reason)"])
                 return close()

@@ -32,8 +32,8 @@ package final class ClusterEventRecorder: NodeComponent {
         } catch {
             logger.warning(
                 """
-                cannot read the cluster's timeline from state.sqlite, so status may lack earlier events. If this repeats, \
-                check the disk of node.data_dir
+                cannot read the cluster's timeline from state.sqlite, so status may lack earlier events. If this \
+                repeats, check the disk of node.data_dir
                 """, metadata: ["error": "\(error)"])
         }
     }

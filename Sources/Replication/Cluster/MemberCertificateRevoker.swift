@@ -78,8 +78,8 @@ package final class MemberCertificateRevoker {
         let isOlder = { (moment: Date?) in moment.map { certificate.issuedAt.addingTimeInterval(1) < $0 } ?? false }
         if let renewed = list.renewed?[name], isOlder(renewed) {
             return """
-                the key of \(name) was replaced on \(renewed.formatted(.iso8601)), and this certificate is older; \
-                make a new one with `wolfscale cert issue \(name)`
+                the key of \(name) was replaced on \(renewed.formatted(.iso8601)), and this certificate is older; make \
+                a new one with `wolfscale cert issue \(name)`
                 """
         }
         guard let removed = list.removed[name], isOlder(removed) else { return nil }

@@ -78,8 +78,8 @@ package final class PeerMessenger {
         } catch {
             logger.warning(
                 """
-                cannot report to the other members, so their status of this node is outdated. The agent retries; if this \
-                repeats, report it as a bug
+                cannot report to the other members, so their status of this node is outdated. The agent retries; if \
+                this repeats, report it as a bug
                 """, metadata: ["error": "\(error)"])
         }
     }

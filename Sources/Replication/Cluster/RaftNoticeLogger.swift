@@ -71,9 +71,9 @@ extension RaftOperatorNotice {
             "\(name(member)) lost entries \(found + 1) to \(confirmed), which it had confirmed; it gets them again. Check its disk"
         case .diverged(let lsn, let leader):
             """
-            the log here differs from that of \(name(leader)) at entry \(lsn); this node needs a copy. `wolfscale \
-            status` says how to get one; review `wolfscale orphans list` first, since the copy replaces this node's \
-            data
+            the log here differs from that of \(name(leader)) at entry \(lsn); this node needs a copy. \
+            `wolfscale status` says how to get one; review `wolfscale orphans list` first, since the copy replaces \
+            this node's data
             """
         case .malformed(let member, let reason):
             """

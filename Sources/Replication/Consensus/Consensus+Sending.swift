@@ -47,8 +47,8 @@ extension Consensus {
         do { return try batch.recoded(.lz4) } catch {
             logger.error(
                 """
-                cannot read a batch of the log, so it cannot be sent to other members. Check this host's disk, and \
-                run `wolfscale wal inspect`
+                cannot read a batch of the log, so it cannot be sent to other members. Check this host's disk, and run \
+                `wolfscale wal inspect`
                 """, metadata: ["lsn": "\(batch.first)", "error": "\(error)"])
             return batch
         }

@@ -49,8 +49,8 @@ package final class LogPurger: NodeComponent {
         } onFailure: { [logger] in
             logger.warning(
                 """
-                cannot remove old files of the log, so it keeps growing. Check the disk, and that the agent's user \
-                may write to the folder wal in node.data_dir
+                cannot remove old files of the log, so it keeps growing. Check the disk, and that the agent's user may \
+                write to the folder wal in node.data_dir
                 """, metadata: ["error": "\($0)"])
         }
     }

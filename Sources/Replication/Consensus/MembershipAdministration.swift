@@ -265,8 +265,8 @@ package final class MembershipAdministration: NodeComponent {
         case .notOneStep: "only one voter can be changed at a time; change them one after the other"
         case .noVoter:
             """
-            a cluster needs at least one voter with a database; first give another member a vote with `wolfscale \
-            members role NODE voter`
+            a cluster needs at least one voter with a database; first give another member a vote with \
+            `wolfscale members role NODE voter`
             """
         }
     }

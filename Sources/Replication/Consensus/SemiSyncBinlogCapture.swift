@@ -130,9 +130,8 @@ package final class SemiSyncBinlogCapture: LeaderBinlogCapture {
                     .guaranteeBroken(
                         reason: """
                             only this member has some changes that \(transaction.gtid) made to tables outside InnoDB: \
-                            the server could not write them to its binary log. Replace the others by copies of it: \
-                            run `wolfscale rebuild NODE --from THIS_MEMBER` for each, which replaces that member's \
-                            data
+                            the server could not write them to its binary log. Replace the others by copies of it: run \
+                            `wolfscale rebuild NODE --from THIS_MEMBER` for each, which replaces that member's data
                             """))
             case .end(let reason):
                 disconnect()

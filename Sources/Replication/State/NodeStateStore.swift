@@ -103,8 +103,8 @@ package enum NodeStateStoreError: Error, Hashable, Sendable, CustomStringConvert
             SQLite.Failure(code: code, message: message).isDiskFull
                 ? "\(path): the file system is full (\(message)). Free or add space there and restart the agent"
                 : """
-                \(path): SQLite says: \(message) (code \(code)). Check the disk, and that the agent's user owns \
-                the file
+                \(path): SQLite says: \(message) (code \(code)). Check the disk, and that the agent's user owns the \
+                file
                 """
         case .invalidData(let path, let what):
             """

@@ -219,8 +219,8 @@ final class PeerLink: BulkLinkSenderDelegate {
     func bulkFailed(_ reason: String) {
         network?.configuration.logger.warning(
             """
-            the bulk session to member \(peer) is restarted: \(reason). The data is sent again; if this repeats, \
-            check the network, and that both run the same release
+            the bulk session to member \(peer) is restarted: \(reason). The data is sent again; if this repeats, check \
+            the network, and that both run the same release
             """)
         streams.first?.connection?.close(reason: reason)
     }

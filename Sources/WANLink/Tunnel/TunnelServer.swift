@@ -62,8 +62,8 @@ final class TunnelServer {
         limiter.warn(
             logger,
             """
-            a tunnel can't reach \(place): \(reason). Other members cannot use it through this agent; run `wolfscale \
-            status` on this host
+            a tunnel can't reach \(place): \(reason). Other members cannot use it through this agent; run \
+            `wolfscale status` on this host
             """)
     }
 
