@@ -26,7 +26,7 @@ public final class NativeServer {
         let own = [
             "datadir": folder + "/data", "socket": socket, "pid_file": folder + "/pid", "tmpdir": folder + "/tmp",
             "log_error": folder + "/err", "server_id": "\(serverID)", "port": "\(port)", "init_rpl_role": "MASTER",
-            "read_only": "OFF", "bind_address": host,
+            "read_only": "OFF", "bind_address": host, "rpl_semi_sync_slave_enabled": "OFF",
         ]
         // A server that syncs each commit keeps MariaDB's default for this one.
         let lines = options.split(separator: "\n").filter { !$0.contains("innodb_log_file_buffering") }.map {

@@ -32,7 +32,7 @@ enum BackupAndVerifyMetrics {
                 copied == nil ? nil : (until ?? logged).map { max(0, now.timeIntervalSince($0)) }),
             .gauge(
                 "wolfscale_backup_restorable_since_seconds",
-                "Every moment since then can be restored, until the next one; since 1970.",
+                "The Unix time from which every moment can be restored without a gap.",
                 time(status?.restorableSince)?.timeIntervalSince1970),
             .gauge(
                 "wolfscale_backup_restorable_until_seconds", "The newest moment that can be restored, since 1970.",
@@ -47,7 +47,9 @@ enum BackupAndVerifyMetrics {
                 time(status?.provenAt)?.timeIntervalSince1970),
             .gauge("wolfscale_backup_copying", "1 while the data is copied.", status?.copyingMB != nil),
             .gauge("wolfscale_backup_failing", "1 while copies, or the log, cannot be stored.", status?.failure != nil),
-            .counter("wolfscale_backup_failures_total", "Attempts of this member that failed.", failures),
+            .counter(
+                "wolfscale_backup_failures_total", "Failed attempts of this member to store a backup or the log.",
+                failures),
         ]
     }
 

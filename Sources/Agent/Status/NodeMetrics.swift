@@ -166,7 +166,9 @@ final class NodeMetrics: NodeComponent {
                 "wolfscale_delay_backlog_entries", "Entries that a delay or a hold keeps from the database.",
                 cluster.committed - (status.delay?.releasedLSN ?? cluster.committed)),
             .gauge("wolfscale_log_size_bytes", "Size of the log's files.", cluster.log.sizeBytes),
-            .gauge("wolfscale_log_size_max_bytes", "wal.max_size_mb.", UInt64(configuration.wal.maxSizeMB) << 20),
+            .gauge(
+                "wolfscale_log_size_max_bytes", "The limit on the size of the log (wal.max_size_mb).",
+                UInt64(configuration.wal.maxSizeMB) << 20),
             .counter("wolfscale_log_written_bytes_total", "Bytes written to the log.", statistics.bytes),
             .counter("wolfscale_log_batches_total", "Batches written to the log.", statistics.batches),
             .histogram(
@@ -199,7 +201,8 @@ final class NodeMetrics: NodeComponent {
                 "wolfscale_capture_transactions_total", "Transactions taken from the local database.",
                 consensus.source?.intake.transactions ?? 0),
             .counter(
-                "wolfscale_capture_bytes_total", "Bytes captured.", consensus.source?.intake.bytes ?? 0),
+                "wolfscale_capture_bytes_total", "Bytes of captured binlog events, before compression.",
+                consensus.source?.intake.bytes ?? 0),
             .gauge(
                 "wolfscale_commits_waiting", "Commits that wait for a majority.",
                 UInt64(consensus.capture?.intake.gate.waitingCount ?? 0)),
@@ -217,7 +220,9 @@ final class NodeMetrics: NodeComponent {
             .counter(
                 "wolfscale_relay_entries_total", "Entries that databases read from the log.",
                 consensus.relay.sentEntries),
-            .counter("wolfscale_relay_bytes_total", "Bytes that databases read.", consensus.relay.sentBytes),
+            .counter(
+                "wolfscale_relay_bytes_total", "Bytes of binlog events that the relay has sent.",
+                consensus.relay.sentBytes),
         ]
     }
 
@@ -233,7 +238,7 @@ final class NodeMetrics: NodeComponent {
                 .gauge, "wolfscale_link_state", "1 for the current state of the link.",
                 links.flatMap { link in MemberLinkStatus.State.allCases.map { (link, $0) } }
             ) { (["peer": $0.0.peer, "state": $0.1.rawValue], $0.0.state == $0.1 ? 1 : 0) },
-            each(.gauge, "rtt_seconds", "Round trip.") { $0.rttMS.map { $0 / 1_000 } },
+            each(.gauge, "rtt_seconds", "The round-trip time to the peer.") { $0.rttMS.map { $0 / 1_000 } },
             each(.counter, "sent_raw_bytes_total", "Bytes sent, before the link's compression.") {
                 Double($0.bytesRaw)
             },
@@ -242,7 +247,7 @@ final class NodeMetrics: NodeComponent {
             },
             each(.counter, "resent_bytes_total", "Bytes of the log that were sent again.") { Double($0.bytesResent) },
             each(.gauge, "credit_bytes", "How much more the peer accepts now.") { Double($0.creditBytes) },
-            each(.gauge, "queued_bytes", "Bytes queued.") { Double($0.queuedBytes) },
+            each(.gauge, "queued_bytes", "Bytes that wait to be sent to the peer.") { Double($0.queuedBytes) },
             each(.gauge, "catch_up_bytes", "What the member still lacks, while it is far behind.") {
                 $0.catchUp.map { Double($0.bytesLeft) } ?? 0
             },

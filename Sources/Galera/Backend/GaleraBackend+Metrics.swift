@@ -26,8 +26,10 @@ extension GaleraBackend {
             ) { (["endpoint": $0.0.endpoint, "verdict": $0.1], $0.0.verdict == $0.1 ? 1 : 0) },
             each(.gauge, "in_use", "1 for the node that the bridge uses.") { $0.inUse ? 1 : 0 },
             each(.gauge, "read_only", "1 where read_only is on.") { $0.readOnly ? 1 : 0 },
-            each(.gauge, "receive_queue", "wsrep_local_recv_queue.") { Double($0.receiveQueue) },
-            each(.counter, "flow_control_paused_seconds_total", "wsrep_flow_control_paused_ns.") {
+            each(.gauge, "receive_queue", "Write sets that the node has received but not applied.") {
+                Double($0.receiveQueue)
+            },
+            each(.counter, "flow_control_paused_seconds_total", "How long flow control has paused the node.") {
                 Double($0.flowControlPausedNs) / 1e9
             },
             each(.gauge, "rtt_seconds", "Round trip to the node.") { $0.roundTripMS.map { $0 / 1_000 } },
@@ -47,7 +49,8 @@ extension GaleraBackend {
                 "wolfscale_bridge_at_risk_seconds", "Age of the oldest write that no other member has on disk.",
                 bridge.unshipped.atRiskSeconds),
             .counter(
-                "wolfscale_bridge_errant_total", "Transactions that only one node of the cluster has; not shipped.",
+                "wolfscale_bridge_errant_total",
+                "Transactions that are not shipped, because only one node has them or another source wrote them.",
                 own.capture?.errant ?? 0),
             .gauge(
                 "wolfscale_bridge_misses_writes", "1 while some writes of this site do not reach the other one.",

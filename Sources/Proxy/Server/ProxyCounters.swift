@@ -45,7 +45,9 @@ extension ProxyCounters {
     public func families(connected: Int, connectionsMax: Int) -> [MetricFamily] {
         [
             .gauge("wolfscale_proxy_clients", "Clients that are connected to the proxy.", UInt64(connected)),
-            .gauge("wolfscale_proxy_clients_max", "proxy.max_connections.", UInt64(connectionsMax)),
+            .gauge(
+                "wolfscale_proxy_clients_max", "The limit on connected clients (proxy.max_connections).",
+                UInt64(connectionsMax)),
             .counter("wolfscale_proxy_clients_total", "Clients that have connected.", connections),
             .counter("wolfscale_proxy_logins_refused_total", "Logins that were refused.", loginsRefused),
             .each(
