@@ -138,7 +138,7 @@ package final class APITokenSync: NodeComponent {
         case .failure(let error):
             if lastError != "\(error)" {
                 logger.error(
-                    "cannot read the list of API tokens; the previous one stays in use",
+                    "cannot read the list of API tokens; the previous one stays in use. If this repeats, fix the cause in `reason`",
                     metadata: ["reason": "\(error)"])
             }
             lastError = "\(error)"

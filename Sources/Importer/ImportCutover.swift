@@ -96,7 +96,7 @@ struct ImportCutover {
             record.hasStoppedEvents = try ImportSourceServer.runsEvents(source)
             try ImportStateTable.update(record, session)
             do { try ImportSourceServer.setReadOnly(true, settings.source) } catch {
-                throw DataTransferError("the source could not be closed: \(error)")
+                throw DataTransferError("the source could not be made read-only: \(error)")
             }
             if record.hasStoppedEvents == true {
                 // Scheduled events of privileged accounts would keep writing despite `read_only`.

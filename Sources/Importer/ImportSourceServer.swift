@@ -180,7 +180,7 @@ extension ImportSourceServer {
             other.address = .tcp(host: host, port: port)
             do { return try SQLSession(other) } catch {
                 throw DataTransferError(
-                    "the Galera node \(host):\(port) cannot be reached from the leader, so it could not be closed: "
+                    "the Galera node \(host):\(port) cannot be reached from the leader, so it could not be made read-only: "
                         + "\(error)")
             }
         }

@@ -54,7 +54,10 @@ package final class PrimarySiteMigration: NodeComponent {
             switching.start { [self, site = cluster.membership.primarySite] in
                 guard let obstacle = await handOver(to: site) else { return }
                 progress.obstacle = obstacle
-                logger.warning("the leader cannot move to the primary site yet, and tries again in 5 s: \(obstacle)")
+                let message: String =
+                    "the leader cannot move to the primary site yet, and tries again in 5 s: \(obstacle)".addingRemedy(
+                        "If this repeats, check that site with `wolfscale members`")
+                logger.warning("\(message)")
                 switching.postpone(by: .seconds(5))
             }
         }

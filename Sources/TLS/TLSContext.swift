@@ -25,7 +25,10 @@ public final class TLSContext: @unchecked Sendable {  // OpenSSL lets threads sh
 
     /// - Parameter identity: The certificate and key to present; nil for a client without one.
     public init(_ identity: TLSIdentity?, trusting trust: Trust, from version: Version) throws(CertificateError) {
-        guard let handle = SSL_CTX_new(TLS_method()) else { throw CertificateError("TLS cannot be set up") }
+        guard let handle = SSL_CTX_new(TLS_method()) else {
+            throw CertificateError(
+                "OpenSSL cannot create a TLS context (usually a lack of memory, or an invalid openssl.cnf)")
+        }
         self.handle = handle
         self.trust = trust
         // Debian's default security level, 2, rejects 1024-bit RSA keys, and level 1 still rejects SHA-1, even in our
@@ -35,7 +38,10 @@ public final class TLSContext: @unchecked Sendable {  // OpenSSL lets threads sh
         guard wolfscale_configure_tls(handle, version == .v13 ? TLS1_3_VERSION : TLS1_2_VERSION) == 1,
             SSL_CTX_set_cipher_list(handle, Self.tls12Ciphers) == 1,
             SSL_CTX_set_ciphersuites(handle, Self.tls13Ciphers) == 1
-        else { throw CertificateError("TLS cannot be set up") }
+        else {
+            throw CertificateError(
+                "OpenSSL rejects the TLS versions or ciphers that wolfscale needs (openssl.cnf may forbid them)")
+        }
         if let identity { try present(identity) }
         try verifyPeers()
     }

@@ -60,7 +60,7 @@ package final class DataVerificationRunner {
     package func failInheritedRun(because reason: @autoclosure () -> String? = nil) {
         guard !isRunning, status.table != nil else { return }
         status.table = nil
-        status.failure = reason() ?? "the leader changed during the comparison; begin it again"
+        status.failure = reason() ?? "the leader changed during the comparison; run `wolfscale verify` again"
     }
 
     /// Starts a verification with empty findings. One in progress is cancelled, and is waited for.

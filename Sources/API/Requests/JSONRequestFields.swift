@@ -130,7 +130,7 @@ struct JSONRequestFields {
 
     func required(_ name: String) throws(HTTPProblem) -> JSONValue {
         guard let member = members.first(where: { $0.name == name }) else {
-            throw .badRequest("The field '\(name)' is missing.")
+            throw .badRequest("The field '\(name)' is missing. Add it to the request's JSON body.")
         }
         return member.value
     }

@@ -50,7 +50,7 @@ final class PeerRequestDispatcher: NodeComponent {
         case .locate(let id, let address): return locator.answer(from: id, at: address)
         case .renew(let id, let request, let isWanted):
             return await credentials.certificates?.issuer.renew(id, request, isWanted: isWanted)
-                ?? .refused(reason: "members talk without TLS here")
+                ?? .refused(reason: "this cluster does not use TLS between members, so it issues no certificates")
         case .rebuild(let id, let isWanted): return permits.answer(toRebuild: id, isWanted: isWanted)
         case .baseline(_, let atOldestEntry):
             do { return try consensus.answerBaseline(atOldestEntry: atOldestEntry == true) } catch {

@@ -81,7 +81,9 @@ struct PreexistingMariaDB {
             obstacles.append("it runs MariaDB \(version), but \(installed) is installed: finish that upgrade first")
         }
         if try !DatabaseProbe.replicaChannels(session).isEmpty {
-            obstacles.append("it is a replica of another server: run STOP SLAVE and RESET SLAVE ALL first")
+            obstacles.append(
+                "it is a replica of another server: run STOP SLAVE and RESET SLAVE ALL first, once it has caught up; that ends its replication"
+            )
         }
         let values = try DatabaseProbe.variables(
             session,
@@ -100,7 +102,9 @@ struct PreexistingMariaDB {
         }
         for (name, value) in values.sorted(by: { $0.key < $1.key })
         where value.hasPrefix("/") && URL(fileURLWithPath: value).resolvingSymlinksInPath().path != dataDirectory {
-            obstacles.append("\(name) is \(value): all of its files must be in \(dataDirectory)")
+            obstacles.append(
+                "\(name) is \(value): all of its files must be in \(dataDirectory). Stop the server, move the files there, and correct that option"
+            )
         }
         return obstacles
     }
@@ -210,7 +214,7 @@ struct PreexistingMariaDB {
                 throw CLIError("the server (process \(pid)) has not exited within 10 minutes")
             }
         } catch {
-            var advice = "Nothing was moved"
+            var advice = "Nothing was moved; check the server's error log, and run this command again"
             if let service {
                 do { try service.enable() } catch {
                     advice += ". Switch its service on again: systemctl enable --now \(service.name)"

@@ -72,7 +72,8 @@ struct BridgeAdoptCommand: AsyncParsableCommand {
         if json { try status.printAsJSON() }
         for channel in status.channels { progress.show("removed \(channel)") }
         guard status.state == .finished else {
-            throw CLIError(status.failure ?? "the agent was restarted; run this command again")
+            let failure: String? = status.failure?.addingRemedy("Fix the cause, and run this command again")
+            throw CLIError(failure ?? "the agent was restarted; run this command again")
         }
         progress.show("the bridge feeds this site now")
     }

@@ -127,7 +127,10 @@ struct BridgeCommand: AsyncParsableCommand {
                 throw CLIError(
                     "the agent was restarted during the copy; see `wolfscale status` for whether it continues")
             case .failed:
-                throw CLIError(status.failure ?? "the copy failed; see the agent's log (`journalctl -u wolfscale`)")
+                let failure: String = status.failure ?? "the copy failed"
+                throw CLIError(
+                    failure.addingRemedy(
+                        "See the agent's log (`journalctl -u wolfscale`), fix the cause, and run this command again"))
             case .finished:
                 if json { return body.printAsIs() }
                 for item in status.leftOut { print("not taken over: \(item)") }

@@ -61,7 +61,7 @@ struct BridgeSeedCommand: AsyncParsableCommand {
             )
         }
         if let agent, !PeerAddressArgument.isValid(agent) {
-            throw ValidationError("\(agent) is not HOST:PORT, as bridge-a:7654")
+            throw ValidationError("\(agent) is not HOST:PORT, such as bridge-a:7654")
         }
     }
 

@@ -28,12 +28,12 @@ struct ReleaseCommand: ParsableCommand {
         let paths = MariaDBPaths(dataDirectory: configuration.node.dataDirectory)
         guard configuration.capabilities.controlsServer else {
             throw CLIError(
-                "the agent does not run the Galera nodes. To remove a bridge, see /usr/share/doc/wolfscale/docs/bridge/maintain.md#remove-a-bridge"
+                "the agent does not manage the Galera nodes, so there is nothing to release. To remove a bridge, see /usr/share/doc/wolfscale/docs/bridge/maintain.md#remove-a-bridge"
             )
         }
         guard configuration.database.managed else {
             throw CLIError(
-                "this server is not the agent's: stop the agent, and run STOP SLAVE, RESET SLAVE ALL and SET GLOBAL read_only = OFF"
+                "the agent does not manage this server, so release it by hand: stop the agent, and run STOP SLAVE, RESET SLAVE ALL and SET GLOBAL read_only = OFF"
             )
         }
         guard FileManager.default.fileExists(atPath: paths.data + "/mysql") else {
@@ -80,7 +80,7 @@ struct ReleaseCommand: ParsableCommand {
         }
         throw CLIError(
             "this node's database lacks writes that are in its log. Start the agent, wait until `wolfscale members` shows it as "
-                + "active, stop it again and repeat this; or add --force")
+                + "active, stop it again and repeat this; or add --force to release the database without those writes")
     }
 
     /// Removes the agent's replica channel and its relay logs, which are fully applied after a clean stop.

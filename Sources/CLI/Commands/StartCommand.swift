@@ -44,7 +44,7 @@ struct JoinCommand: AsyncParsableCommand {
 
     func validate() throws {
         guard PeerAddressArgument.isValid(member) else {
-            throw ValidationError("\(member) is not HOST:PORT, as db1:7654")
+            throw ValidationError("\(member) is not HOST:PORT, such as db1:7654")
         }
         do { _ = try givenToken.map { text throws(TLSCredentialError) in try JoinToken(text) } } catch {
             throw ValidationError("--token: \(error)")
@@ -97,7 +97,7 @@ struct ProxyCommand: AsyncParsableCommand {
 
     func validate() throws {
         guard let listen, !PeerAddressArgument.isValid(listen) else { return }
-        throw ValidationError("--listen: \(listen) is not HOST:PORT, as 0.0.0.0:8007")
+        throw ValidationError("--listen: \(listen) is not HOST:PORT, such as 0.0.0.0:8007")
     }
 
     func run() async throws {

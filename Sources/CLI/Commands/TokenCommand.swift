@@ -36,7 +36,7 @@ struct TokenCommand: ParsableCommand {
                     "--role \(role): wanted: \(APIRole.allCases.map(\.rawValue).joined(separator: ", "))")
             }
             if let expires, DurationArgument.seconds(expires, atMost: Self.secondsMax) == nil {
-                throw ValidationError("--expires \(expires): a number and s, m, h or d, up to 3660d")
+                throw ValidationError("--expires \(expires) is not valid: give a number and s, m, h or d, up to 3660d")
             }
         }
 

@@ -75,7 +75,9 @@ struct VerifyCommand: AsyncParsableCommand {
             if status.failure != nil { throw ExitCode.failure }
         } else {
             for line in Self.findings(status) { print(line.escapingControlCharacters()) }
-            if let failure = status.failure { throw CLIError(failure) }
+            if let failure = status.failure {
+                throw CLIError(failure.addingRemedy("Run `wolfscale verify` again when the cause is fixed"))
+            }
             if !status.differs {
                 let isWhole = status.skipped.isEmpty
                 return print(

@@ -190,7 +190,8 @@ struct ProductionChecks {
     private func inactive(_ members: [MemberStatus]) -> DiagnosticCheck? {
         let ids = members.filter { $0.state != .active }.map(\.id)
         if ids.isEmpty { return nil }
-        return DiagnosticCheck("hosts", .warning, "not active: \(ids.joined(separator: ", ")); see `wolfscale members`")
+        return DiagnosticCheck(
+            "hosts", .warning, "these members are not active: \(ids.joined(separator: ", ")); see `wolfscale members`")
     }
 
     /// Checks that something scrapes `/metrics`. Prometheus does so every few seconds.

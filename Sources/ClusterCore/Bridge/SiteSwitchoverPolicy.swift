@@ -55,7 +55,8 @@ public struct SiteSwitchoverPolicy: Sendable, Hashable {
             .refuse(
                 reason:
                     "\(from) does not answer, so nobody knows what was written last at its site. Start its agent, or restore "
-                    + "the link. If that site is lost, run `wolfscale switchover --force` on \(to)")
+                    + "the link. If that site is lost, run `wolfscale switchover --force` on \(to), which can lose unshipped writes"
+            )
         case (_, .silent): .refuse(reason: "\(unreachableTarget) Nothing has to move: \(from) keeps the writes for it")
         case (.closed, .troubled(let reason)): .refuse(reason: bothTroubled(reason))
         case (_, .troubled(let reason)): .refuse(reason: unready(reason))

@@ -51,7 +51,7 @@ struct NativeCatchUp {
             try await node.connection.deleteChannel(name, deadline: Self.stopDeadline)
             throw AgentError(
                 "cannot catch up from \(source.host):\(source.port): \(error). Correct --from; if the binlogs are "
-                    + "purged, run `wolfscale bridge reload`")
+                    + "purged, run `wolfscale bridge reload`, which replaces this site's data")
         }
     }
 
@@ -75,7 +75,9 @@ struct NativeCatchUp {
     private func awaitMarker(_ name: String, at node: MonitoredGaleraNode) async throws {
         let domain = plan.primary.topology.domain
         let marked = try await site.askPrimary(.mark(above: plan.standby.position[domain]?.sequence ?? 0))
-        guard let marker = marked.logged.position[domain] else { throw AgentError("the primary site logged no marker") }
+        guard let marker = marked.logged.position[domain] else {
+            throw AgentError("the primary site did not log the marker transaction that ends the catch-up")
+        }
         try await node.connection.startChannel(name)
         var lastBusy = site.clock.now
         while try await !site.observe(node, inSync: false).slavePosition.covers(marker) {
@@ -87,7 +89,10 @@ struct NativeCatchUp {
             if hasStopped || site.clock.now - lastBusy > Self.idleMax {
                 let failure = (status.sqlFailure ?? status.ioFailure)?.description
                 throw AgentError(
-                    failure ?? (hasStopped ? "it was stopped" : "the channel is idle, and \(marker) has not arrived"))
+                    failure
+                        ?? (hasStopped
+                            ? "the channel was stopped"
+                            : "the channel is idle, and the marker transaction \(marker) has not arrived"))
             }
             report("catching up by native replication, \(status.secondsBehind ?? 0) s behind")
             try await site.clock.sleep(for: Self.pollInterval)

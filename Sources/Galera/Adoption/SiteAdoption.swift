@@ -59,7 +59,7 @@ final class SiteAdoption: UsesBridgeActionExecutor {
             _ = try plan.catchUpChannel(isInLog: try await isInLog(plan))
             if let channel = (plan.inbound + plan.outbound).first {
                 throw AgentError(
-                    "the bridge does not feed this site yet, because of \(channel). To take over without a copy, run "
+                    "the bridge does not replicate to this site yet, because of \(channel). To take over without a copy, run "
                         + "`wolfscale bridge adopt` at this site")
             }
             // An empty site is loaded instead.
@@ -203,7 +203,8 @@ final class SiteAdoption: UsesBridgeActionExecutor {
             let committed = cluster.committed
             guard try await clock.wait(upTo: Self.stepTimeout, until: { cluster.committed > committed }) else {
                 if try await site.position(through: committed).covers(last) { return }
-                throw AgentError("\(last) does not arrive over the bridge; see `wolfscale status` at the primary site")
+                throw AgentError(
+                    "transaction \(last) does not arrive over the bridge; see `wolfscale status` at the primary site")
             }
         }
     }

@@ -139,7 +139,9 @@ final class SiteCopyWriter: Sendable {
             }
             return NonTableSchemaObject(name: database.name, statement: "ALTER" + rest)
         }
-        if let first = try execute(databases).first { throw DataTransferError("this cluster does not accept \(first)") }
+        if let first = try execute(databases).first {
+            throw DataTransferError("this site's Galera cluster does not accept \(first)")
+        }
         let creations: [NonTableSchemaObject] = objects.filter { $0.kind == "table" }
         try tables.create(creations)
         created.withLock { $0 += creations.compactMap(\.qualifiedName) }

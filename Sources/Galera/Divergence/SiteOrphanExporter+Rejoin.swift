@@ -84,7 +84,7 @@ extension SiteOrphanExporter {
             answer = try await peers.askLeader(.readdress(own)).get()
         }
         guard case .done = answer else {
-            throw AgentError("the primary site has not recorded the rejoin (\(answer))")
+            throw AgentError("the primary site has not recorded the rejoin (\(answer)); see `wolfscale status` there")
         }
         // The membership change arrives after everything that the primary site has written since the failover, so the
         // wait continues while the log grows.

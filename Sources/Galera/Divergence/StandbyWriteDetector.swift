@@ -60,7 +60,7 @@ final class StandbyWriteDetector: GaleraSiteComponent {
                     level: strayWrite == nil ? .warning : .debug,
                     """
                     cannot check what was written at this site, which is a standby and has logged a transaction of \
-                    its own. The agent tries again; `wolfscale status` says what to do if it stays
+                    its own. The agent tries again; `wolfscale status` shows what to do if this persists
                     """,
                     metadata: ["error": "\(error)"])
             }

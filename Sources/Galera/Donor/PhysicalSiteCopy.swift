@@ -93,7 +93,8 @@ final class PhysicalSiteCopy: Sendable {
         }
         guard try pause?.isInEffect() ?? true else {
             throw DataTransferError(
-                "somebody has changed wsrep_sst_method at \(donor.nodeName), so the copy may be inconsistent")
+                "somebody has changed wsrep_sst_method at \(donor.nodeName), so the copy may be inconsistent; leave that variable unchanged during a copy"
+            )
         }
         result.withLock { $0 = logged }
         let trailer: PhysicalCopyTrailer = PhysicalCopyTrailer(
@@ -143,7 +144,9 @@ extension UsesBridgeActionExecutor {
         let deadline: ClusterCore.Instant = clock.now + .seconds(10)
         while site.endpoints.count != 1, site.endpoints.count(where: \.verdict.isSynced) < 2 {
             guard clock.now < deadline else {
-                throw DataTransferError("a physical copy needs two synced Galera nodes, so that applications keep one")
+                throw DataTransferError(
+                    "a physical copy needs two synced Galera nodes, so that applications keep one while the other is the donor; start another node"
+                )
             }
             try await clock.sleep(for: .milliseconds(200))
         }

@@ -47,7 +47,7 @@ final class DrillSnapshotFile {
         offset += UInt64(Self.numberBytes + stored.count)
         guard offset <= bytesMax else {
             throw DataTransferError(
-                "the snapshot needs more than half of the free space of \(DurableFile.parent(of: path)); free some there"
+                "the snapshot needs more than half of the free space of \(DurableFile.parent(of: path)); free disk space there"
             )
         }
         try handle.write(contentsOf: Self.bytes(of: UInt64(stored.count)) + stored)

@@ -220,7 +220,7 @@ final class DrillSteps: UsesBridgeActionExecutor {
         while !site.state.isRunning || !site.isSource && bridge.channel.applied < goal {
             if [.diverged, .faulted].contains(site.state.serving) {
                 return try fail(
-                    "this site is \(site.state.name), and cannot catch up; `wolfscale status` says what to do")
+                    "this site is \(site.state.name), and cannot catch up; `wolfscale status` shows what to do")
             }
             try await clock.sleep(for: Self.pollInterval)
         }
@@ -272,7 +272,9 @@ final class DrillSteps: UsesBridgeActionExecutor {
             let result: DataVerificationStatus = verification.status
             guard result.table == nil else { continue }
             if result.finishedAt != previous, result.failure == nil { return result }
-            if clock.now > asked + Self.reportDelayMax { throw AgentError(result.failure ?? "it was stopped") }
+            if clock.now > asked + Self.reportDelayMax {
+                throw AgentError(result.failure ?? "the job was stopped before it was complete")
+            }
         }
     }
 

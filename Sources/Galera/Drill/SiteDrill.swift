@@ -44,7 +44,7 @@ final class SiteDrill: UsesBridgeActionExecutor {
         var status: DrillStatus = steps.record.status
         if state == .open, site.usableNodes.allSatisfy(\.isWritable) { status.endpoints = site.usableNodes.map(\.name) }
         if state != .finished { status.failure = job.failure ?? status.failure }
-        if isStuck { status.failure?.append("; `wolfscale status` says what to do") }
+        if isStuck { status.failure?.append("; `wolfscale status` shows what to do") }
         if state == .catchingUp { status.failure = status.failure ?? site.state.trouble.map(site.named) }
         return status
     }
@@ -141,11 +141,11 @@ final class SiteDrill: UsesBridgeActionExecutor {
         }
         guard !applyDelay.isInForce else {
             throw AgentError(
-                "this site is delayed, and a drill would keep it from giving back old data; use another site")
+                "this site is delayed, and a drill would prevent recovering old data from it; use another site")
         }
         guard case .following(.running) = site.state, continuity.doubt == nil, bridge.monitor.problem?.isAlarm != true,
             !reload.job.isRunning
-        else { throw AgentError("a drill needs a healthy standby site; `wolfscale status` says what to do") }
+        else { throw AgentError("a drill needs a healthy standby site; `wolfscale status` shows what to do") }
         if let obstacle = reload.obstacle {
             throw AgentError(
                 "a drill needs a running primary site: \(obstacle)".addingRemedy(

@@ -118,7 +118,8 @@ final class SiteSwitchover: GaleraSiteComponent {
         let membership = cluster.membership
         let own = membership[identity.number]
         guard let target = id.map({ membership[id: $0] }) ?? (leads ? cluster.succession.nextSite : own) else {
-            throw id.map { .notFound(reason: "there is no member \($0)") } ?? .refused(reason: "there is no other site")
+            throw id.map { .notFound(reason: "there is no member \($0)") }
+                ?? .refused(reason: "there is no other site to switch over to; `wolfscale members` lists the sites")
         }
         guard target.galera != nil else {
             throw .refused(
@@ -138,7 +139,9 @@ final class SiteSwitchover: GaleraSiteComponent {
         }
         if !leads, !isOwn, isForced {
             throw .refused(
-                reason: "nobody leads, so \(target.id) must take over itself: run `wolfscale switchover --force` there")
+                reason:
+                    "nobody leads, so \(target.id) must take over itself: run `wolfscale switchover --force` there, which can lose unshipped writes"
+            )
         }
         return target
     }

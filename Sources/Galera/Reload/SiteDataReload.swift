@@ -313,7 +313,7 @@ final class SiteDataReload: UsesBridgeActionExecutor {
         }
         if let taken {
             throw AgentError(
-                "\(taken.id) stands beside the same Galera cluster (\(galera.stateID)); correct [[galera.endpoint]]")
+                "\(taken.id) already serves the same Galera cluster (\(galera.stateID)); correct [[galera.endpoint]]")
         }
         if galera.stateID != site.galeraIdentity?.stateID {
             continuity.forgetSeqnos()
@@ -332,7 +332,7 @@ final class SiteDataReload: UsesBridgeActionExecutor {
     /// Asks the leader to record the identity. Returns nil on success, or the reason for a temporary failure.
     private func announce(_ galera: GaleraClusterIdentity) async throws -> String? {
         guard var own = cluster.membership[identity.number] else {
-            throw AgentError("this node is no member of the bridge; run `wolfscale join HOST:PORT` first")
+            throw AgentError("this node is not a member of the bridge; run `wolfscale join HOST:PORT` first")
         }
         own.galera = galera
         switch await peers.askLeader(.readdress(own)) {

@@ -40,7 +40,8 @@ final class ResyncScratchFile: @unchecked Sendable {
     private func run(_ statement: String, _ values: [SQLite.Value]) throws -> [[SQLite.Value]] {
         do { return try database.run(statement, values) } catch {
             guard error.isDiskFull else { throw error }
-            throw DataTransferError("\(directory) has too little free space for the rows that differ; free some there")
+            throw DataTransferError(
+                "\(directory) has too little free space for the rows that differ; free disk space there")
         }
     }
 

@@ -93,7 +93,7 @@ final class SQLFenceKeeper {
                 throw SQLError(kind: .timeout, message: "the lease statement did not start")
             }
             do { try await clock.sleep(for: Self.pollInterval) } catch {
-                throw SQLError(kind: .cancelled, message: "the renewal was cancelled")
+                throw SQLError(kind: .cancelled, message: "the renewal of the write lease was cancelled")
             }
         } while try await runner.query(search).scalar == nil
     }

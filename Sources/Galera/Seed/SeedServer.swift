@@ -155,7 +155,7 @@ final class SeedServer: UsesBridgeActionExecutor {
         else {
             throw AgentError(
                 """
-                the backup is of the Galera cluster \(backup.stateID), which is no site of this bridge. Use a backup \
+                the backup is of the Galera cluster \(backup.stateID), which is not a site of this bridge. Use a backup \
                 of one of its sites, or seed without --backup-dir
                 """)
         }

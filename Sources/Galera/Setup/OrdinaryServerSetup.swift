@@ -61,7 +61,7 @@ enum OrdinaryServerSetup {
             kind: .client,
             message:
                 "this server is not a Galera node, and has the semi-synchronous settings of a member of a wolfscale "
-                + "cluster, which cannot be a site of a bridge. If it is no member, set rpl_semi_sync_master_timeout lower"
+                + "cluster, which cannot be a site of a bridge. If it is not a member, set rpl_semi_sync_master_timeout lower"
         )
     }
 

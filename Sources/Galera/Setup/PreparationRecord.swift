@@ -33,7 +33,9 @@ struct PreparationRecord: Codable, Equatable {
         let path = path(configuration)
         guard FileManager.default.fileExists(atPath: path) else { return nil }
         do { return try JSONDecoder().decode(Self.self, from: Data(contentsOf: URL(filePath: path))) } catch {
-            throw CLIError("cannot read \(path), the record of earlier changes: \(error). Use sudo, or move it aside")
+            throw CLIError(
+                "cannot read \(path), the record of earlier changes: \(error). Use sudo, or move it aside, after which --undo cannot revert those changes"
+            )
         }
     }
 

@@ -206,7 +206,8 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
         }
         if isDrained { return }
         throw ServerControlError.wrongState(
-            "not all that was written is committed within 15 s: written \(reached), captured \(captured)")
+            "the last writes of this site were not committed to the log within 15 s: written \(reached), captured \(captured)"
+        )
     }
 
     func detach() {

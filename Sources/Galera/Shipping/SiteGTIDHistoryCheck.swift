@@ -105,7 +105,8 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
             where domains.contains(gtid.domain) && !known.covers(gtid) {
                 if let at = try log.locate(gtid) {
                     if at > committed {
-                        throw ServerControlError.wrongState("\(gtid) is in the log, not known to be committed")
+                        throw ServerControlError.wrongState(
+                            "transaction \(gtid) is in the log, but is not yet known to be committed")
                     }
                 } else if try !log.contains(gtid), !logged.covers(gtid) {
                     orphans.insert(gtid)

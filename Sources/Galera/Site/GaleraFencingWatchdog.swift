@@ -51,7 +51,7 @@ final class GaleraFencingWatchdog {
         start(after: .zero) { try await $0.arm(until: expiry) }
         await renewal.waitUntilFinished()
         guard failure == nil, confirmedExpiry + tolerance >= expiry else {
-            throw ServerControlError.wrongState(failure ?? "the renewal was cancelled")
+            throw ServerControlError.wrongState(failure ?? "the renewal of the write lease was cancelled")
         }
     }
 

@@ -44,7 +44,7 @@ final class StandbyChecksumResponder: UsesBridgeActionExecutor {
                 if let holder = bridge.channel.holder { try await site[holder].require(.verify) }
                 try pauseApplier()
             case .look(let lsn, let text):
-                guard let gtid = GTID(text) else { return .refused(reason: "\(text) is no GTID") }
+                guard let gtid = GTID(text) else { return .refused(reason: "\(text) is not a GTID") }
                 defer { resumeApplier() }
                 try await openSnapshot(through: lsn, gtid)
                 if let node { try await moveSnapshot(to: node) }
@@ -198,7 +198,7 @@ extension StandbyChecksumResponder {
         if let repairObstacle { return .refused(reason: repairObstacle) }
         switch step {
         case .begin(let table, let lsn, let text):
-            guard let gtid = GTID(text) else { return .refused(reason: "\(text) is no GTID") }
+            guard let gtid = GTID(text) else { return .refused(reason: "\(text) is not a GTID") }
             return try await beginRepair(of: table, through: lsn, gtid)
         case .prune(let range, let digests, let checksum):
             let missing = try await continueRepair { try await $0.prune(range, to: digests, checksum: checksum) }

@@ -43,7 +43,7 @@ final class RoleTransitions: UsesMariaDBSupervisor {
             if wait.scalar == "0" { return }
             if let error = try await control.channelError() {
                 try await driver.health.channelFailedDuringPromotion()
-                throw ServerControlError.wrongState("the replica channel: \(error)")
+                throw ServerControlError.wrongState("the replica channel has failed: \(error)")
             }
             let now = try await control.observe().slavePosition
             // A client's transaction or lock can block the replica channel, and so all cluster writes.
@@ -134,7 +134,9 @@ final class RoleTransitions: UsesMariaDBSupervisor {
             return isAwaited || !capture.isAttached
         }
         if !isAwaited {
-            throw ServerControlError.wrongState("the server does not wait for the capture's acknowledgements")
+            throw ServerControlError.wrongState(
+                "MariaDB has not registered the agent as its semi-synchronous replica, so commits would not wait for a majority"
+            )
         }
     }
 

@@ -122,7 +122,7 @@ final class FollowerSnapshotResponder: UsesMariaDBSupervisor {
             switch request {
             case .hold: try pauseApplier()
             case .look(let lsn, let text):
-                guard let gtid = GTID(text) else { return .refused(reason: "\(text) is no GTID") }
+                guard let gtid = GTID(text) else { return .refused(reason: "\(text) is not a GTID") }
                 try await openSnapshot(through: lsn, gtid)
             case .wholeSum(let table):
                 guard let snapshot else { throw AgentError("its snapshot is closed") }

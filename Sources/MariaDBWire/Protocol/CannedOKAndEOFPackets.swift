@@ -57,7 +57,8 @@ package struct AuthenticationSwitch: Equatable, PacketEncodable {
             throw MySQLProtocolError.malformed("authentication switch")
         }
         guard let plugin = bytes.readNullTerminatedSlice() else {
-            throw MySQLProtocolError.unexpected("request for the password format of before MySQL 4.1")
+            throw MySQLProtocolError.unexpected(
+                "request for a pre-4.1 password: the account uses mysql_old_password instead of mysql_native_password")
         }
         self.plugin = String(buffer: plugin)
         data = Array(buffer: bytes)

@@ -123,5 +123,7 @@ extension BinlogClientError {
 
 /// Evaluates a decoding step, and reports its failure as a protocol violation by the server.
 func decoding<Value>(_ step: @autoclosure () throws -> Value) throws(BinlogClientError) -> Value {
-    do { return try step() } catch { throw BinlogClientError(.protocolViolation, "\(error)") }
+    do { return try step() } catch {
+        throw BinlogClientError(.protocolViolation, "cannot decode what the server sent: \(error)")
+    }
 }

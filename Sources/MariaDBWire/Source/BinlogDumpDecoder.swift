@@ -231,7 +231,7 @@ struct BinlogDumpDecoder {
     }
 
     private static func violation(_ what: String) -> BinlogClientError {
-        BinlogClientError(.protocolViolation, what)
+        BinlogClientError(.protocolViolation, "the server sent an invalid binlog stream: \(what)")
     }
 
     private func corrupt(_ header: BinlogEventHeader) -> BinlogClientError {

@@ -68,7 +68,7 @@ package final class MemberLocator: NodeComponent {
             case .success(.done): logger.notice("the other members now reach this node at \(wanted.address)")
             case .success(.refused(let reason)):
                 logger.warning(
-                    "the other members cannot reach this node at its new address \(wanted.address), because the leader refused it: \(reason)"
+                    "the other members cannot reach this node at its new address \(wanted.address), because the leader refused it: \(reason). Correct node.advertise_address, and restart the agent"
                 )
                 pause = .seconds(60)
             case let answer:

@@ -47,7 +47,7 @@ package final class NodeStateStore: Sendable {
             logger.error(
                 """
                 the agent's state is damaged, and was reset. No write is lost, but this member forgets its event \
-                history and which members were removed
+                history and which members were removed. Check the disk of node.data_dir
                 """,
                 metadata: ["moved_to": "\(path).damaged", "error": "\(error)"])
             return try open(in: directory)

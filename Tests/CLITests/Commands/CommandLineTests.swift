@@ -32,7 +32,7 @@ import Testing
     }
 
     @Test func mistakesAreExplained() {
-        #expect(refusal(["join", "db1"]) == "db1 is not HOST:PORT, as db1:7654")
+        #expect(refusal(["join", "db1"]) == "db1 is not HOST:PORT, such as db1:7654")
         #expect(refusal(["start", "--log-level", "degub"])?.contains("did you mean debug?") == true)
     }
 

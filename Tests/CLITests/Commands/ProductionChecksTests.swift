@@ -43,7 +43,7 @@ import Testing
         #expect(checks.hosts([member("a"), member("b"), member("c", .witness)]).result == .ok)
         #expect(checks.hosts([member("a"), member("b"), member("c", .learner)]).message.hasPrefix("two hosts vote"))
         let lost = checks.hosts([member("a"), member("b"), member("c", .voter, .offline)])
-        #expect(lost.message.hasPrefix("not active: c;"))
+        #expect(lost.message.hasPrefix("these members are not active: c;"))
     }
 
     @Test func aWitnessChecksItsBridgeWithoutBeingToldTheMode() throws {
@@ -58,7 +58,9 @@ import Testing
         #expect(checks.sites([member("a"), member("b", .learner)]).message.hasSuffix("--force`"))
         #expect(checks.sites([member("a"), member("b"), member("w", .witness)]).message.hasSuffix("is automatic"))
         #expect(checks.sites([member("a"), member("b")]).result == .warning)
-        #expect(checks.sites([member("a"), member("b", .learner, .diverged)]).message.hasPrefix("not active: b;"))
+        #expect(
+            checks.sites([member("a"), member("b", .learner, .diverged)]).message.hasPrefix(
+                "these members are not active: b;"))
     }
 
     @Test func backupsOfABridgeNeedALocalServer() throws {
