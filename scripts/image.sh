@@ -3,7 +3,7 @@
 #   --base IMAGE      Debian 12 or 13; by default debian:12-slim
 #   --package FILE    an existing wolfscale.deb; by default it is built, which needs Swift
 #   --tag NAME        by default wolfscale:latest
-#   --save FILE       also writes the image to a compressed archive, for `docker load` or `podman load`
+#   --save FILE       also writes the image to a .tar.xz archive, for `docker load` or `podman load`
 # It uses Docker if its engine answers, and otherwise Podman. CONTAINER_ENGINE=podman or docker overrides that.
 set -euo pipefail
 # shellcheck source=scripts/lib/setup.sh
@@ -45,5 +45,6 @@ say "building $tag with $engine"
 DOCKER_BUILDKIT=1 "$engine" build --file "$context/Containerfile" --tag "$tag" "${options[@]}" "$context"
 if [ -n "$archive" ]; then
     "$engine" save --output "$context/image.tar" "$tag"
-    gzip -n <"$context/image.tar" >"$archive"
+    # Debian 12's Podman cannot load a gzip archive.
+    xz -1 --threads=0 <"$context/image.tar" >"$archive"
 fi

@@ -69,8 +69,9 @@ pack deb "$deb"
 pack tar.gz "wolfscale-$version-linux-$(uname -m).tar.gz"
 pack_chart
 if [ $has_image = yes ]; then
+    need_packages xz-utils
     "$root/scripts/image.sh" --package "$staged/$deb" --tag "wolfscale:$semantic_version" "${image_options[@]}" \
-        --save "$staged/wolfscale-image-$semantic_version-$(dpkg --print-architecture).tar.gz"
+        --save "$staged/wolfscale-image-$semantic_version-$(dpkg --print-architecture).tar.xz"
 fi
 (cd "$staged" && sha256sum wolfscale* >SHA256SUMS)
 chmod 755 "$staged"

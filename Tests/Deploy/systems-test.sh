@@ -28,7 +28,7 @@ need_system() {
     truncate --size 0 "$system/etc/apt/sources.list" "$system/etc/machine-id"
     touch "$system/complete"
 }
-need_packages debootstrap rpm dpkg-dev binutils chrpath
+need_packages debootstrap rpm dpkg-dev binutils chrpath xz-utils
 with_cache_lock need_system
 [ "$format" != rpm ] || need_conda_package sysroot-2.34 sysroot_linux-64=2.34 || die "glibc 2.34 is installed with micromamba"
 begin_host_test "$@"
@@ -130,7 +130,7 @@ make_release() { CONTAINER_ENGINE=podman quietly "$root/scripts/release.sh" --bi
 
 if [ "$format" = deb ]; then
     make_release --base "$base_image"
-    loaded=$(podman load --quiet --input "$work"/release/*-image-*.tar.gz)
+    loaded=$(podman load --quiet --input "$work"/release/*-image-*.tar.xz)
     check_equal "the image's version" "$("$WOLFSCALE_BINARY" --version)" "$(podman run --rm --network none "${loaded##* }" --version)"
 else
     make_release --no-image
