@@ -7,6 +7,7 @@
 #   $image         the image that scripts/image.sh builds from that package; also tagged wolfscale:latest
 #   $base_image    Debian 12 with MariaDB, systemd, sshd, Python and the package's dependencies, but without the package
 # The last three are cached in ${WOLFSCALE_CONTAINER_CACHE:-.build/containers}, and shared by tests that run at the same time.
+# A test that needs no $image calls `begin_host_test "$@"` instead. WOLFSCALE_PACKAGE names a package to use instead of packing one.
 # shellcheck shell=bash
 : "${root:?}"
 
@@ -17,7 +18,7 @@ mariadb_packages=(mariadb-server mariadb-backup)
 agent_packages=(
     libcurl4 libexpat1 libmariadb3 libsqlite3-0 ca-certificates tini systemd-standalone-sysusers systemd-standalone-tmpfiles
 )
-host_packages=(systemd systemd-sysv dbus openssh-server sudo python3 python3-apt xz-utils)
+host_packages=(systemd systemd-sysv dbus openssh-server sudo python3 python3-apt xz-utils galera-arbitrator-4 less nano)
 
 fingerprint() { sha256sum | cut -c1-12; }
 base_id=$(echo "${mariadb_packages[*]}, ${agent_packages[*]}, ${host_packages[*]}" | fingerprint)
@@ -25,27 +26,39 @@ base_folder=$container_cache/base-$base_id
 base_image=localhost/wolfscale-base:$base_id
 
 # Runs the calling script again, in namespaces of its own. Returns only there.
-begin_container_test() { # the script's arguments
+begin_host_test() { # the script's arguments
     [ -n "${WOLFSCALE_CONTAINER_WORK:-}" ] || run_in_namespaces "$@"
     work=$WOLFSCALE_CONTAINER_WORK
-    package=$container_cache/$WOLFSCALE_CONTAINER_BUILD.deb
-    image=localhost/wolfscale:$WOLFSCALE_CONTAINER_BUILD
+    package=${WOLFSCALE_PACKAGE:-$container_cache/$WOLFSCALE_CONTAINER_BUILD.deb}
     isolate_podman
-    with_cache_lock need_images
-    use_storage "$work/storage" "$container_cache/storage"
-    podman tag "$image" wolfscale:latest
+    with_cache_lock need_base_image
+    use_own_storage
     trap end_container_test EXIT
     trap 'exit 130' INT TERM ABRT
 }
 
+begin_container_test() { # the script's arguments
+    begin_host_test "$@"
+    image=localhost/wolfscale:$WOLFSCALE_CONTAINER_BUILD
+    with_cache_lock need_agent_image
+    use_own_storage
+    podman tag "$image" wolfscale:latest
+}
+
 run_in_namespaces() {
     [ "$(id -u)" = 0 ] || die "this runs containers in namespaces of its own, which needs root"
-    [ -x "${WOLFSCALE_BINARY:-}" ] || die "set WOLFSCALE_BINARY to an agent that was built with --static-swift-stdlib"
+    if [ -n "${WOLFSCALE_PACKAGE:-}" ]; then
+        [ -f "$WOLFSCALE_PACKAGE" ] || die "there is no package $WOLFSCALE_PACKAGE"
+        WOLFSCALE_PACKAGE=$(realpath "$WOLFSCALE_PACKAGE")
+        export WOLFSCALE_PACKAGE
+    else
+        [ -x "${WOLFSCALE_BINARY:-}" ] || die "set WOLFSCALE_BINARY to an agent that was built with --static-swift-stdlib"
+    fi
     WOLFSCALE_CONTAINER_BUILD=$(cd "$root" &&
-        find "$WOLFSCALE_BINARY" scripts/{image,package}.sh deploy/container packaging -type f | sort | xargs -d '\n' cat |
-        cat - <(echo "$base_id") | fingerprint)
+        find "${WOLFSCALE_PACKAGE:-$WOLFSCALE_BINARY}" scripts/{image,package}.sh deploy/container packaging -type f | sort |
+        xargs -d '\n' cat | cat - <(echo "$base_id") | fingerprint)
     with_cache_lock need_base_tree
-    with_cache_lock need_agent_package
+    [ -n "${WOLFSCALE_PACKAGE:-}" ] || with_cache_lock need_agent_package
     # Not on the test runner's tmpfs: files there would count against the containers' memory limits.
     WOLFSCALE_CONTAINER_WORK=$(mktemp -d /tmp/wolfscale-containers.XXXXXX)
     export WOLFSCALE_CONTAINER_BUILD WOLFSCALE_CONTAINER_WORK
@@ -133,7 +146,7 @@ in_base_tree() { quietly unshare --pid --fork --mount-proc --root="$base_folder/
 install_in_base_tree() { in_base_tree apt-get install --yes --no-install-recommends "$@"; }
 base_tree_files() { (cd "$base_folder/tree" && find etc usr | sort); }
 
-need_images() {
+need_base_image() {
     use_storage "$container_cache/storage"
     if ! podman image exists "$base_image"; then
         say "importing the base image"
@@ -141,6 +154,10 @@ need_images() {
             quietly podman import --change 'ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin' - "$base_image"
         rm -rf "$base_folder/tree"
     fi
+}
+
+need_agent_image() {
+    use_storage "$container_cache/storage"
     podman image exists "$image" && return
     say "building the image"
     CONTAINER_ENGINE=podman quietly "$root/scripts/image.sh" --base "$base_image" --package "$package" --tag "$image"
@@ -176,6 +193,8 @@ network_backend = "netavark"
 network_config_dir = "$work/networks"
 TEXT
 }
+
+use_own_storage() { use_storage "$work/storage" "$container_cache/storage"; }
 
 use_storage() { # folder, a read-only folder with more images
     export CONTAINERS_STORAGE_CONF=$work/storage.conf
