@@ -4,6 +4,8 @@ import re
 
 TOKEN = r"\bwolfscale-[\w-]{60,}"
 GTID = r"\b(\d+-\d+)-\d+\b"
+# `verify` polls for its progress, so a run may print any number of these lines.
+PROGRESS = re.compile(r"comparing ")
 
 # Applied in this order.
 VARYING = [
@@ -17,13 +19,13 @@ VARYING = [
     (r"\b(\d+ min )?\d+(\.\d+)? (ms|s|min)\b", "DURATION"),
     (r"\b\d+(\.\d+)? [KMG]?B\b", "SIZE"),
     (r"(?<=\S) +", " "),
-    # The log positions in a row of `members`, and the sizes in a row of `backup list`.
+    # The log positions in a row of `members`.
     (r"(:8080) (\d+|-) \d+ ", r"\1 N N "),
-    (r"^BACKUP \d+ \d+ ", "BACKUP N N "),
 ]
 
 
 def masked(lines: list[str]) -> list[str]:
+    lines = [line for line in lines if not PROGRESS.match(line)]
     for pattern, replacement in VARYING:
         lines = [re.sub(pattern, replacement, line) for line in lines]
     return lines

@@ -15,10 +15,10 @@ from page import Step, parse, render
 
 TIMEOUT_SECONDS = 180
 # How long a report may take to match the page once its condition holds. An update then accepts the new text.
-SETTLE_SECONDS = {"check": 45, "update": 10}
+SETTLE_SECONDS = {"check": 45, "update": 8}
 POLL_SECONDS = 0.3
 # Commands that change nothing, so that they can be repeated.
-REPORT = re.compile(r"wolfscale (status|members|backup list|wal inspect)|mariadb shop -e .SELECT")
+REPORT = re.compile(r"wolfscale (status|members|orphans list|wal inspect)|mariadb shop -e .SELECT")
 
 
 class StepError(Exception):
@@ -71,6 +71,8 @@ def is_log_archived(host: str) -> bool:
 # What a page can wait for. These read JSON fields, so they still hold when an update is due because messages changed.
 CONDITIONS: dict[str, Callable[[str], bool]] = {
     "healthy": is_healthy,
+    "all active": lambda host: set(member_states(host)) == {"active"},
+    "write in the log": lambda host: ask(host, "status")["bridge"]["links"][0]["behind"] > 0,
     "other site offline": lambda host: member_states(host) == ["active", "offline"],
     "orphans exported": lambda host: bool(ask(host, "status")["orphans"]),
     "first backup": lambda host: bool(ask(host, "status")["backup"]["restorable_until"]),
@@ -99,7 +101,8 @@ def wait_for(condition: str, host: str) -> None:
 def output_of(step: Step, settle_seconds: int) -> list[str]:
     """Runs a step. Repeats a report until it matches the page, as a reader would."""
     if step.wait:
-        wait_for(step.wait, step.host)
+        condition, _, host = step.wait.partition(" on ")
+        wait_for(condition, host or step.host)
     deadline = time.monotonic() + (settle_seconds if REPORT.match(step.command) else 0)
     while True:
         status, output = run(step.host, step.command)
@@ -133,7 +136,8 @@ def follow(mode: str, page: Path) -> None:
             sys.exit(f"error: {page}:{step.line_number}: {title}\n{error}")
         copied |= copied_values(step.output, output)
         step.output = output
-        print(f"  {'new' if difference else ' ok'}  {title} ({time.monotonic() - begun:.0f} s)", flush=True)
+        print(f"  {'new' if difference else ' ok'}  {title} ({time.monotonic() - begun:.0f} s)")
+        print("".join(f"       {line}\n" for line in difference[2:]), end="", flush=True)
     if mode == "update":
         page.write_text(render(parts), encoding="utf-8")
         print(f"Rewrote {page}. Check that its prose still fits the transcripts marked as new.")

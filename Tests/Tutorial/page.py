@@ -2,7 +2,7 @@
 
 A `console` block holds commands, each after a prompt such as `root@a1# `, and followed by its output. A command
 continues after a backslash, and through a here-document that ends with `EOF`. A last line `…` stands for the rest
-of the output. A comment `<!-- wait: CONDITION -->` applies to the next command.
+of the output. A comment `<!-- wait: CONDITION [on HOST] -->` delays the next command.
 """
 
 import re
