@@ -25,6 +25,7 @@ cd "$root/Tests/Deploy/kubernetes"
 chart=$work/wolfscale.tgz
 cluster=(--values cluster.yaml)
 bridge=(--values bridge.yaml --set bridge.site=frankfurt --set 'bridge.galeraNodes[0].host=galera-frankfurt')
+proxies=("${bridge[@]}" --values proxies.yaml)
 
 deploy() { # release, Helm's options…
     quietly helm upgrade --install "$1" "$chart" --set "image.repository=${image%:*}" --set-string "image.tag=${image#*:}" "${@:2}"
@@ -46,16 +47,43 @@ check_refused() { # part of the message, Helm's options…
     check "refused: $1" grep --fixed-strings "$1" <<<"$output"
 }
 
+rendered() { helm template test "$@" | kubectl create --dry-run=server --validate=strict --warnings-as-errors --filename - --output json; } # chart, Helm's options…
+
+test_subchart() {
+    local parent=$work/umbrella objects
+    cp -r umbrella "$parent"
+    install -D "$chart" "$parent/charts/wolfscale.tgz"
+    objects=$(rendered "$parent" --namespace other | jq --slurp '[.[] | .items[]? // .]')
+    of_objects() { jq --compact-output "$1" <<<"$objects"; } # filter
+    check_equal "namespace, common label and annotation of all objects" '[["test","shop","shop"]]' \
+        "$(of_objects 'map(.metadata | [.namespace, .labels.team, .annotations["example.com/owner"]]) | unique')"
+    check_equal "all selectors" '[{"app.kubernetes.io/instance":"test-db","app.kubernetes.io/name":"wolfscale"}]' \
+        "$(of_objects '[.. | (.selector?, .labelSelector?) // empty | .matchLabels // . | del(.["app.kubernetes.io/component"])] | unique')"
+    objects=$(of_objects '.[] | select(.kind == "StatefulSet").spec')
+    check_equal "the label on pods and volumes" '["shop",null]' "$(of_objects '[(.template, .volumeClaimTemplates[]).metadata.labels.team]')"
+    check_equal "account, pull secrets and image" '["database","registry","mirror","registry.example.com/wolfscale@sha256:01"]' \
+        "$(of_objects '.template.spec | [.serviceAccountName, .imagePullSecrets[].name, .containers[].image[:40]]')"
+    check "a repository keeps its own registry" grep 'image: "localhost:5000/wolfscale@' \
+        <<<"$(helm template test "$parent" --set wolfscale.image.repository=localhost:5000/wolfscale)"
+    check_equal "a disabled subchart" "" "$(helm template test "$parent" --set wolfscale.enabled=false)"
+}
+
 test_values() {
     check_accepted "the defaults"
     check_accepted "all options" --values options.yaml
     check_accepted "a bridge" "${bridge[@]}"
     check_accepted "a witness" --values witness.yaml
+    check_accepted "standalone proxies with options" "${proxies[@]}" --set settings.api.tls=true,serviceAccount.create=false \
+        --set standaloneProxy.settings.api.tls_ca=/ca.pem,standaloneProxy.antiAffinity=preferred,standaloneProxy.service.type=NodePort
+    check_accepted "the witness of sites with standalone proxies" --values witness.yaml --values proxies.yaml
+    check_equal "proxies at a witness" 0 "$(grep --count standalone "$work/rendered.yaml")"
 
     check_refused "'replicaCount' not allowed" --set replicaCount=3
     check_refused "at '/mode'" --set mode=galera
     check_refused "at '/terminationGracePeriodSeconds'" --set terminationGracePeriodSeconds=5
     check_refused "at '/bridge/sites/0/address'" "${bridge[@]}" --set 'bridge.sites[0].address=without-port'
+    check_refused "at '/image/digest'" --set image.digest=latest
+    check_refused "needs image.tag or image.digest" --set image.tag=
     check_refused "cannot name a StatefulSet" --set fullnameOverride=1st
     check_refused "replicas must be odd" --set replicas=4
     check_refused "settings.node.data_dir is set by the chart" --set settings.node.data_dir=/data
@@ -73,6 +101,10 @@ test_values() {
     check_refused "bridge.galeraNodes is empty" --values bridge.yaml --set bridge.site=paris
     check_refused "a witness has no database" --values witness.yaml --set 'bridge.galeraNodes[0].host=galera'
     check_refused "set bridge.prepare.accountHost" "${bridge[@]}" --set bridge.prepare.accountHost=
+    check_refused "standaloneProxy is for a bridge" --set standaloneProxy.enabled=true
+    check_refused "set bridge.exposeAPI=true" "${proxies[@]}" --set bridge.exposeAPI=false
+    check_refused "need the agents' CA" "${proxies[@]}" --set settings.api.tls=true
+    check_refused "standaloneProxy.settings.proxy.bind_address is set" "${proxies[@]}" --set standaloneProxy.settings.proxy.bind_address=:1
 }
 
 # The chart rewrites the rules for its job, so some of their own tests run again with that job.
@@ -150,6 +182,13 @@ test_scaling_and_uninstalling() {
     check "the secrets outlive two upgrades and a new installation" test "$secrets" = "$(field secret/db .data)"
 }
 
+test_regenerated_secret() {
+    helm template db "$chart" --show-only templates/secret.yaml >"$work/secret.yaml"
+    check "Kubernetes refuses the new values of helm template" grep "field is immutable" <<<"$(kubectl apply --filename "$work/secret.yaml" 2>&1)"
+    quietly kubectl delete secret db
+    check "the chart makes no new Secret for old volumes" grep "the volume data-db-0 exists" <<<"$(deploy db "${cluster[@]}" 2>&1)"
+}
+
 # A bridge
 
 galera() { podman exec "galera-$1" mariadb --socket /tmp/mysql.sock -sN -e "$2"; } # site, statements
@@ -165,15 +204,27 @@ start_galera() { # site
 start_site() { # site
     eventually "Galera runs in $1" 120 galera "$1" \
         "SET wsrep_on = OFF, sql_log_bin = 0; GRANT ALL ON *.* TO root@'%' IDENTIFIED BY 'root' WITH GRANT OPTION"
-    deploy "$1" --values bridge.yaml --set "bridge.site=$1,bridge.galeraNodes[0].host=galera-$1"
-    start_pod "$1-0" "$1.bridge.test" "$1-relay.test.svc.cluster.local"
+    deploy "$1" --values bridge.yaml --values proxies.yaml --set "bridge.site=$1,bridge.galeraNodes[0].host=galera-$1"
+    start_agent "$1"
+}
+
+start_agent() { start_pod "$1-0" "$1.bridge.test" "$1"-{relay,api}.test.svc.cluster.local; } # site
+
+pods_of() { # Service
+    kubectl get pods --output 'jsonpath={.items[*].metadata.name}' \
+        --selector "$(field "service/$1" .spec.selector | jq -r 'to_entries | map("\(.key)=\(.value)") | join(",")')"
+}
+
+through() { # pod of a proxy, statements
+    podman exec galera-paris mariadb --host "$(pod_address "$1")" --port 8007 --user shop --password=shop -sN shop -e "$2"
 }
 
 test_bridge() {
     start_galera frankfurt
     start_galera paris
     quietly kubectl create secret generic galera-root --from-literal password=root
-    quietly kubectl create secret generic bridge --from-literal "cluster-secret=$(openssl rand -hex 32)" --from-literal password=agent
+    quietly kubectl create secret generic bridge --from-literal "cluster-secret=$(openssl rand -hex 32)" --from-literal password=agent \
+        --from-literal "monitor-token=$(openssl rand -hex 16)" --from-literal proxy-password=router
     start_site frankfurt
     start_site paris
     await_ready frankfurt-0
@@ -187,8 +238,36 @@ test_bridge() {
     quietly kubectl delete pod paris-0 --wait=false
     stop_pod paris-0
     galera frankfurt "INSERT INTO shop.t VALUES (2)"
-    start_pod paris-0 paris.bridge.test paris-relay.test.svc.cluster.local
+    start_agent paris
     eventually "a new pod continues, without the administrator's password" 120 prints 2 galera paris "SELECT COUNT(*) FROM shop.t"
+}
+
+# Runs one of the two proxies of each site.
+test_standalone_proxies() {
+    local near far
+    check_equal "the pods behind the agent's Service" frankfurt-0 "$(pods_of frankfurt-proxy)"
+    check_equal "the ports for other sites" "7654 8080" "$(field service/frankfurt-wan '.spec.ports[*].port')"
+    eventually "the proxies' budget counts both of them" 60 prints 2 field pdb/frankfurt-standalone .status.expectedPods
+    galera frankfurt "CREATE USER router IDENTIFIED BY 'router'; GRANT SELECT ON mysql.global_priv TO router;
+        CREATE USER shop IDENTIFIED BY 'shop'; GRANT ALL ON shop.* TO shop"
+    read -r near _ <<<"$(pods_of frankfurt-standalone)"
+    read -r far _ <<<"$(pods_of paris-standalone)"
+    start_pod "$near"
+    start_pod "$far"
+    await_ready "$near"
+    await_ready "$far"
+    check "a proxy is live" probe "$near" liveness
+    check_equal "a proxy's secrets" "monitor-token proxy-password" "$(in_pod "$near" ls /run/secrets/wolfscale | xargs)"
+    check "a proxy has settings.proxy" in_pod "$near" grep "max_connections = 123" /etc/wolfscale/wolfscale.toml
+    eventually "the standby site's proxy takes a row" 60 through "$far" "INSERT INTO t VALUES (3)"
+
+    quietly kubectl delete pod frankfurt-0 --wait=false
+    stop_pod frankfurt-0
+    check "without the primary site's agent, its proxy takes a row" through "$near" "INSERT INTO t VALUES (4)"
+    check "and so does the standby site's" through "$far" "INSERT INTO t VALUES (5)"
+    check "the proxy stays ready" probe "$near" readiness
+    start_agent frankfurt
+    eventually "the new agent ships those rows" 120 prints 5 galera paris "SELECT COUNT(*) FROM shop.t"
 }
 
 say "Kubernetes"
@@ -201,7 +280,7 @@ quietly kubectl create namespace test
 quietly kubectl label namespace test pod-security.kubernetes.io/{enforce,warn}=restricted
 
 # Both halves mostly wait, so they run side by side.
-{ test_values; test_bridge; } &>"$work/bridge.out" &
+{ test_values; test_subchart; test_bridge; test_standalone_proxies; } &>"$work/bridge.out" &
 bridge_test=$!
 
 say "a cluster"
@@ -213,6 +292,7 @@ test_first_start
 test_rolling_update
 test_alert_rules
 test_scaling_and_uninstalling
+test_regenerated_secret
 
 say "other values, and a bridge"
 wait $bridge_test || { cat "$work/bridge.out"; exit 1; }

@@ -18,9 +18,10 @@ services:
   proxy:
     type: NodePort
     nodePort: 30306
+    labels: {exposed: "true"}
     annotations: {example.com/internal: "true"}
     spec: {externalTrafficPolicy: Local}
-persistence: {storageClass: fast}
+persistence: {storageClass: fast, labels: {team: shop}, annotations: {example.com/snapshots: never}}
 antiAffinity: preferred
 updateStrategy: {type: OnDelete, rollingUpdate: null}
 maintenance: true
@@ -29,6 +30,7 @@ serviceAccount:
 podAnnotations: {example.com/team: shop}
 podLabels: {team: shop}
 priorityClassName: system-cluster-critical
+schedulerName: databases
 nodeSelector: {disk: ssd}
 nodeAffinity:
   preferredDuringSchedulingIgnoredDuringExecution:

@@ -27,7 +27,7 @@ TEXT
     chmod 600 "$KUBECONFIG"
     eventually "the API server is ready" 180 kubectl get --raw /readyz
     kube-controller-manager --kubeconfig "$KUBECONFIG" --leader-elect=false --secure-port 0 \
-        --controllers statefulset,disruption,garbagecollector,pvc-protection &>"$folder/controllers.log" &
+        --controllers statefulset,deployment,replicaset,disruption,garbagecollector,pvc-protection &>"$folder/controllers.log" &
     quietly podman network create --subnet $pod_network pods
 }
 
@@ -41,28 +41,28 @@ field() { kubectl get "$1" --output "jsonpath={$2}"; } # object, path
 # Makes a folder for each volume of a pod, with the owners and modes that a kubelet would give it.
 # podman ignores fsGroup and defaultMode, and 4.3 crashes on a Secret's volume. Prints the pod with those folders.
 mount_volumes() { # the pod as JSON
-    local pod=$1 group volume kind source mode folder key content
+    local pod=$1 group volume kind source mode keys folder key content
     group=$(jq .spec.securityContext.fsGroup <<<"$pod")
-    while read -r volume kind source mode; do
-        folder=$work/volumes/$kind/$source
+    while read -r volume kind source mode keys; do
+        folder=$work/volumes/$kind/$source${mode:+/$(jq -r .metadata.uid <<<"$pod")}
         install --directory --group "$group" --mode 2775 "$folder"
         pod=$(jq --arg name "$volume" --arg path "$folder" '(.spec.volumes[] | select(.name == $name)) = {$name, hostPath: {$path}}' <<<"$pod")
         [ -n "$mode" ] || continue
-        rm -f "$folder"/*
         kubectl get "$kind/$source" --ignore-not-found --output json |
             jq -r '.kind as $kind | .data | to_entries[] | "\(.key) \(if $kind == "Secret" then .value else .value | @base64 end)"' |
             while read -r key content; do
+                [[ -z $keys || ,$keys, == *,$key,* ]] || continue
                 base64 --decode <<<"$content" | install --group "$group" --mode "$(printf %o "$mode")" /dev/stdin "$folder/$key"
             done
     done < <(jq -r '.metadata.uid as $uid | .spec.volumes[] | .name + " " + (
         (.emptyDir // empty | "empty \($uid)"),
         (.persistentVolumeClaim // empty | "claim \(.claimName)"),
         (.configMap // empty | "configmap \(.name) \(.defaultMode)"),
-        (.secret // empty | "secret \(.secretName) \(.defaultMode)"))' <<<"$pod")
+        (.secret // empty | "secret \(.secretName) \(.defaultMode) \([.items[]?.key] | join(","))"))' <<<"$pod")
     echo "$pod"
 }
 
-# Runs a pod that the StatefulSet controller has made, under its DNS name.
+# Runs a pod that a controller has made, under its DNS name.
 start_pod() { # pod, more DNS names…
     local name=$1 pod names
     eventually "Kubernetes creates $name" 60 kubectl get pod "$name" >/dev/null
@@ -70,7 +70,7 @@ start_pod() { # pod, more DNS names…
     jq -n --arg name "$name" '{apiVersion: "v1", kind: "Binding", metadata: {$name}, target: {name: "podman"}}' |
         quietly kubectl create --filename -
     pod=$(kubectl get pod "$name" --output json)
-    names=("$(jq -r '"\(.spec.hostname).\(.spec.subdomain).\(.metadata.namespace).svc.cluster.local"' <<<"$pod")" "${@:2}")
+    names=("$(jq -r '[.metadata.name, .spec.subdomain // empty, .metadata.namespace, "svc.cluster.local"] | join(".")' <<<"$pod")" "${@:2}")
     # podman would publish the ports, and only one pod can have them. A crash must not be hidden by a restart.
     mount_volumes "$pod" | jq 'del(.spec.containers[].ports) | .spec.restartPolicy = "Never"' >"$work/$name.json"
     quietly podman kube play --network "pods:$(printf 'alias=%s\n' "${names[@]}" | paste -sd,)" "$work/$name.json"

@@ -7,22 +7,38 @@ mode: cluster
 # The number of members of a cluster: 1, 3, 5 or 7. A bridge always has one pod.
 replicas: 3
 
-# The name of the StatefulSet and the prefix of all other names. Default: the release's name.
+# The name of the StatefulSet and the prefix of all other names. Default: the release's name,
+# followed by nameOverride if that is set. Do not change them later: the volumes belong to the name.
 fullnameOverride: ""
+nameOverride: ""
+# Default: the release's namespace.
+namespaceOverride: ""
+# Added to every object, and the labels also to the pods. Neither reaches a selector or a volume.
+commonLabels: {}
+commonAnnotations: {}
+# As a subchart, this chart also accepts `enabled`, for the parent chart's `condition`, and reads
+# global.imageRegistry and global.imagePullSecrets.
+
 # The DNS domain of the Kubernetes cluster.
 clusterDomain: cluster.local
 
 # Build the image with scripts/image.sh, and push it to your registry.
 image:
+  # Put before a repository that names no registry. global.imageRegistry takes precedence.
+  registry: ""
   repository: wolfscale
   tag: latest
+  # sha256:…, which is used instead of the tag.
+  digest: ""
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# A Secret with these keys. For a cluster, the chart generates one if you name none.
+# A Secret with these keys. For a cluster, the chart generates one if you name none. Name your
+# own if you deploy with `helm template` or Argo CD, which would generate new values each time.
 #   cluster-secret   at least 32 characters, from which the members derive their certificates
 #   password         the password of settings.database.user; a witness needs none
-#   monitor-token    only with monitoring.serviceMonitor: a token that reads status and metrics
+#   monitor-token    with monitoring.serviceMonitor or standaloneProxy: reads status and metrics
+#   proxy-password   with standaloneProxy: the password of standaloneProxy.user
 existingSecret: ""
 
 # A Secret whose key `keys` encrypts the log and the backups (node.encryption_key_file).
@@ -59,6 +75,9 @@ bridge:
   # Where the Galera nodes reach the relay, as host:port. Default: the Service NAME-relay.
   relayAddress: ""
 
+  # true: the Service NAME-wan also serves the HTTP API on port 8080, for other sites' standalone proxies.
+  exposeAPI: false
+
   # With adminSecret, the pod runs `wolfscale bridge prepare` before its first start.
   prepare:
     adminUser: root
@@ -67,6 +86,29 @@ bridge:
     adminSecretKey: password
     # The host of the agent's account: all addresses at which the nodes may see the pod, as "10.%".
     accountHost: ""
+
+# Bridge only: proxies in pods of their own, which keep serving applications while the agent restarts.
+# Enable them at all sites, with the same monitor-token and proxy-password. A witness runs none.
+standaloneProxy:
+  enabled: false
+  replicas: 2
+  # An account with SELECT on mysql.global_priv. Create it at the primary site.
+  user: router
+  # The agents' HTTP APIs, this site's first. Default: port 8080 of the hosts in bridge.sites.
+  members: []
+  # The sections proxy, api and log of the proxies' settings. settings.proxy and settings.log apply too.
+  settings: {}
+  # The Service NAME-standalone. It takes the same keys as those in `services`.
+  service: {type: ClusterIP, port: 3306}
+  resources:
+    requests: {cpu: 100m, memory: 128Mi}
+    limits: {memory: 512Mi}
+  # Lets a drain evict one proxy at a time.
+  podDisruptionBudget: true
+  topologySpreadConstraints: []
+  # The proxies use the top-level values of these keys, unless you set them here: antiAffinity,
+  # podAnnotations, podLabels, priorityClassName, nodeSelector, nodeAffinity, tolerations, extraEnv,
+  # extraVolumes and extraVolumeMounts.
 
 # Backups are off without a destination. The schedule and the rest are in settings.backup.
 backup:
@@ -90,7 +132,7 @@ monitoring:
   # Labels by which your Prometheus selects these objects.
   labels: {}
 
-# Each may also have `nodePort`, `annotations`, and `spec` with more fields of the Service.
+# Each may also have `nodePort`, `labels`, `annotations`, and `spec` with more fields of the Service.
 services:
   proxy: {type: ClusterIP, port: 3306}
   api: {type: ClusterIP, port: 8080}
@@ -102,6 +144,9 @@ services:
 persistence:
   size: 50Gi
   storageClass: ""
+  # For the claims. Kubernetes does not let them change after the installation.
+  labels: {}
+  annotations: {}
 
 # InnoDB's buffer pool gets half of the memory limit (settings.database.buffer_pool_percent).
 resources:
@@ -142,10 +187,15 @@ securityContext:
   capabilities: {drop: [ALL]}
 
 serviceAccount:
+  # false: use the existing account `name`, or else the namespace's default account.
+  create: true
+  name: ""
   annotations: {}
 podAnnotations: {}
 podLabels: {}
 priorityClassName: ""
+runtimeClassName: ""
+schedulerName: ""
 nodeSelector: {}
 nodeAffinity: {}
 tolerations: []

@@ -1,5 +1,9 @@
 {{- define "wolfscale.name" -}}
-{{ .Values.fullnameOverride | default .Release.Name }}
+{{ .Values.fullnameOverride | default (list .Release.Name .Values.nameOverride | compact | join "-") }}
+{{- end }}
+
+{{- define "wolfscale.namespace" -}}
+{{ .Values.namespaceOverride | default .Release.Namespace }}
 {{- end }}
 
 {{/* These labels are part of immutable fields, so they must never change. */}}
@@ -8,15 +12,25 @@ app.kubernetes.io/name: wolfscale
 app.kubernetes.io/instance: {{ include "wolfscale.name" . | quote }}
 {{- end }}
 
-{{- define "wolfscale.labels" -}}
-{{ include "wolfscale.selector" . }}
-app.kubernetes.io/managed-by: {{ .Release.Service }}
-helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
+{{/* The metadata of an object. Takes a dict with `root`, and optionally the `suffix` of the name, a
+`component`, and the object's own `labels` and `annotations`. No value replaces a selector's label. */}}
+{{- define "wolfscale.metadata" -}}
+{{- $root := .root }}
+{{- $chart := printf "%s-%s" $root.Chart.Name $root.Chart.Version | replace "+" "_" }}
+{{- $own := dict "app.kubernetes.io/managed-by" $root.Release.Service "helm.sh/chart" $chart }}
+{{- with .component }}{{ $_ := set $own "app.kubernetes.io/component" . }}{{ end }}
+{{- $selector := include "wolfscale.selector" $root | fromYaml -}}
+name: {{ list (include "wolfscale.name" $root) .suffix | compact | join "-" }}
+namespace: {{ include "wolfscale.namespace" $root | quote }}
+labels: {{- mergeOverwrite (dict) ($root.Values.commonLabels | default dict) $own (.labels | default dict) (pick $own "app.kubernetes.io/component") $selector | toYaml | nindent 2 }}
+{{- with mergeOverwrite (dict) ($root.Values.commonAnnotations | default dict) (.annotations | default dict) }}
+annotations: {{- toYaml . | nindent 2 }}
+{{- end }}
 {{- end }}
 
 {{/* The DNS domain of the release's Services. */}}
 {{- define "wolfscale.domain" -}}
-{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{ include "wolfscale.namespace" . }}.svc.{{ .Values.clusterDomain }}
 {{- end }}
 
 {{/* What the pods are: "cluster", "bridge" or "witness". */}}
@@ -54,12 +68,18 @@ relay: 7656
 {{- define "wolfscale.job" -}}
 {{- if .Values.monitoring.job }}{{ .Values.monitoring.job }}
 {{- else if eq .Values.mode "bridge" }}{{ .Values.settings.cluster.name }}
-{{- else }}{{ .Release.Namespace }}/{{ include "wolfscale.name" . }}
+{{- else }}{{ include "wolfscale.namespace" . }}/{{ include "wolfscale.name" . }}
 {{- end }}
 {{- end }}
 
 {{- define "wolfscale.secretName" -}}
 {{ .Values.existingSecret | default (include "wolfscale.name" .) }}
+{{- end }}
+
+{{- define "wolfscale.serviceAccountName" -}}
+{{- with .Values.serviceAccount }}
+{{- .name | default (ternary "default" (include "wolfscale.name" $) (eq (toString .create) "false")) }}
+{{- end }}
 {{- end }}
 
 {{/* The Secrets that the agent reads, by their folder in /run/secrets. */}}
@@ -73,9 +93,9 @@ s3: {{ . | quote }}
 {{- end }}
 {{- end }}
 
-{{/* The fields that all containers share. It ends with volumeMounts, so a caller can add more. */}}
+{{/* The fields that the agent's containers share. It ends with volumeMounts, so a caller can add more. */}}
 {{- define "wolfscale.container" -}}
-image: {{ printf "%s:%s" .Values.image.repository .Values.image.tag | quote }}
+image: {{ include "wolfscale.image" . | quote }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 securityContext: {{- toYaml .Values.securityContext | nindent 2 }}
 resources: {{- toYaml .Values.resources | nindent 2 }}

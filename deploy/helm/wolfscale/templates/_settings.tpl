@@ -15,7 +15,7 @@ proxy.enabled: {{ hasKey $ports "proxy" }}
 proxy.bind_address: 0.0.0.0:{{ $ports.proxy }}
 database.password_file: /run/secrets/wolfscale/password
 {{- end }}
-{{- if .Values.monitoring.serviceMonitor.enabled }}
+{{- if or .Values.monitoring.serviceMonitor.enabled (include "wolfscale.proxy.enabled" .) }}
 api.monitor_token_file: /run/secrets/wolfscale/monitor-token
 {{- end }}
 {{- if .Values.encryptionSecret }}

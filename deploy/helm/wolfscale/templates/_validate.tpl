@@ -7,6 +7,9 @@
 {{- if dig "database" "password" "" .Values.settings }}
   {{- fail "settings.database.password would be readable in a ConfigMap; put it into existingSecret" }}
 {{- end }}
+{{- if not (or .Values.image.tag .Values.image.digest) }}
+  {{- fail "the image needs image.tag or image.digest" }}
+{{- end }}
 {{- with .Values.backup }}
   {{- if and .s3 .existingClaim }}
     {{- fail "backups have one destination; set backup.s3 or backup.existingClaim, not both" }}
@@ -23,8 +26,11 @@
 {{- if eq (mod (int .Values.replicas) 2) 0 }}
   {{- fail (printf "replicas must be odd: %v members tolerate no more failures than %d" .Values.replicas (sub .Values.replicas 1)) }}
 {{- end }}
-{{- if or .Values.bridge.site .Values.bridge.sites .Values.bridge.galeraNodes }}
+{{- if or .Values.bridge.site .Values.bridge.sites .Values.bridge.galeraNodes .Values.bridge.exposeAPI }}
   {{- fail "the values under bridge have no effect on a cluster; set mode=bridge, or remove them" }}
+{{- end }}
+{{- if include "wolfscale.proxy.enabled" . }}
+  {{- fail "standaloneProxy is for a bridge; every member of a cluster runs a proxy, and the Service NAME-proxy balances over them" }}
 {{- end }}
 {{- range $key := list "id" "role" "advertise_address" }}
   {{- if dig "node" $key "" $.Values.settings }}

@@ -1,10 +1,7 @@
 {{- include "wolfscale.validate" . -}}
 apiVersion: v1
 kind: ConfigMap
-metadata:
-  name: {{ include "wolfscale.name" . }}
-  namespace: {{ .Release.Namespace }}
-  labels: {{- include "wolfscale.labels" . | nindent 4 }}
+metadata: {{- include "wolfscale.metadata" (dict "root" $) | nindent 2 }}
 data:
   wolfscale.toml: |
     {{- include "wolfscale.settings" . | fromYaml | include "wolfscale.toml" | trim | nindent 4 }}

@@ -4,10 +4,7 @@
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
-metadata:
-  name: {{ include "wolfscale.name" $ }}
-  namespace: {{ $.Release.Namespace }}
-  labels: {{- include "wolfscale.labels" $ | fromYaml | merge (dict) $.Values.monitoring.labels | toYaml | nindent 4 }}
+metadata: {{- include "wolfscale.metadata" (dict "root" $ "labels" $.Values.monitoring.labels) | nindent 2 }}
 spec:
   selector:
     matchLabels:
@@ -46,9 +43,6 @@ release's job, or else two releases would each raise the other's alerts too. */}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
-metadata:
-  name: {{ include "wolfscale.name" . }}
-  namespace: {{ .Release.Namespace }}
-  labels: {{- include "wolfscale.labels" . | fromYaml | merge (dict) .Values.monitoring.labels | toYaml | nindent 4 }}
+metadata: {{- include "wolfscale.metadata" (dict "root" $ "labels" $.Values.monitoring.labels) | nindent 2 }}
 spec: {{- toYaml $rules | nindent 2 }}
 {{- end }}

@@ -2,10 +2,7 @@
 {{- if and .Values.podDisruptionBudget (eq .Values.mode "cluster") (gt (int .Values.replicas) 1) -}}
 apiVersion: policy/v1
 kind: PodDisruptionBudget
-metadata:
-  name: {{ include "wolfscale.name" . }}
-  namespace: {{ .Release.Namespace }}
-  labels: {{- include "wolfscale.labels" . | nindent 4 }}
+metadata: {{- include "wolfscale.metadata" (dict "root" $) | nindent 2 }}
 spec:
   maxUnavailable: 1
   selector:

@@ -1,15 +1,22 @@
 {{- if not .Values.existingSecret }}
 {{- $name := include "wolfscale.name" . }}
-{{- $existing := (lookup "v1" "Secret" .Release.Namespace $name).data | default dict -}}
+{{- $namespace := include "wolfscale.namespace" . }}
+{{- $existing := (lookup "v1" "Secret" $namespace $name).data | default dict }}
+{{- if not (and (get $existing "password") (get $existing "cluster-secret")) }}
+  {{- range until (int .Values.replicas) }}
+    {{- $claim := printf "data-%s-%d" $name . }}
+    {{- if lookup "v1" "PersistentVolumeClaim" $namespace $claim }}
+      {{- fail (printf "the volume %s exists, but the Secret %s with its database's password is missing or incomplete, and a new password would not work. Create a Secret with the earlier values, and name it in existingSecret. See \"Secrets\" in docs/deploy/kubernetes.md" $claim $name) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- /* The volumes outlive the release, and the password is in their databases. */}}
+{{- $keep := dict "helm.sh/resource-policy" "keep" "argocd.argoproj.io/sync-options" "Prune=false,Delete=false" -}}
 apiVersion: v1
 kind: Secret
-metadata:
-  name: {{ $name }}
-  namespace: {{ .Release.Namespace }}
-  labels: {{- include "wolfscale.labels" . | nindent 4 }}
-  annotations:
-    # The volumes outlive the release, and the password is in their databases.
-    helm.sh/resource-policy: keep
+metadata: {{- include "wolfscale.metadata" (dict "root" $ "annotations" $keep) | nindent 2 }}
+# `helm template` cannot look up the present values, and generates others. Kubernetes must refuse those.
+immutable: true
 data:
   {{- range list "cluster-secret" "password" "monitor-token" }}
   {{ . }}: {{ get $existing . | default (randAlphaNum 48 | b64enc) | quote }}

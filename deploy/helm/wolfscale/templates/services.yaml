@@ -1,14 +1,8 @@
-{{- $name := include "wolfscale.name" . }}
 {{- $ports := include "wolfscale.ports" . | fromYaml -}}
 # Gives each pod a DNS name. Members need each other to become ready, so it lists all of them.
 apiVersion: v1
 kind: Service
-metadata:
-  name: {{ $name }}-peers
-  namespace: {{ .Release.Namespace }}
-  labels:
-    {{- include "wolfscale.labels" . | nindent 4 }}
-    app.kubernetes.io/component: peers
+metadata: {{- include "wolfscale.metadata" (dict "root" $ "suffix" "peers" "component" "peers") | nindent 2 }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -26,15 +20,7 @@ spec:
 ---
 apiVersion: v1
 kind: Service
-metadata:
-  name: {{ $name }}-{{ $component }}
-  namespace: {{ $.Release.Namespace }}
-  labels:
-    {{- include "wolfscale.labels" $ | nindent 4 }}
-    app.kubernetes.io/component: {{ $component }}
-  {{- with $service.annotations }}
-  annotations: {{- toYaml . | nindent 4 }}
-  {{- end }}
+metadata: {{- include "wolfscale.metadata" (dict "root" $ "suffix" $component "component" $component "labels" $service.labels "annotations" $service.annotations) | nindent 2 }}
 spec:
   type: {{ $service.type }}
   {{- if eq $.Values.mode "bridge" }}
@@ -52,5 +38,9 @@ spec:
       {{- with $service.nodePort }}
       nodePort: {{ . }}
       {{- end }}
+    {{- if and (eq $component "wan") $.Values.bridge.exposeAPI }}
+    # The agent advertises its API at the site's host, with the port on which it listens.
+    - {name: api, port: {{ $ports.api }}, targetPort: api}
+    {{- end }}
 {{- end }}
 {{- end }}

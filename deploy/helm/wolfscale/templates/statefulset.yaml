@@ -5,10 +5,7 @@
 {{- $prepares := and (not $isCluster) $prepare.adminSecret -}}
 apiVersion: apps/v1
 kind: StatefulSet
-metadata:
-  name: {{ $name }}
-  namespace: {{ .Release.Namespace }}
-  labels: {{- include "wolfscale.labels" . | nindent 4 }}
+metadata: {{- include "wolfscale.metadata" (dict "root" $) | nindent 2 }}
 spec:
   replicas: {{ ternary .Values.replicas 1 $isCluster }}
   serviceName: {{ $name }}-peers
@@ -19,7 +16,7 @@ spec:
     matchLabels: {{- include "wolfscale.selector" . | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "wolfscale.selector" . | fromYaml | mergeOverwrite (dict) .Values.podLabels | toYaml | nindent 8 }}
+      labels: {{- include "wolfscale.selector" . | fromYaml | mergeOverwrite (dict) (.Values.commonLabels | default dict) .Values.podLabels | toYaml | nindent 8 }}
       annotations:
         {{- $settings := include "wolfscale.settings" . | fromYaml }}
         # Without cluster.peers, so that scaling restarts no member while the majority changes.
@@ -29,34 +26,8 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
     spec:
-      serviceAccountName: {{ $name }}
-      # A Service named wolfscale-api would set WOLFSCALE_API_PORT, which the agent reads as a setting.
-      enableServiceLinks: false
       terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
-      securityContext: {{- toYaml .Values.podSecurityContext | nindent 8 }}
-      {{- range $key, $value := pick .Values "imagePullSecrets" "priorityClassName" "nodeSelector" "tolerations" "topologySpreadConstraints" }}
-      {{- if $value }}
-      {{- dict $key $value | toYaml | nindent 6 }}
-      {{- end }}
-      {{- end }}
-      affinity:
-        {{- with .Values.nodeAffinity }}
-        nodeAffinity: {{- toYaml . | nindent 10 }}
-        {{- end }}
-        podAntiAffinity:
-          {{- $members := dict "matchLabels" (include "wolfscale.selector" . | fromYaml) | toJson }}
-          {{- if eq .Values.antiAffinity "required" }}
-          requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
-              labelSelector: {{ $members }}
-          {{- end }}
-          preferredDuringSchedulingIgnoredDuringExecution:
-            {{- range list "kubernetes.io/hostname" "topology.kubernetes.io/zone" }}
-            - weight: 100
-              podAffinityTerm:
-                topologyKey: {{ . }}
-                labelSelector: {{ $members }}
-            {{- end }}
+      {{- include "wolfscale.pod" (dict "root" $ "values" .Values "selector" (include "wolfscale.selector" .)) | nindent 6 }}
       {{- if $prepares }}
       initContainers:
         - name: prepare
@@ -126,6 +97,12 @@ spec:
       kind: PersistentVolumeClaim
       metadata:
         name: data
+        {{- /* Without commonLabels and commonAnnotations: Kubernetes refuses any change to this template. */}}
+        {{- range $key, $value := pick .Values.persistence "labels" "annotations" }}
+        {{- if $value }}
+        {{- dict $key $value | toYaml | nindent 8 }}
+        {{- end }}
+        {{- end }}
       spec:
         accessModes: [ReadWriteOnce]
         {{- with .Values.persistence.storageClass }}
