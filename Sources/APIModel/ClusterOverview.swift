@@ -95,6 +95,9 @@ private struct RootCauseFinder {
         let causes: [(member: String, problem: MemberHealthProblem)] = conditions.filter {
             !($0.problem.code.map(Self.symptoms.contains) ?? false)
         }
+        if let (member, problem) = causes.first(where: { $0.problem.code == .majorityLost }) {
+            return cause(problem, at: member)
+        }
         // A step that a person must take comes before a problem that the agent is working on.
         if let (member, problem) = causes.first(where: { $0.problem.advice != nil }) ?? causes.first ?? conditions.first
         {

@@ -74,8 +74,8 @@ extension ClusterStatus {
 
     private func clusterHealth(_ working: Int) -> String {
         guard leaderID != nil else {
-            let isAlone = members.count > 2 && members.count { $0.state != .offline } == 1
-            return isAlone
+            if hasLostMajority { return "No leader: too many voters have lost their data." }
+            return mayBeCutOff
                 ? "No leader: this host reaches no other. If it is cut off, the others continue without it."
                 : "No leader: the cluster takes no writes."
         }

@@ -125,8 +125,8 @@ struct QuorumAnswers: OverviewAnswers {
 
     var writes: String {
         guard let primary else {
-            let isAlone: Bool = cluster.members.count > 2 && cluster.members.count { $0.state != .offline } == 1
-            return isAlone
+            if cluster.hasLostMajority { return "Nowhere, until you recover the cluster." }
+            return cluster.mayBeCutOff
                 ? "Not on this host. The other members may have a leader." : "Nowhere, until a leader is elected."
         }
         guard primary.state == .active, primary.role.hasDatabase else {
@@ -141,6 +141,7 @@ struct QuorumAnswers: OverviewAnswers {
     }
 
     var atRisk: String {
+        if cluster.hasLostMajority { return "The confirmed writes that were only on the lost disks." }
         guard cluster.members.count(where: \.role.votes) > 1 else {
             return "All that no other host or backup has, because only one member votes."
         }
@@ -152,6 +153,7 @@ struct QuorumAnswers: OverviewAnswers {
     }
 
     var takeover: String {
+        if cluster.hasLostMajority { return "Not automatic, because an empty member has no vote." }
         guard primary != nil else { return "As soon as more than half of the voters are connected." }
         guard cluster.spareHosts > 0 else { return "Not automatic, because too few other voters work." }
         let lags: [Double] = cluster.members.filter { $0.role == .voter && $0.id != primary?.id && $0.isHealthy }

@@ -16,6 +16,7 @@ package final class NodeCredentials: NodeComponent {
     /// This node's certificate for peer links; nil if members talk without TLS.
     package let certificates: NodeCertificateManager?
     package nonisolated let tls: ListenerCertificates
+    package let startupSecrets: StartupSecretMonitor
     private let network: PeerNetwork
     private let removed: MemberCertificateRevoker
     private let reloader: CredentialFileReloader
@@ -39,6 +40,7 @@ package final class NodeCredentials: NodeComponent {
         passes = ForwardedRequestAuth(own: environment.identity.number.rawValue)
         certificates = NodeCertificateManager(environment, network: network)
         reloader = CredentialFileReloader(clock: environment.clock, logger: environment.logger)
+        startupSecrets = StartupSecretMonitor(environment.configuration)
         apiTokens = try APITokenSync(environment, network: network)
     }
 
@@ -55,6 +57,7 @@ package final class NodeCredentials: NodeComponent {
             reloader.watch("encryption keys", files: [], reload: { [self] in keysReloaded(try await reloadKeys()) })
         }
         reloader.start(on: jobs)
+        startupSecrets.start(on: jobs, clock: clock)
         apiTokens.start()
     }
 

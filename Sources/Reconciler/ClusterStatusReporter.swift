@@ -124,12 +124,22 @@ package final class ClusterStatusReporter: NodeComponent {
     }
 
     private func offlineProblem(of member: Member) -> Problem {
+        if let problem = cluster.emptyMemberProblems[member.number] { return problem }
         let link: PeerLinkStatus? = peers.linkState(of: member.number)
         let reason: String = "its agent does not answer" + (link?.lastFailure.map { " (\($0))" } ?? "")
         switch link?.failureCause {
         case .ownCertificate:
             return Problem(.certificateRejected, reason: reason, advice: certificateAdvice("on \(identity.nodeID)"))
         case .peerCertificate: return Problem(.certificateRejected, reason: reason, advice: certificateAdvice("there"))
+        case .peerSecret:
+            return Problem(
+                .secretMismatch,
+                reason: "its certificate comes from a cluster secret that \(identity.nodeID) lacks, so no link opens",
+                advice: """
+                    give all members the same cluster.secret_file, and restart the agents that started with another \
+                    one. To change the secret without an outage, see \
+                    /usr/share/doc/wolfscale/docs/cluster/formation.md#the-shared-secret
+                    """)
         case .refusal:
             let advice: String =
                 "correct what its refusal names. For a certificate, " + certificateAdvice("on \(identity.nodeID)")

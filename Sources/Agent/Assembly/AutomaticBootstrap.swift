@@ -43,7 +43,7 @@ final class AutomaticBootstrap {
     /// - Parameter survey: Makes a current report, with a new epoch.
     func run<Outcome: Sendable>(
         survey: @escaping @Sendable () async throws -> ClusterFormation.Report,
-        join: @escaping @Sendable ([String]) async throws -> Outcome,
+        join: @escaping @Sendable ([String], PeerRequestClient.PostponementHandler) async throws -> Outcome,
         bootstrap: @escaping @Sendable () async throws -> Outcome
     ) async throws -> Outcome {
         network.setDelegate(self)
@@ -64,7 +64,8 @@ final class AutomaticBootstrap {
 
     private func form<Outcome: Sendable>(
         survey: @Sendable () async throws -> ClusterFormation.Report,
-        join: @Sendable ([String]) async throws -> Outcome, bootstrap: @Sendable () async throws -> Outcome
+        join: @Sendable ([String], PeerRequestClient.PostponementHandler) async throws -> Outcome,
+        bootstrap: @Sendable () async throws -> Outcome
     ) async throws -> Outcome {
         var surveyed: ClusterCore.Instant = clock.now
         while true {
@@ -78,8 +79,11 @@ final class AutomaticBootstrap {
                     "this \(role) is first in cluster.peers, but only a voter can create a cluster. Put a voter first on all hosts, and restart their agents"
                 )
             case .join(let members):
-                status = "it is joining through \(members.joined(separator: ", "))"
-                do { return try await join(members) } catch let error as JoinTimeout {
+                let joining: String = "it is joining through \(members.joined(separator: ", "))"
+                status = joining
+                do { return try await join(members) { self.status = "\(joining), but \($0)" } } catch let error
+                    as JoinTimeout
+                {
                     logger.warning("no member answered the request to join; retrying", metadata: ["reason": "\(error)"])
                     var report = formation.report
                     (report.epoch, report.isJoining) = (.random(in: 0 ... .max), false)

@@ -73,7 +73,7 @@ struct RaftLogInitializer: Sendable {
             ).run {
                 try await formationReport()
             } join: {
-                try await join($0, newLog)
+                try await join($0, newLog, onPostponed: $1)
             } bootstrap: {
                 PreparedLog(identity: try await bootstrap(newLog))
             }
@@ -158,7 +158,9 @@ struct RaftLogInitializer: Sendable {
             in: directory.wal, log: log, holding: held.map { RaftClusterBootstrap.InitialData(state: $0) })
     }
 
-    private func join(_ addresses: [String], _ log: LogIncarnationID) async throws -> PreparedLog {
+    private func join(
+        _ addresses: [String], _ log: LogIncarnationID, onPostponed: PeerRequestClient.PostponementHandler = { _ in }
+    ) async throws -> PreparedLog {
         let isNew = configuration.node.role.hasDatabase && configuration.database.managed && !hasDatabase
         let summary = try await configuration.summarizeGaleraCluster(watchingForWrites: true)
         var applicant = PeerRequest.JoinRequest(
@@ -169,7 +171,7 @@ struct RaftLogInitializer: Sendable {
             log: log)
         applicant.summary = summary
         let welcome = try await PeerRequestClient(network: network, logger: logger).join(
-            applicant, through: addresses, clock: clock)
+            applicant, through: addresses, clock: clock, onPostponed: onPostponed)
         let identity = MemberIdentity(
             clusterName: welcome.clusterName, clusterID: welcome.clusterID, nodeID: configuration.node.id,
             number: welcome.number, clusterSecret: welcome.clusterSecret)

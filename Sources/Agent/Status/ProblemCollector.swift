@@ -58,6 +58,7 @@ final class ProblemCollector: NodeComponent {
         problems.add(.memberWithoutVote, members.warnings)
         problems.add(.credentialFile, credentials.warnings)
         problems.add(.weakSecret, credentials.weakSecretAlarms)
+        problems += credentials.startupSecrets.problems
         // A full disk gets a more detailed warning from flow control.
         if let problem = health.problem, problem.code != .diskFull { problems.append(problem) }
         if cluster.isPaused {
@@ -80,6 +81,7 @@ final class ProblemCollector: NodeComponent {
             let obstacle: String = raftLog.lastElectionObstacle.map { ": \($0)" } ?? ""
             problems.add(.noLeader, "no leader is known\(obstacle)")
         }
+        if let problem = cluster.majorityLoss { problems.append(problem) }
         problems.add(.addressChanged, locator.warning)
         return problems
     }

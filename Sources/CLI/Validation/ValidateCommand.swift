@@ -33,6 +33,7 @@ struct ValidateCommand: AsyncParsableCommand {
                 (proxy
                     ? HostPrerequisiteChecks(configuration).runForProxy()
                     : HostPrerequisiteChecks(configuration).run() + GaleraSettingChecks(configuration).run())
+            if !proxy { checks += await SecretChecks(configuration: configuration).run() }
             if production, proxy {
                 checks.append(DiagnosticCheck("production", .skipped, "the production checks: run them on the members"))
             } else if production {

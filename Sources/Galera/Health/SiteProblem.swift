@@ -297,8 +297,7 @@ enum SiteProblem {
             } else if view.hasPrimaryComponent, view.quarantined.isEmpty {
                 "wait for a joining node, or correct the setting that makes a node reject queries; the cluster is running"
             } else if view.isLoginRefused {
-                "check the user and password in the agent's [database] section. If the cluster was recreated or restored, "
-                    + "run `wolfscale bridge prepare` there with the same --number as before, to create that account"
+                RefusedAgentLogin.advice
             } else if view.hasNonPrimaryNode {
                 "start the nodes that are missing. If they are lost, run `SET GLOBAL wsrep_provider_options = 'pc.bootstrap=YES'` on the "
                     + "node that is furthest ahead. If the wsrep-provider plugin is loaded, as on MariaDB 11.8, run "

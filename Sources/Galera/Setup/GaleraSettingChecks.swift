@@ -49,6 +49,7 @@ package struct GaleraSettingChecks {
         }
         if !isRunningAgent {
             checks += Self.unreachable(survey.sessions) + survey.unreadable.map(DiagnosticCheck.failed)
+            checks += RefusedAgentLogin.checks(survey.sessions.failures, user: login.user)
             if let mixed = survey.mixedClusters { return checks + [.failed(mixed)] }
             checks += Self.channels(survey.nodes.topology)
         }

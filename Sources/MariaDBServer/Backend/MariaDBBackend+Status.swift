@@ -52,6 +52,7 @@ extension MariaDBBackend {
     package var warnings: [Problem] {
         var warnings: [Problem] = []
         warnings.add(.guaranteeBroken, guaranteeBroken)
+        if let problem = passwordMonitor.problem { warnings.append(problem) }
         if driver.health.repairableDamage == nil {
             warnings += driver.health.damages.all.map {
                 Problem(

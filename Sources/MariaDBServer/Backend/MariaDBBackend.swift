@@ -24,6 +24,7 @@ package final class MariaDBBackend: DatabaseBackend, UsesLocalDatabase {
     let driver: MariaDBSupervisor
     let transitions: RoleTransitions
     private let housekeeping: ServerHousekeeping
+    let passwordMonitor: ApplicationPasswordMonitor
     let earlyStart: PartialLogReplicaStarter
     let rebuild: ReplicaRebuild
     let copies: PhysicalCopyServer
@@ -58,6 +59,7 @@ package final class MariaDBBackend: DatabaseBackend, UsesLocalDatabase {
                 logger: environment.logger)
         }
         housekeeping = ServerHousekeeping(database)
+        passwordMonitor = ApplicationPasswordMonitor(database)
         earlyStart = PartialLogReplicaStarter(driver)
         rebuild = ReplicaRebuild(leadership.consensus, driver)
         copies = PhysicalCopyServer(driver)
@@ -90,6 +92,7 @@ package final class MariaDBBackend: DatabaseBackend, UsesLocalDatabase {
         rebuild.runIfNeeded()
         verification.run()
         housekeeping.refreshVersionsIfDue()
+        passwordMonitor.checkIfDue()
     }
 
     package func stop() async throws {

@@ -35,6 +35,7 @@ package final class ClusterView: @NodeLoop ReadOnlyRaftState {
     var isDiskFull = false
     /// Where members were found that are not at their recorded address. An entry expires when that address changes.
     var foundAddresses: [NodeNumber: (recorded: String, found: String)] = [:]
+    var emptyMembers: EmptyMemberTracker = EmptyMemberTracker()
     weak var localMember: (any PeerMessengerDelegate)?
     /// When this node started to receive reports.
     var listeningSince = ClusterCore.Instant.zero

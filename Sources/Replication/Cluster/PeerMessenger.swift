@@ -149,6 +149,8 @@ package struct JoinTimeout: Error, CustomStringConvertible {
 /// Sends requests to other members, including the request to join.
 @NodeLoop
 package struct PeerRequestClient {
+    package typealias PostponementHandler = @NodeLoop @Sendable (_ reason: String) -> Void
+
     package let network: any PeerTransport
     package let logger: Logger
 
@@ -162,10 +164,12 @@ package struct PeerRequestClient {
     }
 
     /// Asks members to admit this node until one of them accepts or refuses.
-    package func join(_ applicant: PeerRequest.JoinRequest, through addresses: [String], clock: any NodeClock)
-        async throws
-        -> PeerAnswer.JoinAcceptance
-    {
+    ///
+    /// - Parameter onPostponed: Called with the reason whenever a member answers that it cannot admit the node yet.
+    package func join(
+        _ applicant: PeerRequest.JoinRequest, through addresses: [String], clock: any NodeClock,
+        onPostponed: PostponementHandler = { _ in }
+    ) async throws -> PeerAnswer.JoinAcceptance {
         var lastAnswer = clock.now
         var candidates = addresses
         var lastReason = "no answer"
@@ -181,6 +185,7 @@ package struct PeerRequestClient {
                     reason = "\(address) refers to the leader at \(leader)"
                 case .success(.tryLater(let why)):
                     lastAnswer = clock.now
+                    onPostponed(why)
                     reason = "\(address): \(why)"
                 case .success(.done), .success(.certificate), .success(.baseline), .success(.checks),
                     .success(.accounts), .success(.session), .success(.recovery), .success(.orphans),

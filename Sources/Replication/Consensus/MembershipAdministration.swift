@@ -24,7 +24,7 @@ package final class MembershipAdministration: NodeComponent {
     package func answer(_ request: PeerRequest) async -> PeerAnswer {
         guard cluster.isLeader else {
             guard let leader = cluster.leader, let member = cluster.membership[leader] else {
-                return .tryLater(reason: "the cluster has no leader at the moment")
+                return .tryLater(reason: cluster.leaderlessReason(for: request))
             }
             return .askLeader(address: cluster.address(of: member))
         }

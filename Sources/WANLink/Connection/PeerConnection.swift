@@ -8,6 +8,8 @@ public enum LinkFailureCause: Sendable {
     case ownCertificate
     /// The peer's certificate is missing, or this node rejects it.
     case peerCertificate
+    /// The peer's certificate comes from a `cluster.secret_file` that this node lacks.
+    case peerSecret
     /// The peer's agent runs, and has sent its reason for refusing this node.
     case refusal
     case other

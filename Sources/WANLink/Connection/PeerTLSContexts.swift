@@ -74,6 +74,7 @@ final class PeerTLSInspector {
     static func cause(of error: TLSError) -> LinkFailureCause {
         switch error {
         case .closedInHandshake: .other
+        case .untrusted(let certificate?, _) where comesFromSecret(CertificateDetails(certificate)): .peerSecret
         case .rejected, .untrusted: .peerCertificate
         case .failed(let text): meanings.first { text.contains($0.key) }?.cause ?? .other
         }
@@ -83,7 +84,12 @@ final class PeerTLSInspector {
         guard let certificate else { return "the other side's certificate is not one of this cluster's" }
         if let problem = certificate.validityProblem(at: Date()) { return problem.message }
         return "the certificate \(certificate.label) was signed by \"\(certificate.issuer)\", which is not this "
-            + "cluster's CA (\(reason))"
+            + "cluster's CA (\(comesFromSecret(certificate) ? "the hosts differ in cluster.secret_file" : reason))"
+    }
+
+    /// Whether an untrusted certificate has no other fault than that it was issued from another secret.
+    private static func comesFromSecret(_ certificate: CertificateDetails) -> Bool {
+        certificate.validityProblem(at: Date()) == nil && SharedSecretAuthority.hasIssued(certificate)
     }
 
     /// Explanations keyed by fragments of OpenSSL's error text. The first match wins.

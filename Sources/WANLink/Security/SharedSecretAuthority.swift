@@ -36,6 +36,11 @@ public struct SharedSecretAuthority: Sendable {
         authority.subject.hasSuffix("O=\(organization)")
     }
 
+    /// Whether a certificate names a derived CA as its issuer. The signature is not checked.
+    static func hasIssued(_ certificate: CertificateDetails) -> Bool {
+        certificate.issuer.hasSuffix("O=\(organization)")
+    }
+
     /// Returns the files that a node needs, keeping what is still good in `present`.
     ///
     /// CAs that were not derived stay trusted, and a certificate from one of them stays in use. So a running cluster

@@ -42,6 +42,26 @@ import Testing
         #expect(withWitness.hasPrefix("Degraded: the cluster cannot lose another host."))
     }
 
+    /// An empty member answers, so the network is not the cause. A member that is merely silent comes first by name.
+    @Test func emptyMembersAreNoPartition() {
+        func cluster(_ codes: ProblemCode?...) -> ClusterStatus {
+            let members: [MemberStatus] = ([nil] + codes).enumerated().map { index, code in
+                var member: MemberStatus = MemberStatus(
+                    Member(id: "db\(index)", number: NodeNumber(UInt16(index + 1)), role: .voter, address: ""),
+                    state: code == nil ? .syncing : .offline)
+                member.condition = code.map { MemberHealthProblem(Problem($0, reason: "", advice: "act"), since: "") }
+                return member
+            }
+            return ClusterStatus(leaderID: nil, term: Term(1), members: members, bridge: nil)
+        }
+        #expect(cluster(.agentOffline, .agentOffline).summary.hasPrefix("No leader: this host reaches no other."))
+        #expect(cluster(.agentOffline, .memberEmpty).summary.hasPrefix("No leader: the cluster takes no writes."))
+        let lost: ClusterStatus = cluster(.agentOffline, .majorityLost, .majorityLost, .majorityLost)
+        #expect(lost.summary.hasPrefix("No leader: too many voters have lost their data."))
+        let overview: ClusterOverview = ClusterOverview(lost, details: [:], backup: nil, failoverTime: .seconds(3))
+        #expect(overview.cause?.code == .majorityLost && overview.writes == "Nowhere, until you recover the cluster.")
+    }
+
     /// It serves reads, but no write can be confirmed there.
     @Test func aMemberWithAFullDiskDoesNotWork() {
         var members = (1...3).map {

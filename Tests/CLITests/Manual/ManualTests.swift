@@ -88,10 +88,9 @@ import Testing
         let documented = try ManualPages.read("docs/reference/problems.md").matches(of: /\n\| `([a-z_]+)` \|/)
         #expect(!declared.isEmpty && declared.map(\.2) == documented.map(\.1))
         #expect(Set(declared.map(\.2)).count == declared.count)
-        let reporters: [String] = ["APIModel", "Agent", "Galera", "MariaDBServer", "Reconciler", "Replication"].flatMap
-        {
-            ManualPages.files(in: "Sources/\($0)", ending: ".swift")
-        }
+        let reporters: [String] = [
+            "APIModel", "AccessControl", "Agent", "Galera", "MariaDBServer", "Reconciler", "Replication",
+        ].flatMap { ManualPages.files(in: "Sources/\($0)", ending: ".swift") }
         let code: Data = Data(try reporters.map(ManualPages.read).joined().utf8)
         #expect(declared.map(\.1).filter { code.range(of: Data(".\($0),".utf8)) == nil } == [])
     }

@@ -46,13 +46,37 @@ extension LabTests {
                     try node.start(.again, environment: environment)
                 }
                 try expectWaiting(first, for: "\(third.address) does not answer")
-                try third.start(.again, environment: environment)
-                try expectWaiting(first, for: "joining through \(third.address)")
+                // The third returns with a regenerated password.
+                let regenerated: [String: String] = environment.merging(["WOLFSCALE_DATABASE_PASSWORD": "new"]) { $1 }
+                try third.start(.again, environment: regenerated)
+                try expectWaiting(
+                    first, for: "joining through \(third.address)", "came back without data",
+                    "`wolfscale recover` on \(third.id)")
+                try expectOutput(
+                    of: "status", on: third, regenerated, "No leader: too many voters have lost their data",
+                    "Otherwise run `wolfscale recover` on \(third.id)")
+                #expect(try third.warnings().contains("came back without data"))
                 try cluster.command(third, ["recover", "--lost", "\(first.id),\(second.id)", "--yes"])
                 try waitUntilReady(cluster)
                 for node in cluster.nodes {
                     #expect(try clusterID(node) == id)
                     #expect(try node.administrator().query("SELECT id FROM shop.t").scalar == "1")
+                }
+
+                for command in ["status", "validate"] {
+                    try expectOutput(of: command, on: third, regenerated, "is not that of the account", "ALTER USER")
+                }
+                try cluster.leader().administrator().query("ALTER USER \(identifier: LabNode.user) IDENTIFIED BY 'new'")
+                try Lab.eventually("the remedy ends the warning") { try !third.warnings().contains("ALTER USER") }
+
+                // The cluster secret is regenerated under running agents, and then one of them restarts.
+                try String(Self.secret.dropLast().reversed()).write(
+                    toFile: cluster.folder + "/cluster.secret", atomically: true, encoding: .utf8)
+                try expectOutput(of: "validate", on: third, regenerated, "uses the earlier value until it restarts")
+                second.endAgent()
+                try second.start(.again, environment: regenerated)
+                for command in ["status", "validate"] {
+                    try expectOutput(of: command, on: third, regenerated, "the same cluster.secret_file")
                 }
             }
         }
@@ -289,6 +313,18 @@ extension LabTests {
                 let answer = try node.http("GET", "/status")
                 let text = String(decoding: answer.body, as: UTF8.self)
                 guard answer.status == 503, reasons.allSatisfy(text.contains) else { throw LabError(text) }
+                return true
+            }
+        }
+
+        private func expectOutput(
+            of command: String, on node: LabNode, _ environment: [String: String], _ phrases: String...
+        ) throws {
+            let arguments: [String] = environment.map { "\($0)=\($1)" } + [node.agent, command]
+            try Lab.eventually("\(command) on \(node.id) says: \(phrases)") {
+                let text: String = try Lab.run("env", arguments + ["--config", node.configuration]).output
+                    .split(whereSeparator: \.isWhitespace).joined(separator: " ")
+                guard phrases.allSatisfy(text.contains) else { throw LabError(text) }
                 return true
             }
         }
