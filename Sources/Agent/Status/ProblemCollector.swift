@@ -58,6 +58,7 @@ final class ProblemCollector: NodeComponent {
         problems.add(.memberWithoutVote, members.warnings)
         problems.add(.credentialFile, credentials.warnings)
         problems.add(.weakSecret, credentials.weakSecretAlarms)
+        problems += credentials.startupSecrets.problems
         // A full disk gets a more detailed warning from flow control.
         if let problem = health.problem, problem.code != .diskFull { problems.append(problem) }
         if cluster.isPaused {
@@ -92,6 +93,7 @@ final class ProblemCollector: NodeComponent {
                 which are missing
                 """)
         }
+        if let problem = cluster.majorityLoss { problems.append(problem) }
         problems.add(.addressChanged, locator.warning)
         return problems
     }
