@@ -168,6 +168,7 @@ slow_tests_beside_build() {
     # Early, so that it finds no release build and takes the quick one, as it does for a newcomer.
     job quickstart env WOLFSCALE_BINARY= scripts/quickstart.sh
     root_job "the bridge's setup page, command by command" topologies/galera-bridge/follow-readme.sh
+    root_job "the tutorial's base system" bash -c '. scripts/lib/setup.sh && . scripts/lib/containers.sh && with_cache_lock need_base_tree'
     build_previous_release
     tests_beside_build slow
     if command -v actionlint micromamba >/dev/null; then job actionlint scripts/lint.sh workflows; else
@@ -186,6 +187,7 @@ slow_tests_beside_build() {
 slow_server_tests() {
     # Few of these tests keep a core busy, so more of them fit.
     local jobs_max=$((jobs_max * 5 / 4))
+    root_job "the tutorial, from the installed package" Tests/Tutorial/run.sh
     chaos "faults of a bridge" scripts/chaos.sh bridge --rest 40000 --faults 5 --restores 2 \
         --only sourceKilled,targetFrozen,agentAKilled,linkHangs,donor
     power_job "a few power cuts of a bridge" scripts/chaos.sh bridge --power --seed 1 --faults 5

@@ -13,6 +13,8 @@
 
 container_cache=$(realpath -m "${WOLFSCALE_CONTAINER_CACHE:-$root/.build/containers}")
 
+container_tools=(podman runc netavark aardvark-dns catatonit iptables iproute2 debootstrap curl jq)
+
 # The base image, in three steps, so that the size of the second can be measured.
 mariadb_packages=(mariadb-server mariadb-backup)
 agent_packages=(
@@ -102,7 +104,7 @@ quietly() { # command…
 
 # The slow part, which needs no agent. So `with_cache_lock need_base_tree` may run while the agent is built.
 need_base_tree() {
-    need_packages podman runc netavark aardvark-dns catatonit iptables iproute2 debootstrap curl jq
+    need_packages "${container_tools[@]}"
     [ -e "$base_folder/complete" ] || install_base_tree
 }
 

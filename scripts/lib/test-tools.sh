@@ -4,7 +4,7 @@
 
 need_slow_test_tools() {
     need_packages sysbench iproute2 nftables faketime strace e2fsprogs xfsprogs chromium haproxy galera-arbitrator-4 openssh-client \
-        rpm rpmlint dpkg-dev binutils chrpath
+        rpm rpmlint dpkg-dev binutils chrpath "${container_tools[@]:?}"
     need_python_clients
     need_unpacked nginx usr/sbin/nginx
     need_unpacked prometheus usr/bin/promtool
