@@ -183,8 +183,6 @@ test_scaling_and_uninstalling() {
 }
 
 test_regenerated_secret() {
-    helm template db "$chart" --show-only templates/secret.yaml >"$work/secret.yaml"
-    check "Kubernetes refuses the new values of helm template" grep "field is immutable" <<<"$(kubectl apply --filename "$work/secret.yaml" 2>&1)"
     quietly kubectl delete secret db
     check "the chart makes no new Secret for old volumes" grep "the volume data-db-0 exists" <<<"$(deploy db "${cluster[@]}" 2>&1)"
 }

@@ -15,8 +15,6 @@
 apiVersion: v1
 kind: Secret
 metadata: {{- include "wolfscale.metadata" (dict "root" $ "annotations" $keep) | nindent 2 }}
-# `helm template` cannot look up the present values, and generates others. Kubernetes must refuse those.
-immutable: true
 data:
   {{- range list "cluster-secret" "password" "monitor-token" }}
   {{ . }}: {{ get $existing . | default (randAlphaNum 48 | b64enc) | quote }}
