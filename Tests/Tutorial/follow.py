@@ -63,6 +63,15 @@ def is_healthy(host: str) -> bool:
     )
 
 
+def is_last_write_in_log(host: str) -> bool:
+    """Whether the host's agent has read its site's last write, and has yet to ship it."""
+    _, output = run(host, "mariadb --batch --skip-column-names --execute 'SELECT @@gtid_binlog_pos'")
+    bridge = ask(host, "status")["bridge"]
+    site = bridge["sites"][0]
+    written = [gtid for gtid in "".join(output).split(",") if gtid.startswith(f"{site['domain']}-")]
+    return any(gtid in site["capture"]["gtid"].split(",") for gtid in written) and bridge["links"][0]["behind"] > 0
+
+
 def is_log_archived(host: str) -> bool:
     status = ask(host, "status")
     return bool(status["backup"]["logged_through_lsn"] >= status["log"]["committed_lsn"])
@@ -72,7 +81,7 @@ def is_log_archived(host: str) -> bool:
 CONDITIONS: dict[str, Callable[[str], bool]] = {
     "healthy": is_healthy,
     "all active": lambda host: set(member_states(host)) == {"active"},
-    "write in the log": lambda host: ask(host, "status")["bridge"]["links"][0]["behind"] > 0,
+    "write in the log": is_last_write_in_log,
     "other site offline": lambda host: member_states(host) == ["active", "offline"],
     "orphans exported": lambda host: bool(ask(host, "status")["orphans"]),
     "first backup": lambda host: bool(ask(host, "status")["backup"]["restorable_until"]),
