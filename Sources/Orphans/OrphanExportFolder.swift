@@ -124,6 +124,23 @@ package struct OrphanExportFolder: Sendable {
 
     // MARK: Reading
 
+    /// Whether this export can be applied, and has every transaction of `other`.
+    package func hasAllTransactions(of other: OrphanExportFolder) throws -> Bool {
+        guard try manifest().obstacle == nil else { return false }
+        var missing: Set<String> = []
+        try other.forEachDigest { missing.insert($0) }
+        try forEachDigest { missing.remove($0) }
+        return missing.isEmpty
+    }
+
+    private func forEachDigest(_ body: (String) -> Void) throws {
+        let reader: OrphanBinlogReader = try reader()
+        while let events = try reader.next() {
+            let transaction = DecodedBinlogTransaction(events)
+            if !transaction.isBookkeeping { body(transaction.digest) }
+        }
+    }
+
     package func reader() throws -> OrphanBinlogReader {
         OrphanBinlogReader(try binlogs(), shared: try manifest().shared ?? GTIDState())
     }

@@ -68,8 +68,24 @@ import Testing
             try cascadesAreRefused(scene)
             try aComparisonFindsOnlyRealConflicts(scene)
             try theRestIsListed(scene)
+            try anExportKnowsWhetherItHasAllOfAnother(scene)
             try await theReplayScriptUsesTheLedger(scene)
         }
+    }
+
+    private func anExportKnowsWhetherItHasAllOfAnother(_ scene: Scene) throws {
+        try scene.run("CREATE TABLE twice (id INT PRIMARY KEY)")
+        let shorter = try scene.export("INSERT INTO twice VALUES (1)").folder
+        try scene.run("INSERT INTO twice VALUES (2)")
+        let file = URL(fileURLWithPath: try #require(try shorter.binlogs().first)).lastPathComponent
+        let longer = OrphanExportFolder(directory: shorter.directory + "-longer")
+        try FileManager.default.createDirectory(atPath: longer.directory, withIntermediateDirectories: true)
+        try FileManager.default.copyItem(
+            atPath: "\(scene.server.dataDirectory)/\(file)", toPath: "\(longer.directory)/\(file)")
+        #expect(try longer.hasAllTransactions(of: shorter))
+        #expect(try !shorter.hasAllTransactions(of: longer))
+        try longer.update { $0.obstacle = "it is damaged" }
+        #expect(try !longer.hasAllTransactions(of: shorter))
     }
 
     /// The type, a value, and how it is displayed if that differs.

@@ -123,7 +123,11 @@ struct CertTokenCommand: ParsableCommand {
         try JoinTokenStore(folder: files.tokens).add(token, expires: expires, node: node)
         let port = PeerAddress(configuration.node.bindAddress)?.port ?? 7654
         let address = configuration.advertisedAddress(port: port)
-        printError("valid until \(expires.formatted(.iso8601)), once: wolfscale join \(address) --token …")
+        printError(
+            """
+            valid until \(expires.formatted(.iso8601)), for one host. There, run: \
+            sudo wolfscale-setup --join \(address) --token …
+            """)
         print(token.text)
     }
 }

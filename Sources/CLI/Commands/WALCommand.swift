@@ -166,7 +166,13 @@ struct WALStatementSearch {
                 previous = gtid
             }
         }
-        if count == 0, !json { print("nothing in this node's log has these words") }
+        guard !json else { return }
+        if count == 0 {
+            print("nothing in this node's log has these words")
+        } else {
+            fflush(nil)
+            printError("To restore one table and leave all others as they are, add --table DATABASE.TABLE.")
+        }
     }
 
     private func show(_ line: String, _ gtid: GTID, at lsn: LSN, timeMs: UInt64?, after previous: GTID?, json: Bool)

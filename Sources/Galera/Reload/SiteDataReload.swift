@@ -198,7 +198,7 @@ final class SiteDataReload: UsesBridgeActionExecutor {
         }
         // A resynchronisation finds orphans in the rows, so it needs no further export from the binlogs.
         let orphans: OrphanExport? = plan == nil ? try await exportOrphans(of: target, unless: exported) : exported
-        if continuity.doubt != nil { try bridge.truncatedLog.publish() }
+        if continuity.doubt != nil { try await bridge.truncatedLog.publish() }
         if let orphans { exportDirectory = orphans.directory }
         // A node that has just started does not know the leader yet.
         try await clock.wait(upTo: timeouts.leader, pollingEvery: timeouts.poll) { cluster.leaderMember != nil }

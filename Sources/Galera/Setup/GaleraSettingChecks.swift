@@ -174,7 +174,10 @@ package struct GaleraSettingChecks {
         if Set(own).count < own.count {
             checks.append(
                 .failed(
-                    "gtid_domain_id must differ from node to node: \(values("gtid_domain_id")); SET GLOBAL gtid_domain_id=N"
+                    """
+                    gtid_domain_id must differ from node to node: \(values("gtid_domain_id")). A restart resets it; run \
+                    `wolfscale bridge prepare` again, which gives each node its own
+                    """
                 ))
         }
         return checks

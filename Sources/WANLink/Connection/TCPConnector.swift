@@ -105,7 +105,7 @@ enum TCPConnector {
         case EADDRNOTAVAIL: "no interface of this machine has the address"
         case EACCES: "permission denied"
         case EMFILE, ENFILE: "no file descriptors are left"
-        default: "system error \(code)"
+        default: String(cString: strerror(code)).lowercased()
         }
     }
 }
