@@ -53,20 +53,32 @@ public struct ClusterOverview: Sendable, Hashable, Codable {
     ///   - details: By `node.id`.
     ///   - failoverTime: How long an automatic failover takes without a backlog.
     public init(
-        _ cluster: ClusterStatus, details: [String: MemberDetails], backup: BackupStatus?, failoverTime: Duration
+        _ cluster: ClusterStatus, details: [String: MemberDetails], backup: BackupStatus?,
+        hasBackupDestination: Bool = false, failoverTime: Duration
     ) {
         let answers: any OverviewAnswers =
             cluster.bridge == true
             ? BridgeAnswers(cluster: cluster, details: details, failoverTime: failoverTime)
             : QuorumAnswers(cluster: cluster, details: details, failoverTime: failoverTime)
         (writes, atRisk, takeover) = (answers.writes, answers.atRisk, answers.takeover)
-        restorable = Self.restorable(backup)
+        restorable = Self.restorable(backup, hasDestination: hasBackupDestination)
         cause = RootCauseFinder(cluster: cluster, details: details, primary: answers.primary?.id).cause
     }
 
-    private static func restorable(_ backup: BackupStatus?) -> String {
-        guard let backup else { return "Nothing, because no member makes backups (backup.destination)." }
-        guard let until = backup.restorableUntil else { return "Nothing yet. The first backup is not complete." }
+    private static func restorable(_ backup: BackupStatus?, hasDestination: Bool) -> String {
+        guard let backup else {
+            return hasDestination
+                ? "Unknown, until a member reports on the backups. `wolfscale backup list` shows those that exist."
+                : "Nothing, because no member makes backups (backup.destination)."
+        }
+        guard let until = backup.restorableUntil else {
+            if backup.failure != nil {
+                return "Unknown, because backups are failing. `wolfscale backup list` shows those that exist."
+            }
+            return backup.lastCopy == nil
+                ? "Nothing yet. The first backup is not complete."
+                : "Nothing yet. The first backup is complete, and waits for the log to be archived."
+        }
         return "Up to \(until)." + (backup.failure == nil ? "" : " Backups are failing.")
     }
 }
@@ -117,7 +129,11 @@ private struct RootCauseFinder {
         if let lost, details.warning?.code != .nodeOutOfService, details.warning?.code != .nodeUnreachable {
             return ClusterOverview.Cause(
                 member: member.id, reason: "the Galera node \(lost.label) is \(lost.verdict)",
-                nextStep: "Start MariaDB on \(lost.label), or restore its network. Its error log says why it left.")
+                nextStep: """
+                    Start MariaDB on \(lost.label), or restore its network. Its error log says why it left. If it was \
+                    down when the cluster was bootstrapped, or its log says Inconsistent, it needs an SST instead: see \
+                    /usr/share/doc/wolfscale/docs/bridge/runbook.md#a-node-was-left-out-of-the-bootstrap.
+                    """)
         }
         return details.warning.map { cause(MemberHealthProblem($0, since: ""), at: member.id) }
     }

@@ -38,7 +38,9 @@ package final class ClusterStatusReporter: NodeComponent {
                     hasOrphans: $0.orphans != nil)
             }
         }
-        status.overview = ClusterOverview(status, details: details, backup: backup(), failoverTime: failoverTime)
+        status.overview = ClusterOverview(
+            status, details: details, backup: backup(), hasBackupDestination: configuration.backup.destination != nil,
+            failoverTime: failoverTime)
         return status
     }
 

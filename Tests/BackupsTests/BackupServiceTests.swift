@@ -38,6 +38,17 @@ import WANLink
         }
     }
 
+    @Test func anUnreadableRecordOfATrialRestoreStopsNoBackup() async throws {
+        try await BackupHost.with { host in
+            await host.run(seconds: 3)
+            // Unlike a missing permission, a folder in its place also stops root.
+            try DurableFile.makeDirectory("\(host.folder)/\(BackupCatalog.trialName)")
+            _ = try await host.coordinator.ask()
+            await host.run(seconds: 5)
+            #expect(host.database.attempts == 2 && host.service.failures == 0)
+        }
+    }
+
     @Test func aRequestSkipsTheBackoffOnce() async throws {
         try await BackupHost.with { host in
             host.database.failure = "disk error"

@@ -73,6 +73,17 @@ import Testing
         try body(FolderBackupStore(folder))
     }
 
+    @Test(.enabled(if: geteuid() == 0, "needs root")) func whatRootStoresBelongsToTheOwnerOfTheDestination() throws {
+        try withStore { store in
+            try #require(chown(store.folder, 4_242, 4_242) == 0)
+            try store.put("copies/new", [1])
+            for name in ["copies", "copies/new"] {
+                let owner = try FileManager.default.attributesOfItem(atPath: "\(store.folder)/\(name)")[.ownerAccountID]
+                #expect((owner as? NSNumber)?.intValue == 4_242, "\(name)")
+            }
+        }
+    }
+
     @Test func objectsAreReadBackAndDamageIsFound() throws {
         try withStore { folder in
             let secret = MasterKey(secret: "one")

@@ -37,6 +37,21 @@ import Testing
         }
     }
 
+    /// After a power cut, nodes with reset settings wait as non-primary until the cluster has formed again.
+    @Test func aNonPrimaryNodeGetsANextStepAndHasItsSettingsCheckedWhenItIsBack() async throws {
+        try await ModelBridge.with(ModelBridge.Layout(sizes: [3, 1])) { bridge, primary, _ in
+            let node = try #require(primary.nodes.last)
+            node.isPartitioned = true
+            try await bridge.clock.sleep(for: .seconds(15))
+            let cause = try #require(try Self.overview(at: primary).cause)
+            #expect(cause.reason.contains("non-primary") && cause.nextStep.contains("needs an SST"), "\(cause)")
+            let checks = primary.galera.settingsChecks
+            node.isPartitioned = false
+            try await bridge.clock.sleep(for: .seconds(15))
+            #expect(primary.galera.settingsChecks > checks)
+        }
+    }
+
     @Test func anAgentThatHasLostItsNodesDoesNotClaimThatWritesHaveStopped() async throws {
         try await ModelBridge.with { bridge, primary, standby in
             for node in primary.nodes { node.isCutOffFromAgent = true }

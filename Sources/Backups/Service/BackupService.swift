@@ -147,7 +147,8 @@ package final class BackupService: NodeComponent {
             if !isKnown { try state.set(Self.folderKey, to: folder) }
             let inventory = try catalog.inventory()
             let intervals = try RestorableInterval.all(inventory, in: catalog)
-            return (catalog, inventory, intervals, try ifReadable(catalog.lastTrial))
+            // An unreadable record only makes the next trial restore due, and must not stop the backups.
+            return (catalog, inventory, intervals, try? catalog.lastTrial())
         }
         archiver.resume(inventory, orAfter: baseBackup.start)
         let era = archiver.era

@@ -27,18 +27,16 @@ struct FolderBackupStore: BackupStore {
         }
         let path = folder + "/" + name
         do {
-            try DurableFile.makeDirectory(DurableFile.parent(of: path))
+            // Commands such as `backup check` run as root, and the agent must be able to read what they store.
+            try DurableFile.makeDirectoryInheritingOwner(DurableFile.parent(of: path))
             try DurableFile.write(bytes, to: path)
+            DurableFile.giveToOwnerOfFolder(path)
         } catch { throw BackupError("cannot write a backup: \(error)") }
     }
 
     func get(_ name: String) throws -> [UInt8] {
         do { return [UInt8](try Data(contentsOf: URL(fileURLWithPath: folder + "/" + name))) } catch {
-            throw BackupError(
-                """
-                cannot read \(folder)/\(name): \(error.localizedDescription). Check that the disk is mounted, and \
-                that this user may read there
-                """)
+            throw failure("read", name, access(folder + "/" + name, R_OK) == 0 ? EIO : errno)
         }
     }
 
@@ -92,8 +90,8 @@ struct FolderBackupStore: BackupStore {
     private func failure(_ verb: String, _ name: String, _ code: CInt = errno) -> BackupError {
         BackupError(
             """
-            cannot \(verb) \(folder)/\(name): \(String(cString: strerror(code))). Check the folder's disk and its \
-            permissions
+            cannot \(verb) \(folder)/\(name): \(String(cString: strerror(code))). Check that the folder's disk is \
+            mounted, and that the agent's user owns the files in it
             """)
     }
 

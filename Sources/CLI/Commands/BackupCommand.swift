@@ -20,7 +20,8 @@ struct BackupCommand: AsyncParsableCommand {
 
         func run() async throws {
             let api = try LocalAgentClient(options.load())
-            let before: BackupStatus = try await api.call(.post, "/backup")
+            var before: BackupStatus = try await api.call(.post, "/backup")
+            let askedAt = Date()
             if !json { print("\(before.member) makes the backup; it continues if you interrupt this command") }
             let asked = ContinuousClock.now
             var hasBegun = false
@@ -28,6 +29,11 @@ struct BackupCommand: AsyncParsableCommand {
                 try await Task.sleep(for: .milliseconds(500))
                 let status = try await api.status().backup
                 if let status, let copy = status.lastCopy, copy != before.lastCopy {
+                    if Self.predatesRequest(copy, before: before, askedAt: askedAt) {
+                        before = try await api.call(.post, "/backup")
+                        before.lastCopy = copy
+                        continue
+                    }
                     if json { return try status.printAsJSON() }
                     for note in status.notes ?? [] { print("about this backup: \(note)") }
                     return print("\(copy) is complete")
@@ -47,6 +53,16 @@ struct BackupCommand: AsyncParsableCommand {
                         """)
                 }
             }
+        }
+
+        /// Whether a backup is an old one that the agent could not see at the time of the request, because it could not
+        /// read the destination.
+        static func predatesRequest(_ copy: String, before: BackupStatus, askedAt: Date) -> Bool {
+            guard before.lastCopy == nil, before.failure != nil, before.copyingMB == nil,
+                let begun = BaseBackupMetadata.time(of: copy)
+            else { return false }
+            // A backup's name has whole seconds, and the hosts' clocks differ a little.
+            return askedAt.timeIntervalSince(begun) > 5
         }
 
         /// Whether a failure belongs to this backup. An earlier one may be fixed, so it counts only if it persists.

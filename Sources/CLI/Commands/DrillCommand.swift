@@ -105,7 +105,7 @@ struct DrillCommand: AsyncParsableCommand {
 extension DrillStatus {
     fileprivate var step: String {
         switch state {
-        case .none: "this site has had no drill"
+        case .none: "this site has had no drill; for a drill at another site, run this command there"
         case .preparing: "saving this site's data"
         case .open: "open for test clients"
         case .discarding: "discarding the drill's writes"

@@ -53,10 +53,11 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
         site.start()
         site.lease.start()
         site.reconciler.start()
-        site.checkSettings()
+        site.checkSettingsIfDue()
     }
 
     func reconcile() {
+        site.checkSettingsIfDue()
         replacement.reconcile()
         capture.applyBackpressure()
         auditor.reconcile()

@@ -111,7 +111,8 @@ package struct GaleraSettingChecks {
 
     static func startsWritable(_ nodes: String) -> String {
         "\(nodes) started without read_only. After a restart, such a node can take writes that never reach the primary "
-            + "site. Put read_only = ON under [mariadb] for the next start; the agent makes the primary site writable"
+            + "site. Make sure that it has the option file of `wolfscale bridge prepare`, with read_only = ON. No restart is "
+            + "needed, but this warning stays until the next one"
     }
 
     /// Warns of MyISAM and Aria replication. Galera replicates such rows only from clients, not from a replica channel.
@@ -175,8 +176,8 @@ package struct GaleraSettingChecks {
             checks.append(
                 .failed(
                     """
-                    gtid_domain_id must differ from node to node: \(values("gtid_domain_id")). A restart resets it; run \
-                    `wolfscale bridge prepare` again, which gives each node its own
+                    gtid_domain_id must differ from node to node: \(values("gtid_domain_id")). A restart resets it. A \
+                    running agent corrects that within seconds; otherwise run `wolfscale bridge prepare` again
                     """
                 ))
         }

@@ -56,6 +56,7 @@ final class GaleraSite: NodeComponent {
     }
     /// The wrong settings that the last check of the nodes found.
     private var allFindings: [DiagnosticCheck] = []
+    private var areSettingsUnchecked: Bool = true
     private lazy var settingsCheck = jobs.makeJob("checking the Galera nodes' settings")
     private var isPolling = false
 
@@ -213,12 +214,16 @@ final class GaleraSite: NodeComponent {
         logger.info("\(text)", metadata: ["reason": "\(now.reason)"])
         history.record("galera", now.reason.isEmpty ? text : "\(text): \(now.reason)")
         // A node that returns may have been restarted with different settings.
-        if now.verdict == .healthy, [.unreachable, .joining, .mismatched].contains(before) { checkSettings() }
+        let absent: Set<GaleraNodeVerdict> = [.unreachable, .joining, .nonPrimary, .rejecting, .mismatched]
+        if absent.contains(before), !absent.contains(now.verdict) { areSettingsUnchecked = true }
     }
 
-    /// Checks the nodes' settings in the background. Each finding is logged once, and stays in `/status` until it is fixed.
-    func checkSettings() {
-        settingsCheck.startIfDue { [self] in
+    /// Checks the nodes' settings in the background, if a node has returned since the last check began. Each finding is
+    /// logged once, and stays in `/status` until it is fixed. Call this periodically.
+    func checkSettingsIfDue() {
+        guard areSettingsUnchecked, settingsCheck.isDue else { return }
+        areSettingsUnchecked = false
+        settingsCheck.start { [self] in
             let findings = try await connector.checkSettings(
                 at: managedNodes.map(\.address), of: galeraIdentity ?? cluster.knownMembership[identity.number]?.galera)
             let known: [DiagnosticCheck] = settingFindings

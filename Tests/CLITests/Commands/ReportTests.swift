@@ -91,6 +91,17 @@ import Testing
         #expect(TableChecksumQueries.Range().keys(found: nil) == ["…"])
     }
 
+    @Test func anOldBackupThatBecomesReadableAgainIsNotTheRequestedOne() throws {
+        let askedAt = try Date("2027-01-04T17:00:35Z", strategy: .iso8601)
+        var before = BackupStatus()
+        func isOld(_ copy: String) -> Bool {
+            BackupCommand.BackUpNow.predatesRequest(copy, before: before, askedAt: askedAt)
+        }
+        #expect(!isOld("20270104-165531"), "without a failure, only the member's clock can be behind")
+        before.failure = "cannot read the destination"
+        #expect(isOld("20270104-165531") && !isOld("20270104-170035"))
+    }
+
     @Test func aBackupIsNotGivenUpForAnOldFailure() {
         func counts(_ failure: String, hasBegun: Bool = false, after seconds: Int = 1) -> Bool {
             BackupCommand.BackUpNow.counts(failure, before: "no folder", hasBegun: hasBegun, after: .seconds(seconds))

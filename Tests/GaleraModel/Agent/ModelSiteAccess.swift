@@ -16,7 +16,10 @@ struct ModelSiteConnector: SiteConnector {
     let agent: ProcessClock
 
     func node(at address: PeerAddress) -> any SiteNode { ModelSiteNode(site.node(at: address), from: agent) }
-    func checkSettings(at addresses: [PeerAddress], of cluster: GaleraClusterIdentity?) -> [DiagnosticCheck] { [] }
+    func checkSettings(at addresses: [PeerAddress], of cluster: GaleraClusterIdentity?) -> [DiagnosticCheck] {
+        site.settingsChecks += 1
+        return []
+    }
 }
 
 /// Connects the model's replica channels to an agent's production `BinlogRelay`.

@@ -37,6 +37,8 @@ package final class ModelGaleraCluster {
     /// Called before a write set commits, with the node that it comes from.
     package var willCommit: @NodeLoop (ModelWriteSet, ModelGaleraNode) -> Void = { _, _ in }
     package var willBootstrap: @NodeLoop () -> Void = {}
+    /// How often an agent has checked the nodes' settings.
+    package internal(set) var settingsChecks: Int = 0
 
     /// The members of the last primary component.
     private(set) var members: [ModelGaleraNode] = []
