@@ -124,6 +124,14 @@ package struct OrphanExportFolder: Sendable {
 
     // MARK: Reading
 
+    /// Whether the latest export from the site's binlogs, beside this one, has all its transactions. False if either
+    /// export cannot be read.
+    package var repeatsLatestSiteExport: Bool {
+        let exports: [OrphanExportFolder] = (try? Self.all(in: DurableFile.parent(of: directory))) ?? []
+        let latest = exports.last { (try? $0.manifest())?.site != nil }
+        return (try? latest?.hasAllTransactions(of: self)) == true
+    }
+
     /// Whether this export can be applied, and has every transaction of `other`.
     package func hasAllTransactions(of other: OrphanExportFolder) throws -> Bool {
         guard try manifest().obstacle == nil else { return false }

@@ -98,6 +98,10 @@ package final class OrphanTransactionService: NodeComponent {
             return (error as? WALError) ?? .diskFull(operation: "export", path: directory)
         }
         guard export.count > 0 else { return nil }
+        if OrphanExportFolder(directory: directory).repeatsLatestSiteExport, (try? DurableFile.remove(directory)) != nil
+        {
+            return nil
+        }
         backend.logAbandoned(export)
         history.flush()
         let cause: String =

@@ -28,7 +28,7 @@ struct ReleaseCommand: ParsableCommand {
         let paths = MariaDBPaths(dataDirectory: configuration.node.dataDirectory)
         guard configuration.capabilities.controlsServer else {
             throw CLIError(
-                "the agent does not manage the Galera nodes, so there is nothing to release. To remove a bridge, see /usr/share/doc/wolfscale/docs/bridge/maintain.md#remove-a-bridge"
+                "the agent does not run the Galera nodes, so there is nothing to release. To remove a bridge, see /usr/share/doc/wolfscale/docs/bridge/maintain.md#remove-a-bridge"
             )
         }
         guard configuration.database.managed else {

@@ -47,21 +47,15 @@ final class TruncatedLogKeeper: GaleraSiteComponent {
     /// before an unproven site is resynchronised.
     func publish() async throws {
         for folder in folders where OrphanExportFolder(directory: folder).summary.transactions ?? 0 > 0 {
-            if await isExported(folder) || !folders.contains(folder) { continue }
+            let isRepeat: Bool = try await threads.runIfActive {
+                OrphanExportFolder(directory: folder).repeatsLatestSiteExport
+            }
+            if isRepeat || !folders.contains(folder) { continue }
             let export: String = OrphanExportFolder.newDirectory(in: orphanDirectory, prefix: "log-", at: clock.date)
             try DurableFile.move(folder, to: export)
             folders.removeAll { $0 == folder }
             history.record("site.resync", "the transactions that the agent had read but not shipped are in \(export)")
         }
-    }
-
-    /// A copy counts as not exported if either folder cannot be read.
-    private func isExported(_ copy: String) async -> Bool {
-        let isExported: Bool? = try? await threads.runIfActive { [orphanDirectory] in
-            let latest = try OrphanExportFolder.all(in: orphanDirectory).last { try $0.manifest().site != nil }
-            return try latest?.hasAllTransactions(of: OrphanExportFolder(directory: copy)) == true
-        }
-        return isExported == true
     }
 
     /// Deletes the copies once the site leads again, or follows without a doubt. Call this periodically.
