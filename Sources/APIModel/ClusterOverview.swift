@@ -76,8 +76,8 @@ public struct ClusterOverview: Sendable, Hashable, Codable {
                 return "Unknown, because backups are failing. `wolfscale backup list` shows those that exist."
             }
             return backup.lastCopy == nil
-                ? "Nothing yet. The first backup is not complete."
-                : "Nothing yet. The first backup is complete, and waits for the log to be archived."
+                ? "Nothing new, until the next full backup is complete. `wolfscale backup list` shows any earlier ones."
+                : "Nothing new yet. A full backup is complete, and waits for the log to be archived."
         }
         return "Up to \(until)." + (backup.failure == nil ? "" : " Backups are failing.")
     }
@@ -130,8 +130,9 @@ private struct RootCauseFinder {
             return ClusterOverview.Cause(
                 member: member.id, reason: "the Galera node \(lost.label) is \(lost.verdict)",
                 nextStep: """
-                    Start MariaDB on \(lost.label), or restore its network. Its error log says why it left. If it was \
-                    down when the cluster was bootstrapped, or its log says Inconsistent, it needs an SST instead: see \
+                    Start MariaDB on \(lost.label), or restore its network, unless it is already joining. Its error log \
+                    says why it left. If it was down when the cluster was bootstrapped, or its log says Inconsistent, \
+                    it needs an SST instead: see \
                     /usr/share/doc/wolfscale/docs/bridge/runbook.md#a-node-was-left-out-of-the-bootstrap.
                     """)
         }

@@ -32,6 +32,7 @@ public struct ProblemCode: RawRepresentable, Sendable, Hashable, Codable {
     public static let hookFailed: Self = Self(rawValue: "hook_failed")
     public static let awaitingFence: Self = Self(rawValue: "awaiting_fence")
     public static let rowsDiffer: Self = Self(rawValue: "rows_differ")
+    public static let definitionsDiffer: Self = Self(rawValue: "definitions_differ")
     public static let backupFailed: Self = Self(rawValue: "backup_failed")
     public static let backupDegraded: Self = Self(rawValue: "backup_degraded")
     public static let trialRestoreFailed: Self = Self(rawValue: "trial_restore_failed")

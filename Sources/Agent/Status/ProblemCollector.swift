@@ -71,6 +71,14 @@ final class ProblemCollector: NodeComponent {
             problems.add(
                 .rowsDiffer, "\(one.place) has other rows in \(one.table) than the leader; see `wolfscale verify`")
         }
+        if let definitions = comparison?.status.definitions, let first = definitions.first {
+            let more: String = definitions.count > 1 ? ", and \(definitions.count - 1) more" : ""
+            problems.append(
+                Problem(
+                    .definitionsDiffer,
+                    reason: "the last comparison found that \(first.name) differs at \(first.node)\(more)",
+                    advice: "correct what `wolfscale verify` lists, and run it again"))
+        }
         if let backup = backups.status {
             if let failure = backup.failure {
                 let advice: String = "run `wolfscale backup now` when the cause is fixed"

@@ -98,7 +98,12 @@ struct BridgeAdoptCommand: AsyncParsableCommand {
             code as ExitCode
         {
             if !json {
-                printError("Rows that only this site has are in no export. Save those that you need before a repair")
+                printError(
+                    """
+                    This site is adopted and replicates, but the comparison did not find it equal. If rows differ, \
+                    those that only this site has are in no export, so save them before a repair. See \
+                    /usr/share/doc/wolfscale/docs/bridge/migrate.md#if-bridge-adopt-fails
+                    """)
             }
             throw code
         }

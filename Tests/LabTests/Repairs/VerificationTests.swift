@@ -164,6 +164,7 @@ extension LabTests {
                     "event shop.e is missing at \(follower.id)",
                 ] { #expect(found.contains(text), "\(text)\n\(found)") }
                 #expect(!found.contains("account old@%: role"), "\(found)")
+                #expect(try cluster.nodes.contains { try $0.warnings().contains("the last comparison found that") })
 
                 let server = follower.databasePID
                 _ = try cluster.command(cluster.nodes[0], ["verify", "--repair"], expecting: 1)
