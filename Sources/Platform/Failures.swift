@@ -10,9 +10,13 @@ package struct CLIError: Error, Equatable, CustomStringConvertible {
     /// True if the request may have taken effect despite the error.
     package var isOutcomeUnknown: Bool
 
-    package init(_ description: String, isOutcomeUnknown: Bool = false) {
+    /// True if the agent did nothing, and has asked for the request to be repeated shortly.
+    package var isTemporary: Bool
+
+    package init(_ description: String, isOutcomeUnknown: Bool = false, isTemporary: Bool = false) {
         self.description = description
         self.isOutcomeUnknown = isOutcomeUnknown
+        self.isTemporary = isTemporary
     }
 }
 

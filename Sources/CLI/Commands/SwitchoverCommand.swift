@@ -28,7 +28,9 @@ struct SwitchoverCommand: AsyncParsableCommand {
         if force, !dryRun {
             // Do a dry run first, so that the user is not asked to confirm a switchover that would be refused.
             let trial = SwitchoverRequest(to: to, site: site, force: true, dryRun: true)
-            let preview: SwitchoverResult = try await api.call(.post, "/cluster/switchover", body: trial)
+            let preview: SwitchoverResult = try await Self.repeatingWhileUnavailable {
+                try await api.call(.post, "/cluster/switchover", body: trial)
+            }
             printError((preview.risk ?? "The other site may lose writes.") + "\n")
             if !yes { try ConfirmationPrompt.ask("The other site may lose writes.") }
         }
@@ -39,6 +41,21 @@ struct SwitchoverCommand: AsyncParsableCommand {
         if dryRun { return print("it could be done now: \(result.leaderID) would lead") }
         let pause = result.pauseMS.map { "; writes paused for \($0) ms" } ?? ""
         print("\(result.leaderID) leads, term \(result.term)\(pause)")
+    }
+
+    /// Repeats a request that has no effect. For some seconds after the primary site fails, the agent still forwards
+    /// requests to it, and they fail.
+    static func repeatingWhileUnavailable<Answer>(
+        for limit: Duration = .seconds(15), every interval: Duration = .milliseconds(500),
+        _ request: () async throws -> Answer
+    ) async throws -> Answer {
+        let deadline = ContinuousClock.now + limit
+        while true {
+            do { return try await request() } catch let error as CLIError {
+                guard error.isTemporary || error.isOutcomeUnknown, .now < deadline else { throw error }
+            }
+            try await Task.sleep(for: interval)
+        }
     }
 
     /// Requests the switchover. If the answer to a site switchover is lost, polls for its outcome: it is recorded in

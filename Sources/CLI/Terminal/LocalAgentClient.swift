@@ -148,7 +148,7 @@ struct LocalAgentClient: Sendable {
         if status == .unauthorized || status == .forbidden {
             reason += " Or run the command with sudo."
         }
-        return CLIError(reason, isOutcomeUnknown: status == .gatewayTimeout)
+        return CLIError(reason, isOutcomeUnknown: status == .gatewayTimeout, isTemporary: status == .serviceUnavailable)
     }
 }
 

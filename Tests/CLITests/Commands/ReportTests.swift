@@ -3,6 +3,7 @@ import APIModel
 import ArgumentParser
 import ClusterCore
 import Foundation
+import Platform
 import Testing
 
 @testable import CLI
@@ -100,6 +101,21 @@ import Testing
         #expect(!isOld("20270104-165531"), "without a failure, only the member's clock can be behind")
         before.failure = "cannot read the destination"
         #expect(isOld("20270104-165531") && !isOld("20270104-170035"))
+    }
+
+    @Test func aForcedSwitchoverOutwaitsALeaderThatHasJustFailedButNotARefusal() async throws {
+        func attempts(_ errors: [CLIError], for limit: Duration = .seconds(600)) async throws -> Int {
+            var count = 0
+            return try await SwitchoverCommand.repeatingWhileUnavailable(for: limit, every: .zero) {
+                count += 1
+                if count <= errors.count { throw errors[count - 1] }
+                return count
+            }
+        }
+        let (unreachable, refusal) = (CLIError("unreachable", isTemporary: true), CLIError("refused"))
+        #expect(try await attempts([unreachable, CLIError("lost", isOutcomeUnknown: true)]) == 3)
+        await #expect(throws: refusal) { try await attempts([unreachable, refusal]) }
+        await #expect(throws: unreachable) { try await attempts([unreachable], for: .zero) }
     }
 
     @Test func aBackupIsNotGivenUpForAnOldFailure() {
