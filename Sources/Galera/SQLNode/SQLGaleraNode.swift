@@ -364,7 +364,18 @@ package final class SQLGaleraNode: SiteNode {
     package func exportBinlog(after start: GTIDPosition, skipping skipped: GTIDPosition, to directory: String)
         async throws
     {
-        _ = try await OrphanBinlogDumper.read(binlogSource(after: start), skipping: skipped, to: directory)
+        var attemptsLeft: Int = 3
+        while true {
+            do {
+                _ = try await OrphanBinlogDumper.read(binlogSource(after: start), skipping: skipped, to: directory)
+                return
+            } catch let error as BinlogClientError where error.code == .replaced && attemptsLeft > 1 {
+                // All dumps of this agent have one server id, so one of its background checks can end this one.
+                attemptsLeft -= 1
+                for file in try OrphanExportFolder(directory: directory).binlogs() { try DurableFile.remove(file) }
+                try await site.clock.sleep(for: .milliseconds(500))
+            }
+        }
     }
 
     private func binlogSource(after start: GTIDPosition) -> BinlogClient.Configuration {
