@@ -138,7 +138,7 @@ package final class APITokenSync: NodeComponent {
         case .failure(let error):
             if lastError != "\(error)" {
                 logger.error(
-                    "cannot read the list of API tokens; the previous one stays in use. If this repeats, fix the cause in `reason`",
+                    "cannot read the list of API tokens; the previous one stays in use. If this repeats, fix the error that follows",
                     metadata: ["reason": "\(error)"])
             }
             lastError = "\(error)"
@@ -186,7 +186,7 @@ package struct APITokenFile: Sendable {
         guard let stamp = FileStatus(path) else { return APITokenRegistry() }
         guard stamp.bytes <= Self.bytesMax else {
             throw AgentError(
-                "\(path) is larger than any list of tokens; replace it with a copy of another member's file")
+                "\(path) is too large to be a list of API tokens; replace it with the same file from another member")
         }
         do {
             return try APITokenRegistry(try Data(contentsOf: URL(fileURLWithPath: path)), now: now)
