@@ -211,7 +211,8 @@ extension TLSFiles {
         let authorities = try CertificateDetails.all(inPEM: trusted)
         guard authorities.first == authority.details else {
             throw AgentError(
-                "its CA is being replaced by another host's; the host with the new CA's key issues the certificates")
+                "this host issues no certificates, because its CA is being replaced; use the host with the new CA's key"
+            )
         }
         guard isWanted || !authorities.isRotating else {
             throw AgentError("the CA is being replaced; automatic renewals wait until that is finished")
