@@ -44,6 +44,8 @@ inject "a site that was set back takes writes" bridges Recovery/CaptureStarter.s
     'return .needsCopy(reason: reason)' 'return reason.isEmpty ? .needsCopy(reason: reason) : nil'
 inject "a crashed site does not get its last commits back" blackouts Recovery/PrimaryCrashRecovery.swift \
     'state.firstLost == nil && ' ''
+inject "a standby site resumes at gtid_slave_pos" blackouts Shipping/SitePositionRows.swift \
+    'if seen.isOrdinaryServer { return nil }' 'if seen.domain != 0 { return nil }'
 inject "a lease timer outlasts the lease" leases Site/GaleraFencingWatchdog.swift \
     'newExpiry.duration(since: clock.now)' 'newExpiry.duration(since: clock.now) * 4'
 [ $missed = 0 ]

@@ -129,7 +129,8 @@ extension OrphanBinlogDumper: BinlogClientDelegate {
     package func binlogSource(_ source: BinlogClient, captured transactions: [CapturedTransaction]) {
         for transaction in transactions where transaction.events.readableBytes > 0 && !skipped.covers(transaction.gtid)
         {
-            writer.append(transaction.events)
+            let isFirst: Bool = transaction.part == .whole || transaction.part == .first
+            writer.append(isFirst ? PositionRowEvents.removing(from: transaction.events) : transaction.events)
             let isComplete = transaction.part == .whole || transaction.part == .last
             guard isComplete, writer.pendingBytes >= BinlogFileWriter.fileBytesMax else { continue }
             do { try writer.flush() } catch { ended.fail(error) }

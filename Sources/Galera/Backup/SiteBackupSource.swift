@@ -126,18 +126,19 @@ final class SiteBackupSource: BackupCapableDatabase, StreamedBackupSource, UsesB
             "this site was reloaded or repaired during the backup, so the copy is inconsistent and is discarded")
     }
 
-    /// Waits until a copy of the node would have the log through `lsn`, and returns that position.
+    /// Waits until a copy of the node would have the log through `lsn`, and returns what it has at least.
     private func awaitApplied(_ lsn: LSN, at node: MonitoredGaleraNode) async throws -> GTIDPosition {
         let required = try await cluster.position(through: lsn)
         try await wait(until: "\(node.name) has applied the log") {
             try await site.observe(node, inSync: true).position.covers(required)
         }
         // A transaction is in the binlog a moment before a snapshot sees it. Another sync wait outlasts that moment.
-        _ = try await site.observe(node, inSync: true)
-        return required
+        let rows: GTIDPosition = try await site.observe(node, inSync: true).rowPosition
+        return GTIDPosition(required.gtids + rows.restricted(to: site.otherDomains).gtids)
     }
 
-    /// The last entry of a copy whose node's binlog was at `logged`. That lacks what a reload has brought, which is `required`.
+    /// The last entry of a copy whose node's binlog was at `logged`. That lacks what a reload or a state transfer
+    /// has brought, which is in `required`.
     private func lastEntry(in logged: GTIDPosition, orIn required: GTIDPosition, atLeast lsn: LSN) async throws -> LSN {
         let position: GTIDPosition = GTIDPosition(logged.gtids + required.gtids)
         try await wait(until: "the log has all writes in the copy") {

@@ -44,7 +44,7 @@ struct LoggedTransaction: Sendable {
     }
 
     /// Whether this is DDL or a change of accounts. The server does not commit those together with its position.
-    var isStatement: Bool { events.flatMap { GTIDEvent($0) }?.flags.isDisjoint(with: [.standalone, .ddl]) == false }
+    var isStatement: Bool { events?.beginsStatement == true }
 }
 
 /// Reads the transactions of one GTID domain backwards, until another site's write comes. It blocks.
@@ -98,18 +98,31 @@ struct ReverseLogEntries {
 extension Log {
     /// The first transaction after `position`; nil if there is none, or if it is stored in fragments. This blocks.
     func transaction(after position: GTIDPosition) throws -> LoggedTransaction? {
-        let lsn = try start(for: position)
-        guard lsn <= last, let batch = try read(from: lsn, bytesMax: 1).first, batch.kind == .transactions else {
-            return nil
-        }
-        let entry = try batch.entries()[Int(lsn - batch.first)]
+        guard let entry = try entry(after: position), entry.kind == .transaction else { return nil }
         return entry.gtid.map { LoggedTransaction($0, endingWith: entry.body, isWhole: true) }
+    }
+
+    /// Whether the first transaction after `position` is DDL or a change of accounts, of any size. This blocks.
+    func hasStatement(after position: GTIDPosition) throws -> Bool {
+        try entry(after: position)?.body.beginsStatement == true
+    }
+
+    private func entry(after position: GTIDPosition) throws -> RaftLogEntry? {
+        let lsn = try start(for: position)
+        guard lsn <= last, let batch = try read(from: lsn, bytesMax: 1).first,
+            batch.kind == .transactions || batch.kind == .fragmentFirst
+        else { return nil }
+        return try batch.entries()[Int(lsn - batch.first)]
     }
 }
 
 extension ByteBuffer {
     private static let xidEventBytes: Int = 31
     private static let xidOffset: Int = 19
+
+    fileprivate var beginsStatement: Bool {
+        GTIDEvent(self)?.flags.contains(.standalone) == true || BinlogDDLStatement.isDDL(self)
+    }
 
     /// The number in the XID event with which these events end. On a Galera node, that is the seqno.
     fileprivate var closingXID: UInt64? {

@@ -48,7 +48,9 @@ final class SiteOrphanExporter: GaleraSiteComponent {
         var start = Self.exportStart(common, held: seen.binlogState.position)
         // The bridge does not ship other domains, so they hold no orphans. A reload would still discard them.
         let others = GTIDPosition(seen.binlogState.gtids.filter { !wasSetBack && held.position[$0.domain] == nil })
-        start.advance(to: others)
+            .excluding(seen.agentDomain)
+        let agentWrites: [GTID] = seen.lastAgentGTID.map { [$0] } ?? []
+        start.advance(to: GTIDPosition(others.gtids + agentWrites))
         let range = OrphanExportManifest.Site(
             after: GTIDState(start.gtids.filter { held.position[$0.domain] != nil }), through: held,
             isIncomplete: site.need(after: common).missing(whenLogsBeginAfter: seen.binlogStart) != nil)
@@ -58,7 +60,8 @@ final class SiteOrphanExporter: GaleraSiteComponent {
             try await read(endpoint, seen, after: start, to: draft)
             if !others.isEmpty {
                 let aside = OrphanExportFolder(directory: draft.directory + "/other-domains")
-                try await read(endpoint, seen, after: held.position, to: aside, holdsOrphans: false)
+                let bridged: GTIDPosition = GTIDPosition(held.gtids + agentWrites)
+                try await read(endpoint, seen, after: bridged, to: aside, holdsOrphans: false)
                 try await threads.runIfActive { [clock] in
                     try OrphanExport.describe(aside)
                     try aside.seal(shared: GTIDState(), at: clock.date)

@@ -135,6 +135,14 @@ struct GaleraStall: Sendable, Equatable {
                     "the applier of \(names) waits for a lock (\(state))",
                     "find the lock's holder with SHOW PROCESSLIST on that node, such as a backup or LOCK TABLES, and end it"
                 )
+            case .hungAppliers(let fix)?:
+                (
+                    "the appliers of \(names) hang, after a sequence or CREATE TABLE … SELECT from a replica channel "
+                        + "(MDEV-38260)",
+                    "on \(names), kill mariadbd with SIGKILL, delete grastate.dat in its data directory, and start it, so "
+                        + "that it gets a full state transfer. After a plain restart it would hang again, or lack that "
+                        + "transaction. Then upgrade all nodes to MariaDB \(fix)"
+                )
             case nil where names.isEmpty:
                 (
                     "flow control has paused the cluster",

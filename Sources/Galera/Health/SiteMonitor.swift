@@ -129,7 +129,9 @@ final class SiteMonitor: GaleraSiteComponent {
         let nodes = site.endpoints.filter(\.verdict.isUsable).compactMap(\.observation)
         guard site.state.isRunning, !nodes.isEmpty else { return [] }
         let held = ForeignGTIDDomainTracker.held(by: nodes, clusters: site.domains)
-        let baseline = GTIDState((site.memory.foreignBaseline?.gtids ?? held.gtids) + nodes.flatMap(\.loggedByRecovery))
+        // An earlier release would take the agent's own domain for that of a third server.
+        let harmless: [GTID] = nodes.flatMap(\.loggedByRecovery) + nodes.compactMap(\.lastAgentGTID)
+        let baseline = GTIDState((site.memory.foreignBaseline?.gtids ?? held.gtids) + harmless)
         site.memory.foreignBaseline = baseline
         guard !otherSites.isEmpty else { return [] }
         return foreignDomains.unshipped(
@@ -180,7 +182,7 @@ final class SiteMonitor: GaleraSiteComponent {
     /// Warns of GTID domains that only some nodes have. A domain that predates Galera is on all nodes, and is ignored.
     var errantWarnings: [String] {
         let nodes = site.managedNodes.filter(\.isReachable).compactMap { endpoint in
-            endpoint.observation.map { (name: endpoint.name, held: $0.binlogState.position) }
+            endpoint.observation.map { (name: endpoint.name, held: $0.binlogState.position.excluding($0.agentDomain)) }
         }
         return NodeLocalWriteDetector.warnings(nodes, clusters: site.domains, otherSite: otherSites.flatMap(\.held))
     }

@@ -92,6 +92,7 @@ package protocol NodeChannelControl: AnyObject, Sendable {
     func setServerID(_ id: UInt32) async throws(SQLError)
     /// Creates a stopped channel that replicates from `gtid_slave_pos`.
     func createChannel(_ name: String, from source: ChannelSource) async throws(SQLError)
+    /// The bridge's channel applies without streaming replication, whatever the node's setting is.
     func startChannel(_ name: String) async throws(SQLError)
     /// After this returns, the channel applies nothing. It need not exist.
     func stopChannel(_ name: String, deadline: Duration) async throws(SQLError)

@@ -1,4 +1,5 @@
 import MariaDBWire
+import Probes
 import WANLink
 
 /// A timer that runs on a node, also when the agent is dead, frozen or cut off. When it expires, it fences the node,
@@ -27,6 +28,8 @@ package struct NodeStallCause: Sendable, Equatable {
         case ddl(verb: String, thread: String)
         /// An applier waits for a lock. The state is the server's text.
         case lock(state: String)
+        /// The appliers wait for a write set that none of them is applying (MDEV-38260). `fix` is the release to upgrade to.
+        case hungAppliers(fix: ServerVersion)
     }
 
     var kind: Kind
@@ -69,5 +72,6 @@ package enum BookkeepingWrite: Sendable {
     case createReloadTable
     /// A row write that keeps every agent from replicating into a partly loaded site.
     case setReloadMarker
+    /// Also deletes the position rows, which describe the data that was replaced.
     case clearReloadMarker
 }

@@ -227,7 +227,8 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
             let seen = try await site.observe(node, inSync: true)
             let start = continuity.record.replayStart ?? GTIDState()
             // The binlog may claim what InnoDB has lost, so in this site's domain only the channel's progress counts.
-            let held = GTIDPosition(seen.position.excluding(domain).gtids + seen.slavePosition.gtids + start.gtids)
+            let replayed: [GTID] = seen.slavePosition.gtids + seen.rowPosition.gtids
+            let held = GTIDPosition(seen.position.excluding(domain).gtids + replayed + start.gtids)
             if held.covers(target) { return doubt }
             try await channel.replay(at: node, seen, after: held.restricted(to: site.domains))
             let stop = try await awaitEnd(of: node, at: target)

@@ -51,8 +51,22 @@ extension SQLSession {
         case .marker: try MarkerTransactionTable.write(self)
         case .createReloadTable: try reloadTable.create(self)
         case .setReloadMarker: try query("REPLACE INTO \(reloadTable.name) VALUES (1, UUID())")
-        case .clearReloadMarker: try query("DELETE FROM \(reloadTable.name) WHERE id >= 1")
+        case .clearReloadMarker:
+            try commitTogether { () throws(SQLError) in
+                try query("DELETE FROM \(reloadTable.name) WHERE id >= 1")
+                try PositionTable.void(self)
+            }
         }
+    }
+
+    /// Runs `body` as one transaction.
+    func commitTogether(_ body: () throws(SQLError) -> Void) throws(SQLError) {
+        try query("START TRANSACTION")
+        do throws(SQLError) { try body() } catch {
+            if !isLost { try query("ROLLBACK") }
+            throw error
+        }
+        try query("COMMIT")
     }
 
     @discardableResult

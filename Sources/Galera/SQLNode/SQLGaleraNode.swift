@@ -55,6 +55,8 @@ package final class SQLGaleraNode: SiteNode {
         // The reserve's compound statement would not parse with sql_mode = ORACLE.
         login.initStatements.append(
             "SET SESSION sql_mode = IF(@@sql_mode LIKE '%ORACLE%', 'STRICT_TRANS_TABLES', @@sql_mode)")
+        // A position row counts only once it is committed, whatever the server's default is.
+        login.initStatements.append("SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ")
         control = SQLRunner(login, deadline: .seconds(5), name: "control-\(address)")
         samples = SQLRunner(login, deadline: .seconds(5), name: "sample-\(address)")
         progress = SQLRunner(login, deadline: Self.writeDeadline, name: "progress-\(address)")
@@ -112,7 +114,7 @@ package final class SQLGaleraNode: SiteNode {
 
     package func probe() async throws(SQLError) -> GaleraObservation {
         try await withProbeSession { session throws(SQLError) in
-            try self.observe(session)
+            try self.observe(session, isInSync: false)
         }
     }
 
@@ -123,11 +125,11 @@ package final class SQLGaleraNode: SiteNode {
     package func observe(inSync: Bool, deadline: Duration) async throws(SQLError) -> GaleraObservation {
         try await control.run(deadline: deadline) { session throws(SQLError) in
             if inSync { try GaleraProbe.awaitCertified(session) }
-            return try self.observe(session)
+            return try self.observe(session, isInSync: inSync)
         }
     }
 
-    private nonisolated func observe(_ session: SQLSession) throws(SQLError) -> GaleraObservation {
+    private nonisolated func observe(_ session: SQLSession, isInSync: Bool) throws(SQLError) -> GaleraObservation {
         var seen = try GaleraProbe.observe(session, channel: ChannelSource.bridgeChannel)
         // A Galera node that was started without its provider must not pass for a site of its own.
         if seen.isUnpreparedServer {
@@ -137,6 +139,10 @@ package final class SQLGaleraNode: SiteNode {
             )
         }
         seen.restarts = try history.restarts(of: seen, session)
+        do throws(SQLError) { seen.positionRows = try PositionTable.read(session) } catch {
+            // A node that is not ready refuses the query. Only an observation in sync decides where a channel starts.
+            guard error.kind == .server, !isInSync else { throw error }
+        }
         return seen
     }
 
@@ -294,10 +300,27 @@ package final class SQLGaleraNode: SiteNode {
 
     package func startChannel(_ name: String) async throws(SQLError) {
         try await control.run(deadline: Self.channelDeadline) { session throws(SQLError) in
+            let start: SQL = "START SLAVE \(literal: name)"
+            let streams: Bool = try session.query("SELECT @@GLOBAL.wsrep_trx_fragment_size > 0").scalar == "1"
             try ChannelInfoFiles.syncing(session) { () throws(SQLError) in
-                try session.query("START SLAVE \(literal: name)")
+                try session.query(streams && name == ChannelSource.bridgeChannel ? Self.withoutStreaming(start) : start)
             }
         }
+    }
+
+    /// The other nodes would log a streamed transaction under this site's GTID, and count it in `gtid_slave_pos` from its
+    /// first fragment on. An applier takes the setting when it starts. The compound statement restores it even if the agent
+    /// is killed.
+    private nonisolated static func withoutStreaming(_ start: SQL) -> SQL {
+        """
+        BEGIN NOT ATOMIC
+          DECLARE size BIGINT UNSIGNED DEFAULT @@GLOBAL.wsrep_trx_fragment_size;
+          DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN SET GLOBAL wsrep_trx_fragment_size = size; RESIGNAL; END;
+          SET GLOBAL wsrep_trx_fragment_size = 0;
+          \(start);
+          SET GLOBAL wsrep_trx_fragment_size = size;
+        END
+        """
     }
 
     package func stopChannel(_ name: String, deadline: Duration) async throws(SQLError) {

@@ -1,4 +1,5 @@
 import MariaDBClient
+import Probes
 
 extension NodeStallCause {
     private static let ddlVerbs: Set<String> = [
@@ -8,7 +9,26 @@ extension NodeStallCause {
     /// Reads the process list. Blocks. `information_schema` is avoided, because it writes a temporary table to a disk
     /// that may hang.
     static func read(_ session: SQLSession) throws(SQLError) -> NodeStallCause? {
-        find(in: try session.query("SHOW PROCESSLIST").dictionaries)
+        let threads: [[String: String]] = try session.query("SHOW PROCESSLIST").dictionaries
+        let version: ServerVersion? = try session.query("SELECT VERSION()").scalar.flatMap { ServerVersion($0) }
+        return find(in: threads) ?? version.flatMap { findHungAppliers(in: threads, of: $0) }
+    }
+
+    /// The states of an applier between two write sets.
+    private static let idleStates: Set<String> = [
+        "", "wsrep aborter idle", "wsrep applier idle", "wsrep applier committed", "After apply log event",
+    ]
+
+    /// An applier that works on a large transaction, or waits for a disk, has another state or has just changed it.
+    static func findHungAppliers(in threads: [[String: String]], of version: ServerVersion) -> NodeStallCause? {
+        let appliers: [[String: String]] = threads.filter { $0["User"] == "system user" && $0["Command"] == "Sleep" }
+        let busy: [[String: String]] = appliers.filter {
+            !idleStates.contains($0["State"] ?? "") || $0["State"] == "After apply log event" && $0["Time"] == "0"
+        }
+        guard let fix = version.applierHangFix, busy.allSatisfy({ $0["State"] == "Waiting for certification" }),
+            let seconds = busy.compactMap({ Int($0["Time"] ?? "") }).max()
+        else { return nil }
+        return NodeStallCause(kind: .hungAppliers(fix: fix), seconds: seconds)
     }
 
     /// An applier that is held up by `LOCK TABLES` names no lock in its state.

@@ -22,14 +22,21 @@ package enum SeedReply: Codable, Sendable {
 /// What the files of a Galera node's `mariadb-backup` show about its position.
 ///
 /// The binlog position can be ahead of the rows, because a node may commit until the backup has ended. The seqno and
-/// `gtid_slave_pos` are stored with the rows, but do not cover DDL.
+/// the position rows are stored with the data, but do not cover DDL.
 package struct BackupCoordinates: Codable, Sendable {
     let stateID: String
     let seqno: UInt64
     let binlog: GTIDState
-    let replicated: GTIDState
+    /// `gtid_slave_pos`, which can be behind the data.
+    var replicated: GTIDState
+    /// The newest position rows, by site id; nil if the backup has none, or from an earlier release.
+    let positionRows: [UInt32: GTIDState]?
 
-    package init(stateID: String, seqno: UInt64, binlog: GTIDPosition, replicated: GTIDPosition) {
+    package init(
+        stateID: String, seqno: UInt64, binlog: GTIDPosition, replicated: GTIDPosition,
+        positionRows: [UInt32: GTIDState]? = nil
+    ) {
+        self.positionRows = positionRows
         (self.stateID, self.seqno) = (stateID, seqno)
         (self.binlog, self.replicated) = (GTIDState(binlog.gtids), GTIDState(replicated.gtids))
     }

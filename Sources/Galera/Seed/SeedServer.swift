@@ -159,6 +159,8 @@ final class SeedServer: UsesBridgeActionExecutor {
                 of one of its sites, or seed without --backup-dir
                 """)
         }
+        var backup: BackupCoordinates = backup
+        backup.replicated.advance(to: GTIDState(site.position(in: backup.positionRows, ofSite: origin.domain).gtids))
         let claimed: GTIDPosition = GTIDPosition(backup.binlog.gtids + backup.replicated.gtids)
         let isInLog: Bool = try await clock.wait(upTo: Self.settleMax) {
             try await site.position(through: cluster.committed).covers(claimed.restricted(to: site.domains))
@@ -167,7 +169,7 @@ final class SeedServer: UsesBridgeActionExecutor {
             throw AgentError(
                 "the backup has transactions that the bridge has not shipped (\(claimed)); see `wolfscale status`")
         }
-        let logged: GTIDPosition = try await readLog { [committed = cluster.committed] log in
+        let logged: GTIDPosition = try await readLog { [backup, committed = cluster.committed] log in
             var entries: ReverseLogEntries = ReverseLogEntries(log, from: committed)
             let last: GTID? = try backup.lastTransaction(domain: origin.domain) {
                 while let entry = try entries.next() {

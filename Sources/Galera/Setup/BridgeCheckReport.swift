@@ -69,7 +69,7 @@ package struct BridgeCheckReport: Encodable {
         if !plan.changesGTIDs, let shift = GTIDAlignment(survey: survey).shiftWarning() {
             findings.append(DiagnosticCheck("galera", .warning, shift))
         }
-        findings += PowerCutCheck.findings(survey.nodes)
+        findings += PowerCutCheck.findings(survey.nodes) + GaleraReleaseCheck.findings(survey.nodes)
         findings += GaleraSettingChecks.channels(survey.nodes.topology)
         findings += GaleraSettingChecks.majority(survey.sessions.memberCount)
         findings += try GaleraSettingChecks.tables(of: first, session)

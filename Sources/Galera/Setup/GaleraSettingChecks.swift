@@ -51,7 +51,7 @@ package struct GaleraSettingChecks {
             checks += Self.unreachable(survey.sessions) + survey.unreadable.map(DiagnosticCheck.failed)
             checks += RefusedAgentLogin.checks(survey.sessions.failures, user: login.user)
             if let mixed = survey.mixedClusters { return checks + [.failed(mixed)] }
-            checks += Self.channels(survey.nodes.topology)
+            checks += Self.channels(survey.nodes.topology) + GaleraReleaseCheck.findings(survey.nodes)
         }
         for (index, node) in survey.nodes.enumerated() {
             do {

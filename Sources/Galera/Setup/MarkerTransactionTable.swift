@@ -12,15 +12,10 @@ enum MarkerTransactionTable {
 
     /// Commits a transaction that leaves the table as it was.
     static func write(_ session: SQLSession) throws(SQLError) {
-        try session.query("START TRANSACTION")
-        do throws(SQLError) {
+        try session.commitTogether { () throws(SQLError) in
             try session.query("INSERT INTO \(table) VALUES (127, UUID())")
             try session.query("DELETE FROM \(table) WHERE id = 127")
-        } catch {
-            if !session.isLost { try session.query("ROLLBACK") }
-            throw error
         }
-        try session.query("COMMIT")
     }
 
     /// How far the GTID sequence jumps: further than nodes can have drifted apart, or clients can write meanwhile.

@@ -41,7 +41,7 @@ struct RequiredGaleraSetting {
         all.map(\.name) + [
             "server_id", "gtid_domain_id", "wsrep_gtid_domain_id", "wsrep_mode", "log_bin_basename", "datadir",
             "binlog_expire_logs_seconds", "sync_binlog", "innodb_flush_log_at_trx_commit", "version", "time_zone",
-            "system_time_zone", "wsrep_provider", "wsrep_cluster_address",
+            "system_time_zone", "wsrep_provider", "wsrep_cluster_address", "wsrep_trx_fragment_size",
         ]
 
     /// The settings for the kind of server that has these variables.

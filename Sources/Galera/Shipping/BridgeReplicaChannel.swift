@@ -194,7 +194,8 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
         let target = GTIDPosition(seen.slavePosition.gtids + start.gtids)
         if target != seen.slavePosition { try await continuity.setReplicaPosition(target, at: endpoint, seen) }
         try Task.checkCancellation()
-        ddlBarrier.channelWillStart()
+        consensus.relay.positions = site.makePositionInserter(for: seen, at: start)
+        ddlBarrier.channelWillStart(after: consensus.relay.positions?.endOfPreamble)
         try await endpoint.connection.createChannel(ChannelSource.bridgeChannel, from: source)
         try await endpoint.connection.startChannel(ChannelSource.bridgeChannel)
     }
@@ -268,7 +269,6 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
             return site.reconciler.handle(.channelLost(endpoint.id, reason: "\(endpoint.name) has no channel any more"))
         }
         consensus.relay.applierReached(seen.slavePosition)
-        continuity.noteApplied(seen)
         guard !channel.isApplying || channel.io == .stopped else { return chooseMode(at: endpoint, seen) }
         self.startedAt = nil
         // One applier retries the transaction, so that a failure of parallel apply does not stop replication.
@@ -331,8 +331,8 @@ struct RepeatedReplicaErrorTracker {
     private static func writeSetLimits(_ seen: GaleraObservation) -> String {
         let rows = seen.writeSetRowsMax > 0 ? " or wsrep_max_ws_rows (\(seen.writeSetRowsMax))" : ""
         return "the applier stops at the next transaction without an error. That happens when a transaction exceeds "
-            + "wsrep_max_ws_size (\(seen.writeSetBytesMax) bytes)\(rows). Raise the limit on all nodes of this site to "
-            + "the primary site's value; the node's error log has details"
+            + "wsrep_max_ws_size (\(seen.writeSetBytesMax) bytes)\(rows). Raise the limit on all nodes of this site "
+            + "above the primary site's value; the node's error log has details"
     }
 }
 

@@ -25,8 +25,11 @@ final class SiteDDLBarrier: GaleraSiteComponent, DDLBarrier {
     init(_ site: GaleraSite) { self.site = site }
 
     /// The last statement of the previous channel may have been DDL.
-    func channelWillStart() {
-        lastDDL = GTIDPosition()
+    ///
+    /// - Parameter preamble: The agent's last transaction before those of the log. It is in another GTID domain, so
+    ///   parallel appliers would not wait for it.
+    func channelWillStart(after preamble: GTID?) {
+        lastDDL = GTIDPosition(preamble.map { [$0] } ?? [])
         close()
     }
 
@@ -46,7 +49,10 @@ final class SiteDDLBarrier: GaleraSiteComponent, DDLBarrier {
     }
 
     private func waitForNodes() async throws {
-        guard let holder = site.delegate?.channelHolder, site.endpoints.count > 1 else { return }
+        guard let holder = site.delegate?.channelHolder else { return }
+        // One node needs the barrier only for what the relay adds or changes, and only with parallel appliers.
+        let mayReorder: Bool = consensus.relay.positions != nil && site[holder].observation?.parallelThreads != 0
+        guard site.endpoints.count > 1 || mayReorder else { return }
         func hasChannel() -> Bool { site.delegate?.channelHolder == holder }
         try await poll(site[holder], while: hasChannel) { seen, _ in seen.slavePosition.covers(lastDDL) }
         // One observation takes several queries, so only the next one's seqno is sure to include the DDL.

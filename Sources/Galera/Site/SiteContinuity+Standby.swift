@@ -53,25 +53,18 @@ extension SiteContinuity {
         try await node.connection.setReplicaPosition(target)
     }
 
-    /// Advances each `gtid_slave_pos` that is behind its node's data. No channel will do that after the promotion, and a
-    /// state transfer or a crash leaves nothing else to show what a node has of the other sites' writes.
-    ///
-    /// The cluster must have applied the whole log.
+    /// Advances each `gtid_slave_pos` that is behind its node's position row. No channel will do that after the promotion,
+    /// and the HTTP API's reads and other programs know only that variable.
     func correctReplicaPositions(_ readings: [Reading]) async throws {
-        let applied: GTIDPosition = try await cluster.position(through: cluster.last).restricted(to: site.otherDomains)
-        for (node, route) in readings where !route.seen.slavePosition.covers(applied) {
-            var seen: GaleraObservation = route.seen
-            seen.provenPosition.advance(to: applied)
+        for (node, route) in readings where !route.seen.slavePosition.covers(route.seen.rowPosition) {
+            let seen: GaleraObservation = route.seen
             let target = GTIDPosition(seen.slavePosition.gtids + seen.position.restricted(to: site.domains).gtids)
-            do {
-                try await setReplicaPosition(target, at: node, seen)
-                logger.info("advanced gtid_slave_pos of \(node.name) from \(seen.slavePosition) to \(target)")
-            } catch {
+            do { try await setReplicaPosition(target, at: node, seen) } catch {
                 try Task.checkCancellation()
                 logger.warning(
                     """
                     gtid_slave_pos of \(node.name) is behind its data, and cannot be set to \(target): \(error). \
-                    Prefer another node as the donor of state transfers
+                    The bridge does not depend on it. Set it before you start a native channel there
                     """)
             }
         }
@@ -113,7 +106,7 @@ extension SiteContinuity {
         raiseDoubt("after a crash of all its nodes, it cannot apply the next transaction", mayHaveOwnWrites: false)
     }
 
-    /// Raises a doubt if `gtid_slave_pos` may not tell all about a standby site.
+    /// Raises a doubt if a crashed standby site's position may not tell all about its data.
     func checkStandby(_ readings: [Reading]) async throws {
         guard readings.haveAllCrashed, let route = readings.first?.route else { return }
         record.standby?.logEndAtCrash = cluster.last
@@ -133,7 +126,7 @@ extension SiteContinuity {
         let (held, logged) = (route.seen.position, readings.map(\.route.seen.binlogState.position))
         // Other nodes store a statement's position before they run it, and the channel's node afterwards.
         let unlogged = held.restricted(to: site.otherDomains).gtids.filter { gtid in
-            !logged.contains { $0.covers(gtid) }
+            !route.seen.rowPosition.covers(gtid) && !logged.contains { $0.covers(gtid) }
         }
         let isNearStatement = try await readLog { log in
             guard case .success = try log.retainedStart(for: held) else { return false }
@@ -141,7 +134,7 @@ extension SiteContinuity {
                 var reader = try ReverseLogReader(log, from: gtid)
                 return try reader.next()
             }
-            return try (last + [log.transaction(after: held)]).contains { $0?.isStatement == true }
+            return try last.contains { $0?.isStatement == true } || log.hasStatement(after: held)
         }
         if isNearStatement {
             raiseDoubt("all its nodes crashed while it may have been applying DDL", mayHaveOwnWrites: false)
@@ -150,11 +143,13 @@ extension SiteContinuity {
     }
 
     /// A node without the channel deletes the old rows of `mysql.gtid_slave_pos` before it commits the new one. If the
-    /// crash has left none, the binlog gives the best estimate of the position, but no proof.
+    /// crash has left none, and there is no position row, the binlog gives the best estimate, but no proof.
     private func estimateLostPosition(of seen: GaleraObservation) {
         guard seen.startPosition?.seqno ?? .max > record.syncedSeqno else { return }
         for gtid in seen.binlogState.position.restricted(to: site.otherDomains).gtids
-        where seen.slavePosition[gtid.domain] == nil && !seen.provenPosition.covers(gtid) {
+        where (seen.slavePosition[gtid.domain] ?? seen.rowPosition[gtid.domain]) == nil
+            && !seen.provenPosition.covers(gtid)
+        {
             raiseDoubt("all its nodes crashed, and the crash emptied mysql.gtid_slave_pos", mayHaveOwnWrites: false)
             record.mayLack(after: seen.provenPosition.sequence(in: gtid.domain), in: gtid.domain)
             record.syncedPosition?.advance(to: gtid)

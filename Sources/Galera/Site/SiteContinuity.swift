@@ -26,9 +26,6 @@ final class SiteContinuity: GaleraSiteComponent {
     private var surveyedNodes: Set<String> = []
     /// The same for the members that a marked node listed last. The cluster has not crashed while one of them runs.
     private var knownMembers: Set<String> = []
-    /// The last position of the channel's node, and the members of its cluster then. Each of them has those transactions
-    /// once it has reached the seqno, even if its own `gtid_slave_pos` is behind.
-    private var applied: (position: GTIDPosition, seqno: UInt64, members: Set<String>)?
     private lazy var saving: Job = jobs.makeJob("saving the site's state", backoff: .fixed(.seconds(5)))
 
     private nonisolated static let key: String = "site_continuity"
@@ -150,16 +147,13 @@ final class SiteContinuity: GaleraSiteComponent {
         !isInStep(node) || record.marks[node.name]?.syncing != node.observation?.syncing
     }
 
-    /// Call this after each probe of the node that has the channel.
-    func noteApplied(_ seen: GaleraObservation) {
-        guard seen.isPrimaryComponent, let members = seen.members else { return }
-        applied = (seen.slavePosition.restricted(to: site.otherDomains), seen.lastCommitted, Set(members.map(\.id)))
-    }
-
     /// Adds what a node is known to hold, whether or not it still reports that.
     func complete(_ seen: GaleraObservation) -> GaleraObservation {
-        guard seen.stateID == site.expected?.stateID else { return seen }
         var seen = seen
+        seen.slavePosition = seen.slavePosition.excluding(seen.agentDomain)
+        // Until a site is adopted, its rows are from an earlier time in the bridge.
+        if !site.awaitsAdoption { seen.rowPosition = site.position(in: seen.positionRows, ofSite: seen.domain) }
+        guard seen.stateID == site.expected?.stateID else { return seen }
         if let test = record.testGTIDs?.gtids {
             seen.binlogPosition = GTIDPosition(seen.binlogPosition.gtids.filter { !test.contains($0) })
             seen.binlogState = GTIDState(seen.binlogState.gtids.filter { !test.contains($0) })
@@ -167,9 +161,6 @@ final class SiteContinuity: GaleraSiteComponent {
         if let synced = record.syncedPosition, seen.lastCommitted >= record.syncedSeqno {
             seen.provenPosition = GTIDPosition(synced.gtids + (record.standby?.own.gtids ?? []))
             seen.replicatedDomains = site.otherDomains
-        }
-        if let applied, applied.members.contains(seen.nodeID), seen.lastCommitted >= applied.seqno {
-            seen.provenPosition.advance(to: applied.position)
         }
         return seen
     }
@@ -204,7 +195,6 @@ final class SiteContinuity: GaleraSiteComponent {
     /// Forgets all that rests on the site's seqnos, because they restart under a new UUID, or its data is replaced.
     func forgetSeqnos() {
         (record.standby, record.idle, record.syncedSeqno, record.syncedPosition) = (nil, nil, 0, nil)
-        applied = nil
     }
 }
 

@@ -106,12 +106,7 @@ public enum FollowerBinlogFilter {
         var output = ByteBuffer()
         // Build a new GTID event, because the original's trailing fields depend on its flags and on the release.
         output.writeEvent(first, body: GTIDEvent.body(gtid, flags: [.standalone, .ddl]))
-        // The QUERY post-header, all zero: thread id, duration, schema name length, error code, status variables
-        // length, and the NUL after the schema.
-        var query = ByteBuffer()
-        query.writeMultipleIntegers(UInt32(0), UInt32(0), UInt8(0), UInt16(0), UInt16(0), UInt8(0), endianness: .little)
-        query.writeString(placeholder.text)
-        output.writeEvent(last, body: query)
+        output.writeEvent(last, body: QueryEvent.body(placeholder.text, in: ""))
         return output
     }
 }

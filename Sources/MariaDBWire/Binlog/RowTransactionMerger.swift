@@ -154,11 +154,3 @@ struct RowOnlyTransaction {
         return true
     }
 }
-
-extension RowImageLayout {
-    /// Whether these are the columns of a SEQUENCE, which is never rolled back. The first four vary in type.
-    fileprivate var mayBeSequence: Bool {
-        columns.count == 8 && columns.allSatisfy { $0.kind != .variable }
-            && columns.suffix(4).map { Int($0.width) } == [8, 8, 1, 8]
-    }
-}

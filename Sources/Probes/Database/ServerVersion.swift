@@ -49,6 +49,18 @@ public struct ServerVersion: Sendable, Hashable, Comparable, CustomStringConvert
         (a.major, a.minor, a.patch) < (b.major, b.minor, b.patch)
     }
 
+    /// The first release to upgrade to, if this one has MDEV-38260: a sequence or `CREATE TABLE … SELECT` that arrives
+    /// through a replica channel hangs the other Galera nodes. Nil if it is not affected.
+    public var applierHangFix: ServerVersion? {
+        let affected: [(first: ServerVersion, fix: ServerVersion)] = [
+            (ServerVersion(10, 11, 11), ServerVersion(10, 11, 19)), (ServerVersion(11, 4, 5), ServerVersion(11, 4, 13)),
+            (ServerVersion(11, 7, 2), ServerVersion(11, 8, 9)), (ServerVersion(12, 0, 0), ServerVersion(12, 3, 3)),
+        ]
+        // No community release of 10.6 has the fix.
+        if series == Series(10, 6), patch >= 21 { return affected[0].fix }
+        return affected.first { ($0.first..<$0.fix).contains(self) }?.fix
+    }
+
     /// Whether `init_rpl_role=SLAVE` makes crash recovery remove the transactions that were never acknowledged
     /// (MDEV-33465): 10.6.19, 10.11.9, 11.4.3 and what follows in each series.
     public var truncatesUnacknowledgedTail: Bool {

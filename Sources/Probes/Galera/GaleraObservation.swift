@@ -71,6 +71,10 @@ public struct GaleraObservation: Sendable, Hashable {
     public var parallelThreads: Int = 0
     /// The starts of the server, oldest first. ``BinlogHistoryReader`` reads them.
     public var restarts: [BinlogRestart] = []
+    /// The newest rows of `mysql.wolfscale_position`, by site id; nil if the node lacks that table.
+    public var positionRows: [UInt32: GTIDState]?
+    /// The position that this site's own rows show. The node has committed exactly that, and perhaps more without a row.
+    public var rowPosition: GTIDPosition = GTIDPosition()
     /// What the agent knows the node to have, even if the node does not report it.
     public var provenPosition: GTIDPosition = GTIDPosition()
 
@@ -102,15 +106,22 @@ public struct GaleraObservation: Sendable, Hashable {
     /// effect, unless the node is bootstrapped or gets a state transfer.
     public var hasLostGTIDDomain: Bool { counter.server != 0 && counter.domain != domain }
 
+    /// The GTID domain in which the agent creates and renews the position rows. It is the last of the site's local
+    /// domains, which no agent ships.
+    public var agentDomain: UInt32 { domain &* 1_000 &+ 999 }
+    public var lastAgentGTID: GTID? { binlogState.position[agentDomain] }
+
     /// The node's GTID position: everything that it has logged or applied as a replica.
     ///
-    /// What a replica logged before a crash may be lost in InnoDB. There, `gtid_slave_pos` alone counts. (I23)
+    /// What a replica logged before a crash may be lost in InnoDB. There, only what InnoDB has counts. (I23) Work without
+    /// a position row advances `gtid_slave_pos` past the rows, so a stale row never decides. (I26)
     public var position: GTIDPosition {
+        let stored: GTIDPosition = GTIDPosition(slavePosition.gtids + rowPosition.gtids)
         let unproven = restarts.filter { $0.cause == .crash }.flatMap(\.state.gtids).filter {
-            $0.domain != domain && (slavePosition[$0.domain] != nil || replicatedDomains.contains($0.domain))
+            $0.domain != domain && (stored[$0.domain] != nil || replicatedDomains.contains($0.domain))
         }
         let logged = (binlogPosition.gtids + binlogState.gtids).filter { !unproven.contains($0) }
-        return GTIDPosition(slavePosition.gtids + logged + provenPosition.gtids)
+        return GTIDPosition((stored.gtids + logged + provenPosition.gtids).filter { $0.domain != agentDomain })
     }
 }
 

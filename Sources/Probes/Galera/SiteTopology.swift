@@ -119,7 +119,8 @@ public struct SiteSummary: Sendable, Hashable, Codable {
         self.topology = topology
         self.contents = contents
         logged = GTIDState(nodes.flatMap(\.binlogState.gtids))
-        replicated = GTIDState(nodes.flatMap(\.slavePosition.gtids))
+        replicated = GTIDState(
+            nodes.flatMap { node in node.slavePosition.gtids.filter { $0.domain != node.agentDomain } })
         unpreparedNodes = nodes.filter {
             $0.domain != topology.domain || $0.filters.contains { $0.name == "wsrep_gtid_mode" }
         }.map(\.nodeName)

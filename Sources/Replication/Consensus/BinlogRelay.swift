@@ -22,6 +22,8 @@ package final class BinlogRelay: NodeComponent {
     package let skipped = ReplicaIgnoredTables()
     /// Each new session starts with a copy of this batcher. Only a Galera site sets one.
     package var batcher: RowTransactionMerger?
+    /// Each new session starts with a copy of this inserter. Only a Galera site sets one.
+    package var positions: PositionRowInserter?
     private var end: LSN { limit.map { min($0, committed) } ?? committed }
     /// The GTID position sent on sessions that have ended.
     private var sentBefore = GTIDPosition()
@@ -72,7 +74,7 @@ package final class BinlogRelay: NodeComponent {
     package func open(_ session: any RelayReplicaConnection, at position: GTIDPosition) {
         let feed = RelayBinlogSender(
             session: session, log: cluster.log, threads: threads, position: position, skipped: skipped,
-            batcher: batcher, clock: clock
+            batcher: batcher, positions: positions, clock: clock
         ) { [weak self] error in
             self?.failed(session, error)
         }

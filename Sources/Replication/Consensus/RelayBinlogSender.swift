@@ -38,6 +38,8 @@ final class RelayBinlogSender {
     private let skip: GTIDPosition
     /// Merges transactions for a Galera applier; nil sends each one separately.
     private var batcher: RowTransactionMerger?
+    /// Adds a Galera site's position to each transaction; nil adds nothing.
+    private var positions: PositionRowInserter?
     /// An applier that is behind has earlier batches to work on, so the next one may grow meanwhile.
     private var isApplierBehind: Bool = false
     private var sentAtLastProbe: GTIDPosition = GTIDPosition()
@@ -71,7 +73,7 @@ final class RelayBinlogSender {
     init(
         session: any RelayReplicaConnection, log: Log, threads: any BlockingWorkPool, position: GTIDPosition,
         skipped: ReplicaIgnoredTables = ReplicaIgnoredTables(), batcher: RowTransactionMerger? = nil,
-        clock: any NodeClock = SystemClock(),
+        positions: PositionRowInserter? = nil, clock: any NodeClock = SystemClock(),
         failed: @escaping @NodeLoop (any Error) -> Void
     ) {
         self.session = session
@@ -81,12 +83,15 @@ final class RelayBinlogSender {
         self.skip = position
         self.skipped = skipped
         self.batcher = batcher
+        self.positions = positions
         self.failed = failed
     }
 
     func begin(committed: LSN) {
         self.committed = committed
         let (log, skip) = (log, skip)
+        for events in positions?.begin(at: skip) ?? [] { session.send(events: events) }
+        session.flush()
         offLoop({ try log.start(for: skip) }) { feed, start in
             feed.next = start
             feed.advance(committed: feed.committed)
@@ -170,7 +175,7 @@ final class RelayBinlogSender {
             next = batch.last.next
             passed = true
         }
-        if isApplierBehind { flushBatchLater() } else { batcher?.flush(to: session.send) }
+        if isApplierBehind { flushBatchLater() } else { batcher?.flush(to: sendTransaction) }
         return passed
     }
 
@@ -188,7 +193,7 @@ final class RelayBinlogSender {
 
     private func flushBatch() {
         batchDeadline.take()?.cancel()
-        batcher?.flush(to: session.send)
+        batcher?.flush(to: sendTransaction)
         session.flush()
     }
 
@@ -253,13 +258,14 @@ final class RelayBinlogSender {
         guard let gtid = entry.gtid, !skip.covers(gtid) else { return }
         if entry.kind == .transaction {
             let events = skipped.adapted(entry.body) ?? FollowerDDLRewriter.adapted(entry.body) ?? entry.body
-            if batcher == nil { session.send(events: events) } else { batcher?.append(events, to: session.send) }
+            if batcher == nil { sendTransaction(events) } else { batcher?.append(events, to: sendTransaction) }
         } else {
-            batcher?.flush(to: session.send)
-            session.send(events: entry.body)
+            batcher?.flush(to: sendTransaction)
+            let head: ByteBuffer? = entry.part == .first ? positions?.adding(to: entry.body, isWhole: false) : nil
+            session.send(events: head ?? entry.body)
         }
         if let ddlBarrier, entry.kind == .transaction || entry.part == .first,
-            GTIDEvent(entry.body)?.flags.contains(.ddl) == true,
+            BinlogDDLStatement.isDDL(entry.body),
             GaleraDDLOrder.canBeOvertaken(BinlogDDLStatement(entry.body)?.text ?? "")
         {
             ddlBarrier.didSend(ddl: gtid)
@@ -268,6 +274,8 @@ final class RelayBinlogSender {
         sentEntries += 1
         sentBytes += UInt64(entry.body.readableBytes)
     }
+
+    private func sendTransaction(_ events: ByteBuffer) { session.send(events: positions?.adding(to: events) ?? events) }
 
     /// Whether the fragmented transaction that starts with `batch` is known to be complete or abandoned.
     private func knowsFate(of batch: LogBatch) -> Bool {

@@ -92,9 +92,12 @@ package struct SiteSeed {
                 --backup-dir
                 """)
         }
-        let replicated: GTIDPosition = try withServer(program, SiteServerSettings([:]), Self.replicatedPosition)
-        let (answer, _, channel) = try link.askFirst(
-            .locate(BackupCoordinates(stateID: stateID, seqno: seqno, binlog: binlog, replicated: replicated)))
+        let coordinates: BackupCoordinates = try withServer(program, SiteServerSettings([:])) { session in
+            BackupCoordinates(
+                stateID: stateID, seqno: seqno, binlog: binlog, replicated: try Self.replicatedPosition(session),
+                positionRows: try PositionTable.read(session))
+        }
+        let (answer, _, channel) = try link.askFirst(.locate(coordinates))
         channel.close(promise: nil)
         guard let position = answer.position else {
             throw CLIError("\(link.address) reports no position for this backup; run the same release on both hosts")
@@ -149,6 +152,7 @@ package struct SiteSeed {
                 "UPDATE mysql.event SET status = 'SLAVESIDE_DISABLED', modified = modified WHERE status = 'ENABLED'")
             for table in [
                 "gtid_slave_pos", "wsrep_cluster", "wsrep_cluster_members", "wsrep_streaming_log", "wolfscale_site",
+                "wolfscale_position",
             ] {
                 _ = try session.rowsIfTableExists("DELETE FROM mysql.\(identifier: table)")
             }

@@ -124,6 +124,7 @@ package final class ModelSiteNode: SiteNode {
             NativeChannel($0.status)
         }
         (seen.native.serverID, seen.native.loggedServerID) = (server.serverID, engine.lastGTID.server)
+        seen.positionRows = engine.positions.newest
         (seen.counter, seen.restarts) = (engine.lastGTID, binlog.restarts)
         seen.oldestBinlogFile = binlog.files.first?.number ?? 0
         (seen.startPosition, seen.parallelThreads) = (server.startPosition, node.options.parallelThreads)
@@ -312,14 +313,16 @@ package final class ModelSiteNode: SiteNode {
 
     private func writeSet(for write: BookkeepingWrite) -> ModelWriteSet {
         let mark = ModelChange(.marks, id: 127, after: 1)
+        var clearing = ModelWriteSet(
+            reloadMarker.map { [ModelChange(.reloadMarker, id: 1, before: $0, after: nil)] } ?? [])
+        clearing.positions.deletesAll = reloadMarker != nil
         return switch write {
         case .createMarkerTable: ModelWriteSet(statement: "CREATE OR REPLACE TABLE \(ModelTable.marks.rawValue)")
         case .marker: ModelWriteSet([mark, mark.inverse])
         case .createReloadTable:
             ModelWriteSet(statement: "CREATE TABLE IF NOT EXISTS \(ModelTable.reloadMarker.rawValue)")
         case .setReloadMarker: ModelWriteSet([ModelChange(.reloadMarker, id: 1, before: reloadMarker, after: 1)])
-        case .clearReloadMarker:
-            ModelWriteSet(reloadMarker.map { [ModelChange(.reloadMarker, id: 1, before: $0, after: nil)] } ?? [])
+        case .clearReloadMarker: clearing
         }
     }
 

@@ -117,6 +117,8 @@ package final class ModelChannel {
         }
         var writeSet = ModelWriteSet(transaction.changes)
         (writeSet.statement, writeSet.sourceGTID) = (transaction.statement, gtid)
+        if !node.cluster.dropsPositionRows { writeSet.positions = transaction.positions }
+        if writeSet.isMembershipChange { return node.disk.engine.replicaPosition.advance(to: gtid) }
         try node.commit(writeSet)
     }
 }

@@ -11,6 +11,7 @@ package struct ModelEngine: Sendable {
     package var lastGTID: GTID
     /// `gtid_slave_pos`
     package var replicaPosition: GTIDPosition = GTIDPosition()
+    package var positions: ModelPositionTable = ModelPositionTable()
 
     /// Throws the error with which the changes would fail. As in MariaDB, a row is found by its key alone.
     func check(_ changes: [ModelChange]) throws(SQLError) {

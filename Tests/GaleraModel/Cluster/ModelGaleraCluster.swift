@@ -7,6 +7,7 @@ import Platform
 package struct ModelWriteSet: Sendable {
     package var changes: [ModelChange] = []
     package var statement: String?
+    package var positions: ModelPositionChange = ModelPositionChange()
     /// The GTID of a transaction that came through a replica channel.
     package var sourceGTID: GTID?
     /// The value of `wsrep_gtid_seq_no`.
@@ -21,7 +22,9 @@ package struct ModelWriteSet: Sendable {
     package init(_ changes: [ModelChange]) { self.changes = changes }
     package init(statement: String, failsAt: Set<String> = []) { (self.statement, self.failsAt) = (statement, failsAt) }
 
-    var isMembershipChange: Bool { changes.isEmpty && statement == nil }
+    var isMembershipChange: Bool { changes.isEmpty && positions.isEmpty && statement == nil }
+    /// Whether the first row event is that of a sequence. Position rows precede all others.
+    var beginsWithSequence: Bool { positions.isEmpty && changes.first?.table == .sequence }
 }
 
 /// A Galera cluster in memory: its primary component, and the order of its write sets.
@@ -37,6 +40,8 @@ package final class ModelGaleraCluster {
     /// Called before a write set commits, with the node that it comes from.
     package var willCommit: @NodeLoop (ModelWriteSet, ModelGaleraNode) -> Void = { _, _ in }
     package var willBootstrap: @NodeLoop () -> Void = {}
+    /// Makes the replica channels drop the agent's position rows, as if an earlier release served them.
+    package var dropsPositionRows: Bool = false
     /// How often an agent has checked the nodes' settings.
     package internal(set) var settingsChecks: Int = 0
 

@@ -18,6 +18,8 @@ package final class ModelGaleraNode {
         /// `innodb_flush_log_at_trx_commit = 1`
         package var syncsEngine: Bool = true
         package var parallelThreads: Int = 0
+        /// `wsrep_slave_threads`
+        package var applierThreads: Int = 1
         package var writeSetRowsMax: UInt64 = 0
         package var lacksGTIDSettings: Bool = false
     }
@@ -221,6 +223,7 @@ package final class ModelGaleraNode {
         guard !isBlocked else { throw SQLError(kind: .timeout, message: "the commit waits") }
         guard isMember else { throw .notReady }
         catchUp()
+        try disk.engine.positions.check(writeSet.positions)
         try disk.engine.check(writeSet.changes)
         // Galera takes a transaction's rows from its binlog cache.
         guard server?.binlog == .open else { return disk.engine.apply(writeSet.changes) }
@@ -233,6 +236,10 @@ package final class ModelGaleraNode {
 
     func receive(_ writeSets: [ModelWriteSet]) {
         if receiveQueue.isEmpty { server?.process.schedule(after: applyDelay) { self.catchUp() } }
+        // The server commits such a transaction's `gtid_slave_pos` before its rows.
+        if receiveQueue.isEmpty, let next = writeSets.first, next.beginsWithSequence, let gtid = next.sourceGTID {
+            disk.engine.replicaPosition = disk.engine.replicaPosition.setting(gtid)
+        }
         receiveQueue += writeSets
     }
 
@@ -240,18 +247,25 @@ package final class ModelGaleraNode {
     @discardableResult
     package func catchUp() -> Bool {
         guard !isDiskHung else { return receiveQueue.isEmpty }
-        for writeSet in exchange(&receiveQueue, with: []) { apply(writeSet) }
+        let writeSets = exchange(&receiveQueue, with: [])
+        for writeSet in writeSets { apply(writeSet) }
+        // `gtid_slave_pos` names the write set that an applier began last, and several begin in any order.
+        let last = writeSets.suffix(2).filter { $0.origin != name && $0.statement == nil }.compactMap(\.sourceGTID)
+        if options.applierThreads > 1, last.count == 2 {
+            disk.engine.replicaPosition = disk.engine.replicaPosition.setting(last[0])
+        }
         return true
     }
 
     private func apply(_ writeSet: ModelWriteSet) {
         precondition(writeSet.seqno == disk.engine.seqno + 1, "\(name) gets seqno \(writeSet.seqno) out of order")
-        engineBeforeLastCommit = writeSet.changes.isEmpty ? nil : disk.engine
+        engineBeforeLastCommit = writeSet.changes.isEmpty && writeSet.positions.isEmpty ? nil : disk.engine
         disk.engine.seqno = writeSet.seqno
         if writeSet.isMembershipChange { return }
         var gtid = assignGTID(to: writeSet)
         if writeSet.failsAt.contains(name) { return }
         disk.engine.apply(writeSet.changes)
+        disk.engine.positions.apply(writeSet.positions, statement: writeSet.statement)
         guard let server, server.binlog == .open else { return }
         if server.lacksGTIDSettings {
             gtid = GTID(domain: 0, server: 1, sequence: (disk.binlog.position[0]?.sequence ?? 0) + 1)

@@ -5,6 +5,8 @@ import NIOCore
 /// The tables of the model. Each has the columns `id BIGINT PRIMARY KEY, value BIGINT NOT NULL`.
 package enum ModelTable: String, Sendable, CaseIterable {
     case application = "shop.t"
+    /// Stands for a SEQUENCE.
+    case sequence = "shop.s"
     case marks = "mysql.wolfscale_marks"
     case reloadMarker = "mysql.wolfscale_reload"
     case undoneOrphans = "mysql.wolfscale_undone_orphans"
@@ -31,6 +33,8 @@ package struct ModelTransaction: Sendable, Equatable {
     package var gtid: GTID
     package var changes: [ModelChange] = []
     package var statement: String?
+    /// What the agent's relay has added. A model node does not log it.
+    package var positions: ModelPositionChange = ModelPositionChange()
     /// The Galera seqno in the XID event; nil for a statement, which has no such event.
     package var seqno: UInt64?
     /// The number of the binlog file that holds the transaction.
@@ -108,7 +112,7 @@ extension ModelTransaction {
     /// Decodes the events of one transaction. Rows of tables that the model lacks are skipped.
     package init(_ events: ByteBuffer) {
         self.init(gtid: GTID(domain: 0, server: 0, sequence: 0))
-        var (rest, table) = (events, ModelTable?.none)
+        var (rest, name, table) = (events, "", ModelTable?.none)
         while rest.readableBytes > 0 {
             let (type, server, length): (UInt8, UInt32, UInt32) = (rest.next(skipping: 4), rest.next(), rest.next())
             var body = rest.next(bytes: Int(length) - Self.headerBytes - Self.checksumBytes, skipping: 6)
@@ -121,8 +125,18 @@ extension ModelTransaction {
                 body.moveReaderIndex(forwardBy: Int(statusBytes) + Int(schemaBytes) + 1)
                 statement = String(buffer: body)
             case .tableMap:
-                let name = "\(body.nextName(skipping: 8)).\(body.nextName(skipping: 1))"
+                name = "\(body.nextName(skipping: 8)).\(body.nextName(skipping: 1))"
                 table = body.readableBytesView.dropFirst().starts(with: Self.columns) ? ModelTable(rawValue: name) : nil
+            case .insert where name == "mysql.wolfscale_position":
+                precondition(changes.isEmpty, "a position row must be the first row event of its transaction")
+                body.moveReaderIndex(forwardBy: 10)
+                let generation = body.nextGeneration()
+                let (sequence, server): (UInt64, UInt32) = (body.next(), body.next())
+                let gtid = GTID(domain: generation.domain, server: server, sequence: sequence)
+                positions.inserted.append(.init(generation: generation, gtid: gtid))
+            case .delete where name == "mysql.wolfscale_generation":
+                body.moveReaderIndex(forwardBy: 10)
+                while body.readableBytes > 0 { positions.pruned.append(body.nextGeneration()) }
             case .insert, .update, .delete: if let table { readRows(&body, EventType(rawValue: type), of: table) }
             case nil: break
             }
@@ -152,6 +166,10 @@ extension ByteBuffer {
         moveReaderIndex(forwardBy: count)
         guard let slice = readSlice(length: bytes) else { preconditionFailure("a truncated event") }
         return slice
+    }
+
+    fileprivate mutating func nextGeneration() -> ModelPositionChange.Generation {
+        ModelPositionChange.Generation(site: next(skipping: 1), domain: next(), number: next())
     }
 
     fileprivate mutating func nextName(skipping count: Int) -> String {

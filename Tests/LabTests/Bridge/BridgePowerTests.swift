@@ -348,7 +348,7 @@ extension GaleraNode {
 
 extension BridgePowerLab {
     /// Starts the site's nodes, then the agents, and waits for the recovery.
-    fileprivate func restart(_ cluster: GaleraCluster) throws {
+    func restart(_ cluster: GaleraCluster) throws {
         try startNodes(of: cluster)
         try startAgents()
         try recover()

@@ -13,6 +13,11 @@ enum NodeEvent: Sendable {
     case insert(Int)
     /// Inserts a row on this node only.
     case insertLocally(Int)
+    /// Inserts a row in a large transaction that begins with `NEXTVAL`.
+    case insertAfterNextval(Int)
+    /// Sets `wsrep_slave_threads`.
+    case useAppliers(Int)
+    case pauseAppliers(Bool)
     case failedDDL
     /// DDL that this node refuses because of its `DEFINER`.
     case refusedDDL
@@ -40,6 +45,11 @@ protocol ContractCluster: Sendable {
     var source: ChannelSource { get }
     func connect(to node: Int) -> any SiteNode
     func rowIDs(at node: Int) async throws -> [Int]
+    /// What a crash would leave: the last transaction of the GTID domain 2 in `mysql.gtid_slave_pos`, and whether the row
+    /// exists in the same snapshot.
+    func snapshot(at node: Int, row: Int) async throws -> (sequence: UInt64, hasRow: Bool)
+    /// Whether a sequence that comes through a native channel would hang the other node (MDEV-38260).
+    var hangsOnSequences: Bool { get throws }
     func cause(_ event: NodeEvent, at node: Int) async throws
 }
 
@@ -51,12 +61,20 @@ struct ModelContractCluster: ContractCluster {
         ModelSiteNode(galera.nodes[node], from: ProcessClock(galera.world.clock))
     }
     func rowIDs(at node: Int) -> [Int] { galera.nodes[node].rows.keys.sorted() }
+    func snapshot(at node: Int, row: Int) -> (sequence: UInt64, hasRow: Bool) {
+        (galera.nodes[node].disk.engine.replicaPosition[2]?.sequence ?? 0, galera.nodes[node].rows[row] != nil)
+    }
+    var hangsOnSequences: Bool { false }
 
     func cause(_ event: NodeEvent, at index: Int) async throws {
         let node = galera.nodes[index]
         switch event {
         case .insert(let id): try node.write([ModelChange(id: id, after: id)])
         case .insertLocally(let id): node.disk.engine.tables[.application]?[id] = id
+        case .insertAfterNextval(let id):
+            try node.write([ModelChange(.sequence, id: id, after: id), ModelChange(id: id, after: id)])
+        case .useAppliers(let count): node.options.applierThreads = count
+        case .pauseAppliers(let isPaused): node.isDiskHung = isPaused
         case .failedDDL:
             try node.commit(ModelWriteSet(statement: "CREATE TABLE t", failsAt: Set(galera.nodes.map(\.name))))
         case .refusedDDL: try node.commit(ModelWriteSet(statement: "CREATE TRIGGER stamp", failsAt: [node.name]))

@@ -17,6 +17,10 @@ nonisolated struct RealContractCluster: ContractCluster {
     private let galera: GaleraCluster
     private let disk: PowerDisk
     private let connector: SQLSiteConnector
+    private let pause = Pause()
+
+    /// The session whose read lock pauses a node's appliers.
+    private final class Pause: @unchecked Sendable { var session: SQLSession? }
 
     @NodeLoop
     static func with(_ name: String, domain: Int, size: Int, _ body: @NodeLoop (Self) async throws -> Void) async throws
@@ -51,6 +55,8 @@ nonisolated struct RealContractCluster: ContractCluster {
                 try node.execute(
                     "SET SESSION wsrep_on = OFF, sql_log_bin = 0", "CREATE DATABASE IF NOT EXISTS shop",
                     "CREATE TABLE shop.t (id BIGINT PRIMARY KEY, value BIGINT NOT NULL)",
+                    "CREATE SEQUENCE shop.s NOCACHE",
+                    "CREATE TABLE shop.ballast (id INT AUTO_INCREMENT PRIMARY KEY, n INT)",
                     "GRANT ALL ON shop.* TO '\(LabNode.user)'@'%'")
             }
             try await body(Self(galera: galera, disk: disk, connector: connector))
@@ -87,6 +93,19 @@ nonisolated struct RealContractCluster: ContractCluster {
         try galera.nodes[node].execute("SELECT id FROM shop.t ORDER BY id").rows.compactMap { Int($0[0] ?? "") }
     }
 
+    func snapshot(at node: Int, row: Int) throws -> (sequence: UInt64, hasRow: Bool) {
+        let values = try galera.nodes[node].execute(
+            "SELECT (SELECT MAX(seq_no) FROM mysql.gtid_slave_pos WHERE domain_id = 2), COUNT(*) FROM shop.t WHERE id = \(row)"
+        ).rows[0]
+        return (UInt64(values[0] ?? "") ?? 0, values[1] == "1")
+    }
+
+    var hangsOnSequences: Bool {
+        get throws {
+            try execute("SELECT VERSION()", at: 0).scalar.flatMap { ServerVersion($0) }?.applierHangFix != nil
+        }
+    }
+
     func cause(_ event: NodeEvent, at node: Int) async throws {
         try await NIOThreadPool.singleton.runIfActive { try cause(event, galera.nodes[node]) }
     }
@@ -96,6 +115,16 @@ nonisolated struct RealContractCluster: ContractCluster {
         case .insert(let id): try insert(id, at: node)
         case .insertLocally(let id):
             try node.execute("SET SESSION wsrep_on = OFF, sql_log_bin = 0", "INSERT INTO shop.t VALUES (\(id), 0)")
+        case .insertAfterNextval(let id):
+            try node.execute(
+                "BEGIN", "INSERT INTO shop.t VALUES (\(id), NEXTVAL(shop.s))",
+                "INSERT INTO shop.ballast (n) SELECT seq FROM shop.seq_1_to_50000", "COMMIT")
+        case .useAppliers(let count):
+            try node.execute("SET GLOBAL wsrep_slave_threads = \(count)")
+        case .pauseAppliers(let isPaused):
+            pause.session?.close()
+            pause.session = isPaused ? try node.administrator() : nil
+            try pause.session?.query("FLUSH TABLES WITH READ LOCK")
         case .failedDDL: try fail("CREATE TABLE shop.t (id INT PRIMARY KEY)", with: 1050, at: node)
         case .refusedDDL:
             try fail(

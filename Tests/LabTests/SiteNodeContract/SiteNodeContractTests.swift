@@ -76,6 +76,7 @@ private struct SiteNodeContract {
         try await theNewestLeaseTimerFencesTheNodeWithoutTheAgent()
         try await theXIDEventHoldsTheSeqno()
         try await aChannelFeedsAllNodesAndStopsAtAnError()
+        try await withoutTheChannelThePositionCanBeBehindTheRowsOrAheadOfThem()
         try await aRunningNodeKeepsLoggingUnderItsOldServerID()
         try await eachNodeComputesItsOwnGTIDs()
         try await aHungDiskStopsAllCommits()
@@ -210,6 +211,37 @@ private struct SiteNodeContract {
         #expect(await failure { try await a1.deleteChannel(channel, deadline: deadline) }?.errno == 1198)
         try await a1.setReplicaPosition(state(a1).slavePosition)
         for _ in 1...2 { try await removeChannel(at: a1) }
+    }
+
+    /// Both depend on the timing of threads, so each has several tries.
+    private func withoutTheChannelThePositionCanBeBehindTheRowsOrAheadOfThem() async throws {
+        try await a1.setReplicaPosition(b1.binlogPosition())
+        try await a1.createChannel(channel, from: single.source)
+        try await a1.startChannel(channel)
+        try await pair.cause(.useAppliers(8), at: 1)
+        var (isBehind, isAhead) = (false, try pair.hangsOnSequences)
+        for round in 1...300 where !isBehind {
+            try await pair.cause(.pauseAppliers(true), at: 1)
+            for id in 0..<8 { try await single.cause(.insert(-10 * round - id), at: 0) }
+            let written = try await b1.binlogPosition()
+            try await eventually("the channel has applied them") { try await a1.probe().slavePosition.covers(written) }
+            try await pair.cause(.pauseAppliers(false), at: 1)
+            isBehind = try await !state(a2).slavePosition.covers(written)
+            #expect(try await pair.rowIDs(at: 1).first == -10 * round - 7)
+        }
+        // Without a restart, surplus appliers end only with their next write sets.
+        for event in [NodeEvent.useAppliers(1), .shutDown, .start] { try await pair.cause(event, at: 1) }
+        for id in -5 ... -1 where !isAhead {
+            try await single.cause(.insertAfterNextval(id), at: 0)
+            let written = try #require(try await b1.binlogPosition()[2])
+            try await clock.wait(upTo: deadline, pollingEvery: .milliseconds(1)) {
+                let (sequence, hasRow) = try await pair.snapshot(at: 1, row: id)
+                isAhead = sequence == written.sequence && !hasRow
+                return isAhead || hasRow
+            }
+        }
+        #expect(isBehind && isAhead)
+        try await removeChannel(at: a1)
     }
 
     private func removeChannel(at node: any SiteNode) async throws {

@@ -73,7 +73,9 @@ final class BridgeClients {
                 report("B3, B6: \(node.name) takes writes without row \(id), which two sites had")
             }
             insert(at: node) {
-                try node.write([ModelChange(id: 0, before: node.rows[0], after: $0), ModelChange(id: $0, after: 1)])
+                let nextval = $0.isMultiple(of: 3) ? [ModelChange(.sequence, id: $0, after: 1)] : []
+                try node.write(
+                    nextval + [ModelChange(id: 0, before: node.rows[0], after: $0), ModelChange(id: $0, after: 1)])
             }
             if site.isResponsive,
                 site.backend.writableAddress == .tcp(host: node.address.host, port: node.address.port),

@@ -102,6 +102,7 @@ final class BridgeSimulation {
         for node in site.nodes {
             node.sync()
             (node.options.syncsBinlog, node.options.syncsEngine) = (syncsBinlog, syncsEngine)
+            node.options.applierThreads = syncsBinlog ? 1 : 8
             if changesID { node.options.serverID += 100 }
         }
     }

@@ -157,7 +157,9 @@ final class DelayedBridgeSimulation {
             if let id = ids.first { report("the delayed site has taken the write of row \(id)") }
             return
         }
-        if let heldAt, !heldAt.covers(gtid) { report("\(node.name) applies \(gtid), although it is held at \(heldAt)") }
+        if let heldAt, !writeSet.changes.isEmpty, !heldAt.covers(gtid) {
+            report("\(node.name) applies \(gtid), although it is held at \(heldAt)")
+        }
         guard !forwarded.covers(gtid), let id = ids.last, let committed = commitTimes[id] else { return }
         let age: Duration = bridge.clock.now - committed
         // The agent also measures the delay on its own monotonic clock, which may run fast.

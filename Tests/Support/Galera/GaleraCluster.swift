@@ -225,8 +225,11 @@ public final class GaleraCluster: @unchecked Sendable {
     }
 
     /// After the loss of all nodes: the one that had come furthest makes the primary component anew.
-    public func startAfterLoss() throws {
+    ///
+    /// - Parameter lost: A node that stays stopped.
+    public func startAfterLoss(without lost: GaleraNode? = nil) throws {
         for node in nodes where node.isRunning { node.kill() }
+        let nodes = nodes.filter { $0 !== lost }
         if isOrdinaryServer { return try start() }
         var best: (node: GaleraNode, seqno: Int, position: String)?
         for node in nodes {

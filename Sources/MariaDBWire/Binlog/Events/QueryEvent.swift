@@ -42,6 +42,16 @@ struct QueryEvent {
         textBytes = body.readableBytesView.dropLast(BinlogEventHeader.checksumBytes)
     }
 
+    /// Encodes the body of a QUERY event without thread id, duration, error code and status variables.
+    static func body(_ text: String, in schema: String) -> ByteBuffer {
+        var body: ByteBuffer = ByteBuffer()
+        body.writeMultipleIntegers(
+            UInt32(0), UInt32(0), UInt8(schema.utf8.count), UInt16(0), UInt16(0), endianness: .little)
+        body.writeNullTerminatedString(schema)
+        body.writeString(text)
+        return body
+    }
+
     /// The status variables start with Q_FLAGS2 (code 0, four bytes) and Q_SQL_MODE (code 1, eight).
     private static func sqlMode(in status: ByteBuffer) -> UInt64 {
         var status = status
@@ -82,6 +92,18 @@ public struct BinlogDDLStatement: Sendable {
             return nil
         }
         (schema, sqlMode, text) = (query.schema, query.sqlMode, query.text)
+    }
+
+    /// Whether a transaction, or its first fragment, is DDL of any kind. A Galera node logs another node's
+    /// `CREATE TABLE … SELECT` without the DDL flag, so that is recognised by its statement.
+    public static func isDDL(_ events: ByteBuffer) -> Bool {
+        var rest: ByteBuffer = events
+        guard let first = rest.readEvent(), let head = GTIDEvent(first.bytes) else { return false }
+        if head.flags.contains(.ddl) { return true }
+        guard let next = rest.readEvent() else { return false }
+        // In the row format, no other statement is long enough to be compressed.
+        return next.header.type == .queryCompressed
+            || next.header.type == .query && QueryEvent(next.bytes)?.textBytes.starts(with: "CREATE ".utf8) == true
     }
 
     /// The QUERY event of a standalone DDL transaction; nil for any other transaction.

@@ -28,6 +28,12 @@ struct RowImageLayout: Hashable, Sendable {
     }
 
     init(columns: [RowImageColumnFormat]) { self.columns = columns }
+
+    /// Whether these are the columns of a SEQUENCE, which is never rolled back. The first four vary in type.
+    var mayBeSequence: Bool {
+        columns.count == 8 && columns.allSatisfy { $0.kind != .variable }
+            && columns.suffix(4).map { Int($0.width) } == [8, 8, 1, 8]
+    }
 }
 
 /// How a column's values are stored in a row image. The raw values are part of the wire format between members.
