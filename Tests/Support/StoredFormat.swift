@@ -15,6 +15,11 @@ public struct StoredFormat: Codable, Sendable {
     public var bridgeRows: Int
     /// Nil if that version had no backups of a Galera cluster.
     public var galeraBackup: GaleraBackup?
+    /// Nil in the archives up to 152e3e66, which share one key.
+    private var recordedKey: String?
+
+    /// The encryption key of the recorded backups.
+    public var backupKey: String { recordedKey ?? String(repeating: "0123456789abcdef", count: 4) }
 
     /// A copy of `shop.journal` and the account `reporter`, followed by a log with transactions of both sites.
     public struct GaleraBackup: Codable, Sendable {
@@ -29,8 +34,8 @@ public struct StoredFormat: Codable, Sendable {
         public var rows: Int
     }
 
-    /// The encryption key of the recorded backups.
-    public static let backupKey = String(repeating: "0123456789abcdef", count: 4)
+    /// The key for new archives. The agent refuses to encrypt with a key that has a pattern.
+    private static let backupKey: String = "7e616b82dedead49eebea38d4eb31627685c9248187d745cf4659a26b22bf893"
     /// The agents of a bridge find each other at the addresses in their logs, so these cannot be chosen freely. No other test uses them.
     public static let bridgePorts = (a: 32_101, b: 32_102)
 
@@ -45,6 +50,7 @@ public struct StoredFormat: Codable, Sendable {
         let folder = try Lab.makeFolder("format")
         defer { try? FileManager.default.removeItem(atPath: folder) }
         var contents = try recordCluster(agent: agent, in: folder)
+        contents.recordedKey = backupKey
         contents.bridgeRows = try recordBridge(agent: agent, in: folder)
         contents.galeraBackup = try recordGaleraBackup(agent: agent, to: folder + "/galera-backup")
         try JSONEncoder().encode(contents).write(to: URL(filePath: folder + "/contents.json"))

@@ -8,7 +8,7 @@ extension LabTests {
     /// Data that earlier versions stored opens whole. `Tests/Fixtures/README.md` says how to add a version.
     @Suite(.needs(.recordedServer)) struct StoredFormatTests {
         private static let fixtures = Lab.repository + "/Tests/Fixtures"
-        private static let formats = ["8163b80", "091b4ec", "653148e", "152e3e66"]
+        private static let formats = ["8163b80", "091b4ec", "653148e", "152e3e66", "0159ddb5"]
         /// The first format is older than backups.
         private static let formatsWithBackups = Array(formats.dropFirst())
         private static let formatsWithGaleraBackups: [String] = Array(formats.dropFirst(3))
@@ -42,7 +42,7 @@ extension LabTests {
                     let stored = try Self.unpack(format, into: cluster.folder)
                     let middle = try #require(stored.backup)
                     let (node, key) = (try cluster.addNode(), cluster.folder + "/key")
-                    try StoredFormat.backupKey.write(toFile: key, atomically: true, encoding: .utf8)
+                    try stored.backupKey.write(toFile: key, atomically: true, encoding: .utf8)
                     let restore = ["restore", "--from", cluster.folder + "/backup", "--key-file", key]
                     try cluster.command(node, restore + (toMiddle ? ["--to-gtid", middle.gtid] : []))
                     try node.start(.again)
@@ -57,9 +57,9 @@ extension LabTests {
             try BridgeTests.run(lab) {
                 let (recorded, key): (String, String) = (lab.folder + "/recorded", lab.folder + "/key")
                 try FileManager.default.createDirectory(atPath: recorded, withIntermediateDirectories: false)
-                let stored: StoredFormat.GaleraBackup = try #require(
-                    try Self.unpack(format, into: recorded).galeraBackup)
-                try StoredFormat.backupKey.write(toFile: key, atomically: true, encoding: .utf8)
+                let contents: StoredFormat = try Self.unpack(format, into: recorded)
+                let stored: StoredFormat.GaleraBackup = try #require(contents.galeraBackup)
+                try contents.backupKey.write(toFile: key, atomically: true, encoding: .utf8)
                 try lab.startClusters()
                 let restore: [String] = ["restore", "--from", recorded + "/galera-backup", "--key-file", key]
                 try Lab.run(Lab.agent, restore + ["--config", lab.agentA.configuration])
