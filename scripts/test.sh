@@ -45,7 +45,7 @@ beside_build+='|withAWitnessTheOtherSite)'
 longest='/(AdoptionEquivalence|Copy|Import|KeyRotation|LongLog|PartialTransaction|PrivilegedClient|ProductionAdvice|Recovery'
 longest+='|SelfHealing|ServerOptions|Step|Throttle|Trap|Verification)Tests/|Bridge|ColdReplica|HAProxy|OrphanTests|SiteNodeContract'
 # The latest commit in Tests/Fixtures. The rolling upgrades start from it.
-previous_release=152e3e66
+previous_release=0159ddb5
 upgrades=agentsOfAnEarlierRelease
 # What --mariadb runs without a filter.
 server_tests='^(Lab|Proxy)Tests\.'

@@ -266,11 +266,11 @@ struct BridgePowerTests {
         }
     }
 
-    /// That release's `bridge prepare` changed `server_id`, but the nodes kept logging under the old one. A crash with prepared
-    /// transactions then made the GTIDs start again at 1.
+    /// With mixed server ids, a crash with prepared transactions once made the GTIDs start again at 1.
     @Test(.needs(.previousRelease)) func agentsOfAnEarlierReleaseLeaveMixedServerIDsThatCostNoWrite() throws {
         let previous: String = try #require(ProcessInfo.processInfo.environment["WOLFSCALE_LAB_PREVIOUS"])
         try BridgePowerLab.run("power-ids", PowerScenario(a: .init(syncBinlog: 1)), installedBy: previous) { lab in
+            try lab.changeServerIDs()
             let node: GaleraNode = lab.bridge.a.nodes[0]
             let hasOwnID: String = "SELECT INSTR(@@gtid_binlog_state, CONCAT('1-', @@server_id, '-')) > 0"
             try #require(try node.execute(hasOwnID).scalar == "0")
@@ -291,6 +291,7 @@ struct BridgePowerTests {
     @Test(.needs(.previousRelease)) func agentsOfAnEarlierReleaseLeaveMixedServerIDsThatShiftNoGTIDInAReload() throws {
         let previous: String = try #require(ProcessInfo.processInfo.environment["WOLFSCALE_LAB_PREVIOUS"])
         try BridgePowerLab.run("power-reload", PowerScenario(b: .init(nodes: 2)), installedBy: previous) { lab in
+            try lab.changeServerIDs()
             let bridge: BridgeLab = lab.bridge
             for agent in bridge.agents {
                 agent.endAgent()
@@ -347,6 +348,23 @@ extension GaleraNode {
 }
 
 extension BridgePowerLab {
+    /// Does what `bridge prepare` did up to 152e3e66: it changed `server_id`, but the nodes kept logging under the old one.
+    fileprivate func changeServerIDs() throws {
+        try load.setPace(.paused)
+        try bridge.waitUntilEqualPositions(from: bridge.a)
+        for cluster in bridge.clusters {
+            let setting: String = "server_id = \(cluster.domain * 100 + 1)"
+            for node in cluster.nodes {
+                try node.execute(
+                    "SET GLOBAL wsrep_gtid_mode = OFF", "SET GLOBAL " + setting, "SET GLOBAL wsrep_gtid_mode = ON")
+            }
+            try "[mariadbd]\n\(setting)\n".write(
+                toFile: cluster.optionFolder + "/zz-server-id.cnf", atomically: true, encoding: .utf8)
+        }
+        try recover()
+        try syncDisks()
+    }
+
     /// Starts the site's nodes, then the agents, and waits for the recovery.
     fileprivate func restart(_ cluster: GaleraCluster) throws {
         try startNodes(of: cluster)

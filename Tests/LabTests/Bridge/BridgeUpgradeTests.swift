@@ -10,10 +10,13 @@ struct BridgeUpgradeTests {
         "cluster": ["election_timeout_min_ms = 6000", "election_timeout_max_ms = 7000", "heartbeat_interval_ms = 200"]
     ]
 
-    /// Follows docs/run/upgrade.md, and "Add or remove a witness" in docs/bridge/maintain.md.
-    @Test(.needs(.previousRelease)) func agentsOfAnEarlierReleaseAreReplacedAndGetAWitness() throws {
+    /// Follows docs/run/upgrade.md, and "Add or remove a witness" in docs/bridge/maintain.md. While the releases are
+    /// mixed, each of them hands the primary role to the other.
+    @Test(.needs(.previousRelease), arguments: ["standby", "primary"])
+    func agentsOfAnEarlierReleaseAreReplacedAndGetAWitness(first: String) throws {
         let previous: String = try #require(ProcessInfo.processInfo.environment["WOLFSCALE_LAB_PREVIOUS"])
-        var scenario: InstallationScenario = InstallationScenario(a: ExistingCluster(nodes: 2))
+        var scenario: InstallationScenario = InstallationScenario(
+            a: ExistingCluster(nodes: 2), b: ExistingCluster(nodes: 2))
         scenario.a.enableBinlog()
         scenario.b.enableBinlog()
         scenario.configuresRoles = true
@@ -28,20 +31,26 @@ struct BridgeUpgradeTests {
                 return true
             }
             try installation.load.waitForWrites()
-            try installation.load.requireConfirmedWrites(on: lab.b.nodes[0])
+            for node in lab.a.nodes + lab.b.nodes { try installation.load.requireConfirmedWrites(on: node) }
+        }
+        func upgrade(_ agent: LabNode) throws {
+            agent.endAgent()
+            try installation.load.waitForWrites()
+            agent.agent = Lab.agent
+            try agent.start(.again)
+            try writeUntilStatus(has: "Healthy, without automatic failover")
         }
         try LabTests.run(onFailure: installation.printLogs) {
             // The earlier release also runs `bridge prepare`.
             for agent in lab.agents { agent.agent = previous }
             try installation.startProduction()
             try installation.dba.install()
-            for agent in [lab.agentB, lab.agentA] {
-                agent.endAgent()
-                try installation.load.waitForWrites()
-                agent.agent = Lab.agent
-                try agent.start(.again)
+            try upgrade(first == "standby" ? lab.agentB : lab.agentA)
+            for site in [BridgeOperator.Site.b, .a] {
+                try installation.switchOver(to: site)
                 try writeUntilStatus(has: "Healthy, without automatic failover")
             }
+            try upgrade(first == "standby" ? lab.agentA : lab.agentB)
 
             try lab.addWitness(settings: Self.settings)
             try writeUntilStatus(has: "Healthy: the bridge can lose 1 site")

@@ -33,8 +33,7 @@ public final class BridgeOperator {
 
     /// Runs all steps, until site B follows site A.
     public func install() throws {
-        // The previous release lacks this command.
-        for site in [Site.a, .b] where agent(site).agent == Lab.agent {
+        for site in [Site.a, .b] {
             try run(["bridge", "check", cluster(site).nodes[0].address] + adminOptions, at: nil)
         }
         if makes(.bPreparedFirst) { try prepare(.b) }

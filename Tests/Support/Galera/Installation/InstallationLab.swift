@@ -66,10 +66,12 @@ public final class InstallationLab {
         try bridge.startWitness()
     }
 
-    /// Makes site B the primary while the application writes, and moves the application there.
-    public func switchOver() throws {
+    /// Makes the standby site the primary while the application writes, and moves the application there.
+    public func switchOver(to site: BridgeOperator.Site = .b) throws {
         try dba.waitUntilHealthy()
-        try load.withAnnouncedOutage(resumingAt: bridge.b) { try dba.run(["switchover"], at: .a) }
+        try load.withAnnouncedOutage(resumingAt: dba.cluster(site)) {
+            try dba.run(["switchover"], at: site == .b ? .a : .b)
+        }
         try dba.waitUntilHealthy()
     }
 
