@@ -8,7 +8,8 @@
 #                     --restores N also makes backups, and restores N random moments
 #                     --ordinary a or b makes that site one server without Galera, also with --power; repeatable
 #   bridge --power    power cuts of nodes, agents and sites, with the sync settings that the seed picks; needs root.
-#                     --seeds N runs N seeds from --seed on, and --list only prints them
+#                     --seeds N runs N seeds from --seed on, and --list only prints them.
+#                     --without a,b leaves out sequences, keylessTable, createSelect or streaming
 #   drills            --drills N drills under load, of which every fourth is interrupted; takes --witness and --ordinary
 #   install           no faults: adds a bridge to somebody else's clusters under load. --seeds N runs N seeds from --seed on
 #   copies            no faults: copies a site at a random point of a history, and compares each node and a restore afterwards.
@@ -18,7 +19,7 @@
 #   --power           power cuts and hung disks, on loop devices, with the server settings that the seed picks; needs root.
 #                     --durability log lets the databases skip syncs
 #   --starved         no faults, but a busy machine, long statements and locks; nothing may fail over
-#   --mariadb 11.8    servers of that release
+#   --mariadb 11.8    servers of that release; also a patch release of Debian 12, as 10.11.18
 #   --mixed 11.8      servers of that release beside this machine's
 set -euo pipefail
 # shellcheck source=scripts/lib/setup.sh
@@ -54,6 +55,11 @@ fi
 bin=$(bin_path)
 export WOLFSCALE_BINARY=$bin/wolfscale
 if [ -z "$series" ]; then exec "$(lab_program)" "$what" "${arguments[@]}"; fi
+if is_patch_release "$series"; then
+    [ "${run[0]}" = --mariadb ] || die "--mixed takes a series, as 11.8; use --mariadb $series"
+    need_patch_release "$series" >&2
+    PATH=$server_folder:$PATH exec "$(lab_program)" "$what" "${arguments[@]}"
+fi
 # shellcheck source=scripts/lib/tree.sh
 . "$root/scripts/lib/tree.sh"
 need_tree "$series"

@@ -6,6 +6,7 @@
 #   scripts/test.sh --all                       all three tiers; run it before a release
 #   scripts/test.sh [--release] FILTER          the tests whose names match; --release tests the optimised agent
 #   scripts/test.sh --mariadb 11.8 [FILTER]     the cluster, bridge and proxy tests, on the servers of that release
+#   scripts/test.sh --mariadb 10.11.18 [FILTER] the bridge's tests, on the server of that patch release
 set -euo pipefail
 # shellcheck source=scripts/lib/setup.sh
 . "$(dirname "$0")/lib/setup.sh"
@@ -16,7 +17,7 @@ cd "$root"
 . scripts/lib/tree.sh
 . scripts/lib/containers.sh
 
-usage() { sed -n '3,8s/^# *//p' scripts/test.sh; }
+usage() { sed -n '3,9s/^# *//p' scripts/test.sh; }
 tiers=(quick) filter='' series='' release=no
 while [ $# -gt 0 ]; do
     case "$1" in
@@ -49,6 +50,12 @@ previous_release=0159ddb5
 upgrades=agentsOfAnEarlierRelease
 # What --mariadb runs without a filter.
 server_tests='^(Lab|Proxy)Tests\.'
+# The same for a patch release: the tests with Galera sites.
+bridge_tests='^LabTests\..*(Bridge|Galera|Standby|DelayedSite|SiteNodeContract'
+bridge_tests+='|\b(ChannelInfoFile|ColdReplica|CopyDifferential|Drill|HAProxy|OrdinaryServer|Orphan|PhysicalCopy|ReplicaChannelLock)Tests/)'
+# Debian 12's main archive has a release with MDEV-38260. The slow tier repeats these tests on it.
+affected_release=10.11.18
+affected_tests=StandbyPositionTests
 
 install_packages() {
     need_swift
@@ -165,6 +172,7 @@ build_previous_release() {
 
 slow_tests_beside_build() {
     need_slow_test_tools
+    need_patch_release $affected_release
     # Early, so that it finds no release build and takes the quick one, as it does for a newcomer.
     job quickstart env WOLFSCALE_BINARY= scripts/quickstart.sh
     root_job "the bridge's setup page, command by command" topologies/galera-bridge/follow-readme.sh
@@ -194,6 +202,11 @@ slow_server_tests() {
     root_job "a few faults under load" scripts/chaos.sh --no-build --seed "$seed" --faults 6 --rest 5000
     root_job "the files of a release" Tests/Deploy/release-test.sh
     job "a bridge is added to a cluster in production" scripts/chaos.sh install --no-build --seed 8
+    if lab_tests | grep $affected_tests >"$logs/affected"; then
+        PATH=$server_folder:$PATH name_suffix=" on MariaDB $affected_release" run_lab_tests <"$logs/affected"
+    else
+        record failed "$affected_tests on MariaDB $affected_release" "there is no such test"
+    fi
     remaining_tests slow
 }
 
@@ -202,6 +215,7 @@ slow_tier() {
     stage "real servers: measured traffic" exclusive_tests slow
     stage "real servers: all subjects" slow_server_tests
     tests_of slow | require_results
+    sed "s/$/ on MariaDB $affected_release/" "$logs/affected" | require_results
 }
 
 # The extended tier
@@ -341,7 +355,13 @@ mixed_releases() {
 begin_run
 stage "install packages" install_packages
 if [ "${tiers[0]}" = quick ] && [ -z "$filter$series" ]; then stage "lint and build" lint_and_build; else stage build build_tests; fi
-if [ -n "$series" ]; then
+if is_patch_release "$series"; then
+    stage "install MariaDB $series" need_patch_release "$series"
+    [ -n "$filter" ] || release=yes
+    select_tests "${filter:-$bridge_tests}"
+    PATH=$server_folder:$PATH
+    stage "tests on MariaDB $series" selected_tests
+elif [ -n "$series" ]; then
     stage "install MariaDB $series" need_tree "$series"
     [ -n "$filter" ] || release=yes
     select_tests "${filter:-$server_tests}"

@@ -83,6 +83,12 @@ printed "${evidence[@]}" "round 2, seed 99" "only failures and seeds are shown"
 expect 0 "1 passed, 0 failed, 0 skipped" '' job passes "$folder/lab" true
 [[ $output != *"last line"* ]] || die "a job that passed printed its logs:"$'\n'"$output"
 
+# A test's run on another server does not count as its ordinary run.
+expect 1 "1 passed, 1 failed, 0 skipped" '' eval 'name_suffix=" again" test_job name 0 testEnded ""
+    wait_for_jobs 0
+    printf "%s\n" "M.S/t()" "M.S/t() again" | require_results'
+printed "name again" "failed: M.S/t(): was not run"
+
 # Tiers
 
 # shellcheck disable=SC2016  # the runner's shell expands it

@@ -52,7 +52,10 @@ public enum Lab {
         return entries.first { $0.hasPrefix("\(host)=") }.map { String($0.dropFirst(host.count + 1)) }
     }
 
-    static func server(of host: String) -> String { (programs(of: host) ?? "/usr/sbin") + "/mariadbd" }
+    /// The first `mariadbd` in `PATH`, which is also the one that an agent starts.
+    public static let server: String = (try? MariaDBServer.find("mariadbd")) ?? "/usr/sbin/mariadbd"
+
+    static func server(of host: String) -> String { programs(of: host).map { $0 + "/mariadbd" } ?? server }
 
     /// Prints a line without buffering, so that it survives a crash of the test.
     public static func tell(_ text: String) { FileHandle.standardError.write(Data("lab: \(text)\n".utf8)) }

@@ -49,7 +49,7 @@ public final class NativeServer {
     }
 
     public func start() throws {
-        let process = try Child(prefix + ["/usr/sbin/mariadbd", "--defaults-file=\(optionFile)"])
+        let process = try Child(prefix + [Lab.server, "--defaults-file=\(optionFile)"])
         self.process = process
         try Lab.eventually("the server in \(folder) answers") { try session().ping() }
     }

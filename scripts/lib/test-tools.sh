@@ -45,6 +45,37 @@ need_unpacked() { # package, a program in it
         die "cannot download the package $1: $(cat "$folder.log")"
 }
 
+is_patch_release() { [[ $1 = *.*.* ]]; } # 11.8 | 10.11.18
+
+# Unpacks the server of another patch release into .build, and sets `server_folder`, for the front of PATH. The clients, the plugins
+# and Galera remain the installed ones.
+need_patch_release() { # 10.11.18
+    local folder=$root/.build/mariadb-$1 version draft
+    [[ $1 = 10.11.* ]] || die "only patch releases of MariaDB 10.11 can be chosen; for another series, give two numbers, as 11.8"
+    server_folder=$folder/usr/sbin
+    [ ! -x "$server_folder/mariadbd" ] || return 0
+    version=$(archived_server_version "$1")
+    if [ -z "$version" ] && [ "$(id -u)" = 0 ]; then
+        apt-get update -qq
+        version=$(archived_server_version "$1")
+    fi
+    [ -n "$version" ] || die "apt's sources have no mariadb-server-core $1. Debian removes a package some time after it is replaced." \
+        "Download it from snapshot.debian.org, and unpack it with: dpkg-deb -x FILE $folder"
+    say "unpacking MariaDB $1 into $folder"
+    mkdir -p "$root/.build"
+    draft=$(mktemp -d "$folder.XXXX")
+    chmod 755 "$draft"
+    (cd "$draft" && apt-get download -qq "mariadb-server-core=$version" && dpkg-deb -x ./*.deb . && rm ./*.deb) >"$folder.log" 2>&1 ||
+        { rm -rf "$draft"; die "cannot download mariadb-server-core $version; try \`apt-get update\`: $(cat "$folder.log")"; }
+    # Another run may have been quicker.
+    mv -T "$draft" "$folder" 2>/dev/null || rm -rf "$draft"
+    [ -x "$server_folder/mariadbd" ] || die "$folder has no server; remove that folder"
+}
+
+archived_server_version() { # 10.11.18
+    apt-cache madison mariadb-server-core | awk -v release=":$1-" 'index($3, release) && !found++ { print $3 }'
+}
+
 # Installs a package of conda-forge into .build. Returns 1 on a machine without micromamba.
 need_conda_package() { # folder, package
     [ ! -d "$root/.build/$1/conda-meta" ] || return 0

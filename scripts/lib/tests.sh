@@ -13,6 +13,8 @@ backtracer=$(dirname "$(realpath "$(command -v swift || echo /usr/bin/swift)")")
 [ ! -x "$backtracer" ] || backtrace_options+=,swift-backtrace=$backtracer
 running=()
 job_count=0
+# Is appended to the names of jobs and of their tests, so that a second run of a test has a result of its own.
+name_suffix=
 
 duration() { printf '%d:%02d' $(($1 / 60)) $(($1 % 60)); } # seconds
 
@@ -146,7 +148,7 @@ start_job() {
 }
 
 run_job() { # command|tests, name, command…
-    local kind=$1 name=$2 begun=$SECONDS status=0 folder=$scratch/$job_count log
+    local kind=$1 name=$2$name_suffix begun=$SECONDS status=0 folder=$scratch/$job_count log
     shift 2
     log=$logs/$job_count-${name//[^[:alnum:].]/-}.log
     mkdir -m 755 "$folder"
@@ -163,7 +165,8 @@ run_job() { # command|tests, name, command…
 
     : >"$folder/results"
     if [ -e "$folder/events" ]; then
-        jq -rRn -f "$root/scripts/lib/test-results.jq" "$folder/events" >"$folder/results" || return 1
+        jq -rRn -f "$root/scripts/lib/test-results.jq" "$folder/events" |
+            awk -F'\t' -v OFS='\t' -v suffix="$name_suffix" '{ $2 = $2 suffix } 1' >"$folder/results" || return 1
     fi
     if [ $status != 0 ]; then
         grep -q ^failed "$folder/results" || printf 'failed\t%s\texit status %s\n' "$name" $status >>"$folder/results"

@@ -95,7 +95,7 @@ public enum GaleraTemplate {
         let socket = draft + "/s.sock"
         let process = try GuardedProcess(
             [
-                "/usr/sbin/mariadbd", "--no-defaults", "--user=root", "--datadir=\(draft)/data", "--socket=\(socket)",
+                Lab.server, "--no-defaults", "--user=root", "--datadir=\(draft)/data", "--socket=\(socket)",
                 "--tmpdir=\(draft)", "--skip-networking", "--log-error=\(draft)/err", "--innodb-buffer-pool-size=32M",
             ] + arguments)
         defer { process.kill() }
