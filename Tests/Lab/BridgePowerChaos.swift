@@ -14,6 +14,8 @@ struct BridgePowerChaos: ParsableCommand {
     @Option(help: "Only cut these hosts, separated by commas.") var only: String?
     @Option(help: "Only cut during these activities, separated by commas.") var during: String?
     @Option(help: "Makes site a or b one server without Galera; repeatable.") var ordinary: [String] = []
+    @Option(help: "Leave out these features, separated by commas: sequences, keylessTable, createSelect, streaming.")
+    var without: String?
     @Flag(help: "Only print the scenarios and their cuts.") var list: Bool = false
 
     func run() throws {
@@ -23,6 +25,9 @@ struct BridgePowerChaos: ParsableCommand {
             var generator: SplitMix64 = SplitMix64(seed: seed)
             var scenario: PowerScenario = PowerScenario(using: &generator)
             scenario.removeGalera(from: ordinary)
+            // With a generator of their own, the features do not depend on the number of cuts.
+            var featureGenerator: SplitMix64 = SplitMix64(seed: ~seed)
+            scenario.addFeatures(except: try without.map(Self.cases(named:)) ?? [], using: &featureGenerator)
             let cuts: [BridgePowerCut] = try BridgePowerCut.plan(
                 faults, targets: Self.cases(named: only), activities: Self.cases(named: during), using: &generator)
             printLine("seed \(seed): \(scenario)")

@@ -113,7 +113,10 @@ extension BridgeLab {
             let session = try node.administrator()
             defer { session.close() }
             var rows: Set<String> = []
-            try Self.eachRow(of: table, session) { rows.insert($0) }
+            try Self.eachRow(of: table, session) { row in
+                var text: String = row
+                while !rows.insert(text).inserted { text += " (again)" }
+            }
             return rows
         }
         return LabError(

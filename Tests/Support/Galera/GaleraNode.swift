@@ -249,10 +249,11 @@ public final class GaleraNode: Sendable {
     public func waitUntilSynced(within limit: Duration = .seconds(120)) throws {
         let hasEnded = try Lab.eventually("\(name) is synced", within: limit, every: .milliseconds(50)) {
             () throws -> Bool? in
-            if !isRunning { return true }
-            return isSynced ? false : nil
+            if isSynced { return false }
+            // A node whose IST fails leaves the cluster, but keeps running.
+            return !isRunning || (try? wsrep("local_state_comment")) == "Inconsistent" ? true : nil
         }
-        if hasEnded { throw LabError("\(name) has ended: \(lastErrors())\n\(tail())") }
+        if hasEnded { throw LabError("\(name) has ended or is inconsistent: \(lastErrors())\n\(tail())") }
     }
 
     /// A server that aborts logs many lines after the cause.

@@ -25,7 +25,7 @@ public struct ExistingCluster: Sendable {
     /// `expire_logs_days`; 0 keeps binlogs forever.
     public var retentionDays: Int = 0
     public var timeZone: String = "SYSTEM"
-    /// More lines of each node's option file.
+    /// More lines of each node's option file. They override the profile's.
     public var moreOptions: [String] = []
     /// Whether the site is one server without Galera.
     public private(set) var isOrdinaryServer: Bool = false
@@ -54,19 +54,19 @@ public struct ExistingCluster: Sendable {
             "server_id=\(serverID + (hasServerIDPerNode ? node - 1 : 0))", "wsrep_gtid_domain_id=\(domain)",
             "default_time_zone=\(timeZone)", "expire_logs_days=\(retentionDays)",
         ]
-        lines += moreOptions
         if hasGTIDMode { lines.append("wsrep_gtid_mode=ON") }
         if let firstLocalDomain { lines.append("gtid_domain_id=\(firstLocalDomain + node - 1)") }
         if hasBinlog { lines.append(hasBinlogNamePerNode ? "log_bin=\(site)\(node)-bin" : "log_bin=mysql-bin") }
         if logsSlaveUpdates { lines.append("log_slave_updates=ON") }
         if let account = serviceAccounts.first { lines.append("wsrep_sst_auth=\(account.user):\(Self.password(site))") }
         switch profile {
-        case .plain, .twoClusterGuide, .mariadbOperator: return lines + ["wsrep_slave_threads=1"]
+        case .plain, .twoClusterGuide, .mariadbOperator: lines.append("wsrep_slave_threads=1")
         case .bitnami:
-            return lines + ["wsrep_slave_threads=4", "character_set_server=utf8", "wsrep_mode=REPLICATE_MYISAM"]
+            lines += ["wsrep_slave_threads=4", "character_set_server=utf8", "wsrep_mode=REPLICATE_MYISAM"]
         case .kolla:
-            return lines + ["wsrep_slave_threads=4", "character_set_server=utf8", "init_connect='SET NAMES utf8'"]
+            lines += ["wsrep_slave_threads=4", "character_set_server=utf8", "init_connect='SET NAMES utf8'"]
         }
+        return lines + moreOptions
     }
 
     // MARK: Service accounts

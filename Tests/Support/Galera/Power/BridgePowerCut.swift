@@ -29,6 +29,11 @@ public struct BridgePowerCut: Sendable, CustomStringConvertible {
         case recovery
     }
 
+    /// When a client runs `CREATE TABLE … SELECT`.
+    private enum CreateSelectMoment: CaseIterable {
+        case never, beforeActivity, duringActivity, beforeCut
+    }
+
     private let target: Target
     private let activity: Activity
     private let startsAgentsFirst: Bool
@@ -72,10 +77,25 @@ public struct BridgePowerCut: Sendable, CustomStringConvertible {
         let standby: LabNode = bridge.otherAgent(than: primary)
         let (nodes, agents): ([GaleraNode], [LabNode]) = try hosts(of: bridge, primary: primary, using: &generator)
         let clusters: [GaleraCluster] = bridge.clusters.shuffled(using: &generator)
-        func restart() throws {
+        var choices: SplitMix64 = SplitMix64(seed: ~seed)
+        let createSelect: CreateSelectMoment = choices.pick(CreateSelectMoment.allCases)
+        /// - Parameter mayLeaveOutNode: Whether one host of a site may return only after the bootstrap.
+        func restart(mayLeaveOutNode: Bool) throws {
             if startsAgentsFirst { try lab.startAgents() }
-            for cluster in clusters { try lab.startNodes(of: cluster) }
+            var late: [(node: GaleraNode, cluster: GaleraCluster)] = []
+            for cluster in clusters {
+                let order: [GaleraNode] = cluster.nodes.shuffled(using: &choices)
+                let leavesOutNode: Bool =
+                    choices.pick([false, false, false, true]) && mayLeaveOutNode && order.count > 1
+                    && !order.contains(where: \.isRunning)
+                if leavesOutNode {
+                    PowerOperator.record("\(order[0].name) is left out of the bootstrap")
+                    late.append((order[0], cluster))
+                }
+                try lab.startNodes(of: cluster, without: leavesOutNode ? order[0] : nil, order: order)
+            }
             try lab.startAgents()
+            for (node, cluster) in late { try lab.startLateNode(node, of: cluster) }
             try lab.rebuildLostSite()
         }
 
@@ -89,6 +109,7 @@ public struct BridgePowerCut: Sendable, CustomStringConvertible {
                 return bridge.transfersBegun > transfers
             }
         }
+        if createSelect == .beforeActivity { lab.load.requestCreateSelect() }
         switch activity {
         case .load: break
         case .ddl: command = try startDDL(on: generator.pick(cluster.nodes))
@@ -108,7 +129,7 @@ public struct BridgePowerCut: Sendable, CustomStringConvertible {
         case .switchover: command = try Self.start(["switchover", "--to", standby.id], at: primary)
         case .recovery:
             try lab.cutPower(nodes: nodes, agents: agents)
-            try restart()
+            try restart(mayLeaveOutNode: false)
             wait(ms: 0...2_000)
             if (try? standby.warnings())?.contains("resynchronis") == true {
                 // The transfer may wait for the DBA, and the cut then comes before it.
@@ -117,16 +138,19 @@ public struct BridgePowerCut: Sendable, CustomStringConvertible {
                 }
             }
         }
+        if createSelect == .duringActivity { lab.load.requestCreateSelect() }
         if activity != .resync {
             wait(ms: [.switchover, .copy].contains(activity) ? 0...400 : 0...1_200)
             try lab.load.setPace(.burst)
-            wait(ms: 150...350)
+            wait(ms: 100...300)
+            if createSelect == .beforeCut { lab.load.requestCreateSelect() }
+            usleep(50_000)
         }
         try lab.cutPower(nodes: nodes, agents: agents)
         command?.end()
         bridge.setLink(isUp: true)
         if failsOver { try lab.failOver(to: standby) }
-        try restart()
+        try restart(mayLeaveOutNode: true)
         try lab.recover()
         if let node = clusters.flatMap(\.nodes).first(where: { !$0.isRunning }) {
             throw LabError("\(node.name) has exited: \(node.tail())")

@@ -31,7 +31,7 @@ public final class BridgePowerLab {
             name: name, scenario: scenario.installation, witness: scenario.hasWitness, settings: settings,
             timeouts: GaleraCluster.quick + gcache, wan: Line(delay: .milliseconds(10)))
         (bridge, installer) = (installation.bridge, installation.dba)
-        load = LedgerLoad(bridge: bridge)
+        load = LedgerLoad(bridge: bridge, features: scenario.features)
         dba = PowerOperator(bridge: bridge)
         audit = LedgerAudit(bridge: bridge, load: load)
     }
@@ -67,6 +67,7 @@ public final class BridgePowerLab {
         for agent in bridge.agents { agent.agent = program }
         for cluster in bridge.clusters { try cluster.create() }
         try LedgerLoad.createSchema(on: bridge.a.nodes[0])
+        try load.createFeatureTables(on: bridge.a.nodes[0])
         try installer.install()
         try bridge.startWitness()
         load.start()
@@ -100,9 +101,13 @@ public final class BridgePowerLab {
 
     /// Starts the site's stopped nodes, with a bootstrap if none runs. If all are damaged, they stay down.
     ///
-    /// - Parameter absent: A node whose host is still down.
-    public func startNodes(of cluster: GaleraCluster, without absent: GaleraNode? = nil) throws {
-        let present: [GaleraNode] = cluster.nodes.filter { $0 !== absent }
+    /// - Parameters:
+    ///   - absent: A node whose host is still down.
+    ///   - order: The site's nodes, in the order in which to prefer them if their seqnos are equal.
+    public func startNodes(of cluster: GaleraCluster, without absent: GaleraNode? = nil, order: [GaleraNode]? = nil)
+        throws
+    {
+        let present: [GaleraNode] = (order ?? cluster.nodes).filter { $0 !== absent }
         if !cluster.nodes.contains(where: \.isRunning) {
             for site in bridge.clusters where !site.nodes.contains(where: \.isRunning) { audit.recordOutage(of: site) }
             for node in nodes where node.isSynced { try audit.recordSurvivors(on: node) }
@@ -110,6 +115,14 @@ public final class BridgePowerLab {
             try audit.recordSurvivors(on: first)
         }
         for node in present where !node.isRunning { try dba.rejoin(node, to: cluster) }
+    }
+
+    /// Follows "A node was left out of the bootstrap" in the runbook. If no other node has started, this one is tried.
+    func startLateNode(_ node: GaleraNode, of cluster: GaleraCluster) throws {
+        guard cluster.nodes.contains(where: \.isRunning) else { return try startNodes(of: cluster) }
+        try dba.rejoinBySST(node, to: cluster)
+        // An SST does not sync its files, and the next cut comes within seconds.
+        try disks[node.name]?.settle()
     }
 
     public func startAgents() throws {
@@ -210,6 +223,7 @@ public final class BridgePowerLab {
         let figures: [String] = [
             "confirmed \(writes.count)", "remote \(writes.count(where: \.isRemote))", "exported \(totals.exported)",
             "never synced \(totals.unsynced)", "resyncs \(bridge.resynchronisations)",
+            "keyless \(writes.count(where: \.isKeyless))", "tables from SELECT \(load.tablesCreated)",
         ]
         return (figures + dba.interventions.map { "\($0) \($1)" }.sorted()).joined(separator: ", ")
     }

@@ -32,11 +32,14 @@ public final class PowerOperator {
 
     // MARK: Nodes
 
-    /// Bootstraps the node with the highest seqno among those that start.
+    /// Bootstraps the node with the highest seqno among those that start; the first of them, if several share it.
     ///
     /// - Returns: Nil if all nodes are damaged.
     func bootstrap(oneOf nodes: [GaleraNode], in cluster: GaleraCluster) throws -> GaleraNode? {
         let seqnos: [Int] = nodes.count == 1 ? [0] : nodes.map { (try? cluster.recoverPosition(of: $0))?.seqno ?? -1 }
+        if nodes.count > 1 {
+            Self.record("seqnos: " + zip(nodes, seqnos).map { "\($0.name) \($1)" }.joined(separator: ", "))
+        }
         for (node, _) in zip(nodes, seqnos).sorted(by: { $0.1 > $1.1 }) {
             do {
                 try bootstrap(node, of: cluster)
