@@ -251,9 +251,9 @@ public final class GaleraNode: Sendable {
             () throws -> Bool? in
             if isSynced { return false }
             // A node whose IST fails leaves the cluster, but keeps running.
-            return !isRunning || (try? wsrep("local_state_comment")) == "Inconsistent" ? true : nil
+            return !isRunning || (!isOrdinary && (try? wsrep("cluster_status")) == "Disconnected") ? true : nil
         }
-        if hasEnded { throw LabError("\(name) has ended or is inconsistent: \(lastErrors())\n\(tail())") }
+        if hasEnded { throw LabError("\(name) has ended or left its cluster: \(lastErrors())\n\(tail())") }
     }
 
     /// A server that aborts logs many lines after the cause.

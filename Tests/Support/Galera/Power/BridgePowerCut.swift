@@ -91,6 +91,8 @@ public struct BridgePowerCut: Sendable, CustomStringConvertible {
                 if leavesOutNode {
                     PowerOperator.record("\(order[0].name) is left out of the bootstrap")
                     late.append((order[0], cluster))
+                    // The cut takes the gcache too. One that is ahead of InnoDB would break the late node's state transfer.
+                    for node in order { unlink(node.folder + "/galera.cache") }
                 }
                 try lab.startNodes(of: cluster, without: leavesOutNode ? order[0] : nil, order: order)
             }
