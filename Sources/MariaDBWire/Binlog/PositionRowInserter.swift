@@ -5,7 +5,7 @@ import NIOCore
 /// (I26, decision 70)
 ///
 /// The row has to come first. A node builds the GTID event of its write set at the first row event. If that is a
-/// sequence's, or follows `CREATE TABLE`, the other nodes commit `gtid_slave_pos` early, or hang (MDEV-38260).
+/// sequence's, the other nodes commit `gtid_slave_pos` early, or hang (MDEV-38260).
 public struct PositionRowInserter: Sendable {
     /// What one replica connection has got of a GTID domain.
     private struct Progress: Sendable {
@@ -30,20 +30,23 @@ public struct PositionRowInserter: Sendable {
     private let rows: PositionRowEvents
     /// The agent's own transactions, which precede those of the log.
     private var preamble: [(gtid: GTID, events: ByteBuffer)] = []
+    /// The GTID for the agent's next own transaction.
+    private var nextGTID: GTID
     private var progress: [UInt32: Progress] = [:]
 
     /// - Parameters:
     ///   - stored: The position that the site's rows show; nil if it lacks their tables.
     ///   - held: What the site has applied. Where the rows show less, the preamble renews them.
-    ///   - firstGTID: The GTID for the preamble's first transaction. The others get the following ones.
+    ///   - firstGTID: The GTID for the agent's first own transaction. The others get the following ones.
     ///   - timestamp: The present time, in seconds since 1970.
     public init(
         _ rows: PositionRowEvents, stored: GTIDPosition?, held: GTIDPosition, firstGTID: GTID, timestamp: UInt32
     ) {
         self.rows = rows
+        nextGTID = firstGTID
         if stored == nil {
             for statement in PositionRowEvents.definitions {
-                addToPreamble(from: firstGTID, at: timestamp, flags: [.standalone, .ddl]) { header, events in
+                addToPreamble(at: timestamp, flags: [.standalone, .ddl]) { header, events in
                     header.type = .query
                     // With this default schema, a replica's filters treat the statement as they treat the rows.
                     events.writeEvent(header, body: QueryEvent.body(statement, in: PositionRowEvents.positions.schema))
@@ -52,7 +55,7 @@ public struct PositionRowInserter: Sendable {
         }
         let stale: [GTID] = held.gtids.filter { stored?.covers($0) != true }
         if stale.isEmpty { return }
-        addToPreamble(from: firstGTID, at: timestamp, flags: .transactional) { header, events in
+        addToPreamble(at: timestamp, flags: .transactional) { header, events in
             for gtid in stale {
                 var progress: Progress = Progress(at: stored?[gtid.domain]?.sequence ?? gtid.sequence)
                 progress.generation = PositionRowEvents.generation(of: gtid.sequence)
@@ -64,11 +67,10 @@ public struct PositionRowInserter: Sendable {
     }
 
     private mutating func addToPreamble(
-        from first: GTID, at timestamp: UInt32, flags: GTIDEvent.Flags,
+        at timestamp: UInt32, flags: GTIDEvent.Flags,
         body: (inout BinlogEventHeader, inout ByteBuffer) -> Void
     ) {
-        var gtid: GTID = first
-        gtid.sequence += UInt64(preamble.count)
+        let gtid: GTID = takeGTID()
         var header = BinlogEventHeader(
             timestamp: timestamp, type: .gtid, serverID: gtid.server, logPosition: 0, flags: 0)
         var events: ByteBuffer = ByteBuffer()
@@ -77,16 +79,29 @@ public struct PositionRowInserter: Sendable {
         preamble.append((gtid, events))
     }
 
+    private mutating func takeGTID() -> GTID {
+        defer { nextGTID.sequence += 1 }
+        return nextGTID
+    }
+
     /// The last transaction of the preamble; nil if the site's rows are current.
     public var endOfPreamble: GTID? { preamble.last?.gtid }
 
     /// Begins a replica connection, and returns the transactions of the preamble that the replica lacks.
     public mutating func begin(at position: GTIDPosition) -> [ByteBuffer] {
         for gtid in position.gtids { progress[gtid.domain] = Progress(at: gtid.sequence) }
+        if let own = position[nextGTID.domain] { nextGTID.sequence = max(nextGTID.sequence, own.sequence + 1) }
         return preamble.filter { !position.covers($0.gtid) }.map(\.events)
     }
 
-    /// Adds the position row to the next transaction, unless it is DDL, XA, or a change outside InnoDB.
+    /// The transaction that creates the table. The replica must have applied it before it gets the rows.
+    public mutating func definition(of statement: CreateTableSelect) -> (gtid: GTID, events: ByteBuffer) {
+        let gtid: GTID = takeGTID()
+        return (gtid, statement.repeatable(as: gtid))
+    }
+
+    /// Adds the position row to the next transaction, unless it is DDL, XA, or a change outside InnoDB. Of a
+    /// `CREATE TABLE … SELECT` with rows, this leaves out the statement, which ``definition(of:)`` has.
     ///
     /// Whether a transaction also prunes depends only on its GTID and the previous one. A replica that reconnects in the
     /// middle of a transaction skips as many events as it has received, so their number must not change.
@@ -102,13 +117,15 @@ public struct PositionRowInserter: Sendable {
         var domain: Progress = progress[gtid.domain] ?? Progress(at: gtid.sequence)
         defer { progress[gtid.domain] = domain }
         let entersGeneration: Bool = exchange(&domain.generation, with: generation) != generation
-        let isDDL: Bool = BinlogDDLStatement.isDDL(events)
-        guard Self.canCarryRow(head, rest, isDDL: isDDL) else { return events }
+        let createSelect: CreateTableSelect? = CreateTableSelect(events)
+        if let createSelect, !createSelect.hasRows { return createSelect.standalone }
+        guard createSelect != nil || Self.canCarryRow(head, rest, isWhole: isWhole) else { return events }
+        rest = createSelect?.rest ?? rest
         domain.unpruned.insert(generation)
 
         let pruned: [UInt64] = entersGeneration ? domain.prune() : []
         var output: ByteBuffer = ByteBufferAllocator().buffer(capacity: events.readableBytes + 512)
-        if isDDL || !pruned.isEmpty || Self.mustWaitForEarlier(head, rest, isWhole: isWhole) {
+        if createSelect != nil || !pruned.isEmpty || Self.mustWaitForEarlier(head, rest, isWhole: isWhole) {
             // Not in parallel with earlier transactions. Nor flagged as DDL, which the node would copy into its write set.
             output.writeEvent(first.header, body: GTIDEvent.body(gtid, flags: .transactional))
         } else {
@@ -119,27 +136,28 @@ public struct PositionRowInserter: Sendable {
         return output
     }
 
-    private static func canCarryRow(_ head: GTIDEvent, _ events: ByteBuffer, isDDL: Bool) -> Bool {
+    /// The flags alone do not tell: a transaction that uses a temporary table is not flagged as transactional.
+    private static func canCarryRow(_ head: GTIDEvent, _ events: ByteBuffer, isWhole: Bool) -> Bool {
         guard head.flags.isDisjoint(with: [.standalone, .preparedXA, .completedXA]) else { return false }
-        // Galera runs `CREATE TABLE … SELECT` as a transaction if it has rows, and otherwise as DDL.
-        if isDDL { return hasTableMap(events) { _ in true } }
-        return head.flags.contains(.transactional) || usesSequence(events)
+        return head.isAtomic || !isWhole || contains(in: events) { $0.header.type == .xid || isSequence($0) }
     }
 
     /// Parallel appliers deadlock over a sequence's metadata lock. A later fragment may use one.
     private static func mustWaitForEarlier(_ head: GTIDEvent, _ events: ByteBuffer, isWhole: Bool) -> Bool {
         if !head.isAtomic { return true }
-        return !head.flags.isDisjoint(with: [.allowParallel, .groupCommit]) && (!isWhole || usesSequence(events))
+        if head.flags.isDisjoint(with: [.allowParallel, .groupCommit]) { return false }
+        return !isWhole || contains(in: events, isSequence)
     }
 
-    private static func usesSequence(_ events: ByteBuffer) -> Bool {
-        hasTableMap(events) { $0.withUnsafeReadableBytes { RowImageLayout(tableMap: $0) }?.mayBeSequence == true }
+    private static func isSequence(_ event: BinlogEvent) -> Bool {
+        event.header.type == .tableMap
+            && event.body.withUnsafeReadableBytes { RowImageLayout(tableMap: $0) }?.mayBeSequence == true
     }
 
-    private static func hasTableMap(_ events: ByteBuffer, where matches: (_ body: ByteBuffer) -> Bool) -> Bool {
+    private static func contains(in events: ByteBuffer, _ matches: (BinlogEvent) -> Bool) -> Bool {
         var rest: ByteBuffer = events
         while let event = rest.readEvent() {
-            if event.header.type == .tableMap, matches(event.body) { return true }
+            if matches(event) { return true }
         }
         return false
     }

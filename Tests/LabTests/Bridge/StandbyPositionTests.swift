@@ -67,7 +67,8 @@ import Testing
     }
 
     @Test(arguments: [0, 4]) func sequencesAndCreateTableSelectReachEveryNode(parallelThreads: Int) throws {
-        let options = ["wsrep_slave_threads=4", "slave_parallel_threads=\(parallelThreads)"]
+        let compression = parallelThreads > 0 ? ["log_bin_compress=ON", "log_bin_compress_min_len=10"] : []
+        let options = ["wsrep_slave_threads=4", "slave_parallel_threads=\(parallelThreads)"] + compression
         try withBridge("position-sequence-\(parallelThreads)", options: options) { lab, _, _ in
             // In a backlog, parallel appliers get several of them at once.
             lab.agentB.endAgent()
@@ -80,7 +81,9 @@ import Testing
                     "USE shop", "INSERT INTO t (n) VALUES (NEXTVAL(s))", "DO NEXTVAL(s)", "DO SETVAL(s, \(n * 100))",
                     "BEGIN", "INSERT INTO keyless VALUES (1)", "INSERT INTO t (n) VALUES (NEXTVAL(s))", "COMMIT",
                     "CREATE OR REPLACE TABLE copied (PRIMARY KEY (seq)) SELECT seq FROM seq_1_to_\(n < 10 ? n : 150_000)",
-                    "DELETE FROM copied WHERE seq = 1", "CREATE TABLE empty\(n) SELECT n FROM t WHERE FALSE",
+                    "BEGIN", "CREATE TEMPORARY TABLE scratch SELECT 1 AS n", "INSERT INTO keyless VALUES (2)", "COMMIT",
+                    "INSERT INTO keyless SELECT n FROM scratch", "DELETE FROM copied WHERE seq = 1",
+                    "CREATE TABLE empty\(n) SELECT n FROM t WHERE FALSE",
                 ] {
                     try session.query(statement)
                 }

@@ -24,7 +24,8 @@ import Testing
 
     /// - Parameter tables: The column types of each table that the transaction maps.
     private func transaction(
-        _ sequence: UInt64, flags: GTIDEvent.Flags = parallel, statement: String? = nil, tables: [[UInt8]] = [[8]]
+        _ sequence: UInt64, flags: GTIDEvent.Flags = parallel, statement: String? = nil, tables: [[UInt8]] = [[8]],
+        endsWithXID: Bool = true
     ) -> ByteBuffer {
         let maps = tables.map { types in
             EventFactory.event(19) {
@@ -33,7 +34,9 @@ import Testing
         }
         let statements = statement.map { [EventFactory.query($0)] } ?? []
         return EventFactory.concatenated(
-            [EventFactory.gtid("1-101-\(sequence)", flags: flags)] + statements + maps + [EventFactory.xid()])
+            [EventFactory.gtid("1-101-\(sequence)", flags: flags)] + statements + maps + [
+                endsWithXID ? EventFactory.xid() : EventFactory.query("COMMIT")
+            ])
     }
 
     /// The sequence numbers that a transaction inserts, and the generations that it prunes.
@@ -68,19 +71,19 @@ import Testing
         var inserter = inserter()
         for original in [
             transaction(1, flags: [.standalone, .ddl], statement: "DROP TABLE t", tables: []),
-            transaction(2, flags: .ddl, statement: "CREATE TABLE empty (id INT)", tables: []),
-            transaction(2, statement: "CREATE TABLE empty (id INT)", tables: []),
-            transaction(3, flags: [.transactional, .preparedXA]), transaction(4, flags: .allowParallel),
+            transaction(3, flags: [.transactional, .preparedXA]),
+            transaction(4, flags: .allowParallel, endsWithXID: false),
         ] {
             #expect(inserter.adding(to: original) == original)
         }
     }
 
-    @Test func sequencesAndCreateTableSelectAreNeitherParallelNorDDL() throws {
+    @Test func sequencesAndOddlyFlaggedTransactionsAreNeitherParallelNorDDL() throws {
         var inserter = inserter()
         for original in [
             transaction(1, tables: [[8], Self.sequenceColumns]),
-            transaction(2, flags: .allowParallel, tables: [Self.sequenceColumns]),
+            transaction(2, flags: .allowParallel, tables: [Self.sequenceColumns], endsWithXID: false),
+            transaction(3, flags: .allowParallel), transaction(3, flags: .ddl),
             transaction(3, flags: [.ddl, .allowParallel], statement: "CREATE TABLE t (id BIGINT)"),
             transaction(3, statement: "CREATE TABLE t (id BIGINT)"),
         ] {
@@ -88,6 +91,25 @@ import Testing
             #expect(try effect(of: sent).inserted.count == 1 && GTIDEvent(sent)?.flags == .transactional)
         }
         #expect(GTIDEvent(inserter.adding(to: transaction(4), isWhole: false))?.flags == .transactional)
+    }
+
+    @Test(arguments: [GTIDEvent.Flags.ddl, parallel]) func createTableSelectIsSplit(flags: GTIDEvent.Flags) throws {
+        var inserter = inserter()
+        for (logged, sent) in [
+            ("CREATE TABLE t (id INT)", "CREATE OR REPLACE TABLE t (id INT)"),
+            ("CREATE OR REPLACE TABLE t (id INT)", "CREATE OR REPLACE TABLE t (id INT)"),
+            ("CREATE TABLE IF NOT EXISTS t (id INT)", "CREATE TABLE IF NOT EXISTS t (id INT)"),
+        ] {
+            let original = transaction(1, flags: flags, statement: logged)
+            let definition = inserter.definition(of: try #require(CreateTableSelect(original)))
+            #expect(BinlogDDLStatement(definition.events)?.text == sent && definition.gtid.domain == Self.own.domain)
+            #expect(GTIDEvent(definition.events)?.gtid == definition.gtid && BinlogDDLStatement.isDDL(original))
+            #expect(DecodedBinlogTransaction(inserter.adding(to: original)).statements.isEmpty)
+
+            let empty = inserter.adding(to: transaction(2, flags: flags, statement: logged, tables: []))
+            #expect(BinlogDDLStatement(empty)?.text == logged && GTIDEvent(empty)?.gtid.sequence == 2)
+        }
+        #expect(CreateTableSelect(transaction(3, statement: "SAVEPOINT `a`")) == nil)
     }
 
     /// The GTIDs jump as in batches and renumberings, and DDL is among them.

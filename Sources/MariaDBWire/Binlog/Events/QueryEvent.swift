@@ -94,16 +94,9 @@ public struct BinlogDDLStatement: Sendable {
         (schema, sqlMode, text) = (query.schema, query.sqlMode, query.text)
     }
 
-    /// Whether a transaction, or its first fragment, is DDL of any kind. A Galera node logs another node's
-    /// `CREATE TABLE … SELECT` without the DDL flag, so that is recognised by its statement.
+    /// Whether a transaction, or its first fragment, is DDL of any kind.
     public static func isDDL(_ events: ByteBuffer) -> Bool {
-        var rest: ByteBuffer = events
-        guard let first = rest.readEvent(), let head = GTIDEvent(first.bytes) else { return false }
-        if head.flags.contains(.ddl) { return true }
-        guard let next = rest.readEvent() else { return false }
-        // In the row format, no other statement is long enough to be compressed.
-        return next.header.type == .queryCompressed
-            || next.header.type == .query && QueryEvent(next.bytes)?.textBytes.starts(with: "CREATE ".utf8) == true
+        GTIDEvent(events)?.flags.contains(.ddl) == true || CreateTableSelect(events) != nil
     }
 
     /// The QUERY event of a standalone DDL transaction; nil for any other transaction.

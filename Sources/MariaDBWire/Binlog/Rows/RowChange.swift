@@ -133,7 +133,7 @@ public struct RowChange: Sendable {
     }
 
     /// `log_bin_compress`: a byte with the size of the length, the length, and a zlib stream.
-    private static func inflate(_ compressed: ByteBuffer, bytesMax: Int) -> ByteBuffer? {
+    static func inflate(_ compressed: ByteBuffer, bytesMax: Int) -> ByteBuffer? {
         var rest = compressed
         guard let head = rest.readInteger(as: UInt8.self), (0x81...0x84).contains(head),
             let length = rest.readBytes(length: Int(head & 7))?.reduce(0, { $0 << 8 | Int($1) }),
