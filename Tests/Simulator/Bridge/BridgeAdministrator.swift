@@ -70,6 +70,13 @@ final class BridgeAdministrator {
             if site.cluster.isLeader, "\(error)".contains("must not be the primary site") {
                 return try await forceTakeover(from: site)
             }
+            if "\(error)".contains("All are needed") {
+                for node in site.nodes where node.isDiskHung {
+                    node.kill()
+                    node.isDiskHung = false
+                }
+                for node in site.nodes { node.start() }
+            }
             guard "\(error)".contains("wolfscale bridge resync") else { throw error }
             if site.cluster.isLeader {
                 _ = try await site.backend.retryBridge(acceptingOrphans: true)
