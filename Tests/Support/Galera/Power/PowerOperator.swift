@@ -126,6 +126,7 @@ public final class PowerOperator {
         let problem: String? = problem(of: agent)
         if problem != nil, let warnings = try? agent.warnings() {
             try repairTable(namedIn: warnings)
+            try removeStrayTablespace(namedIn: warnings)
             if warnings.contains("mysql.proc is damaged") { try restoreRoutineTables() }
         }
         let command: String? =
@@ -186,6 +187,21 @@ public final class PowerOperator {
         // None of them may be a donor.
         for node in damaged { try node.stop() }
         for node in damaged { try rejoinBySST(node, to: primary) }
+    }
+
+    /// A cut inside `CREATE TABLE` can leave the `.ibd` file. This follows "A table is damaged" in the runbook.
+    private func removeStrayTablespace(namedIn warnings: String) throws {
+        guard let table = warnings.firstMatch(of: /Can't create table `(\w+)`\.`(\w+)` \(errno: 184/) else { return }
+        for cluster in bridge.clusters {
+            for node in cluster.synced {
+                let path: String = "\(node.data)/\(table.1)/\(table.2)"
+                guard access(path + ".ibd", F_OK) == 0, access(path + ".frm", F_OK) != 0 else { continue }
+                count("removed stray tablespace", at: node.name)
+                try node.stop()
+                unlink(path + ".ibd")
+                if cluster.synced.isEmpty { try bootstrap(node, of: cluster) } else { try rejoin(node, to: cluster) }
+            }
+        }
     }
 
     /// Starts a stopped node without its `grastate.dat`.
