@@ -445,8 +445,11 @@ package final class SQLGaleraNode: SiteNode {
     package func syncToDisk() async throws(SQLError) {
         try await withNewSession(deadline: Self.writeDeadline) { session throws(SQLError) in
             try GaleraProbe.awaitCertified(session)
-            try RedoLogProbe.awaitSync(session)
-            try session.query("FLUSH LOCAL BINARY LOGS")
+            try RedoLogProbe.withFrequentSyncs(session) { () throws(SQLError) in
+                try RedoLogProbe.awaitSync(session)
+                // On a Galera node this waits for another sync, if InnoDB has written anything since.
+                try session.query("FLUSH LOCAL BINARY LOGS")
+            }
         }
     }
 

@@ -151,15 +151,11 @@ extension MariaDBAdminSession {
         try resetBinlog(with: statements, session)
     }
 
-    /// `RESET MASTER` and `SET gtid_binlog_state` wait for InnoDB's next sync of the redo log. On an idle server that is
-    /// the periodic one, which may be configured to take up to 45 minutes. So it runs every second meanwhile.
+    /// `RESET MASTER` and `SET gtid_binlog_state` wait for InnoDB's next sync of the redo log.
     private static func resetBinlog(with statements: [SQL], _ session: SQLSession) throws(SQLError) {
-        let variable: SQL = "@@global.innodb_flush_log_at_timeout"
-        let longInterval = try session.query("SELECT \(variable) FROM DUAL WHERE \(variable) > 1").scalar
-        if longInterval != nil { try session.query("SET \(variable) = 1") }
-        // If the session is lost, the server keeps the default interval until it restarts, which does no harm.
-        defer { if let longInterval { _ = try? session.query("SET \(variable) = \(setting: longInterval)") } }
-        for statement in statements { try session.query(statement) }
+        try RedoLogProbe.withFrequentSyncs(session) { () throws(SQLError) in
+            for statement in statements { try session.query(statement) }
+        }
     }
 
     /// Stops the replica channel, and returns the resulting binlog state.

@@ -22,6 +22,17 @@ public enum RedoLogProbe {
         }
     }
 
+    /// Runs statements that wait for InnoDB's next sync of the redo log, but do not trigger one. On an idle server that is
+    /// the periodic one, which may be configured to take up to 45 minutes. So it runs every second meanwhile.
+    public static func withFrequentSyncs(_ session: SQLSession, _ body: () throws(SQLError) -> Void) throws(SQLError) {
+        let variable: SQL = "@@global.innodb_flush_log_at_timeout"
+        let longInterval: String? = try session.query("SELECT \(variable) FROM DUAL WHERE \(variable) > 1").scalar
+        if longInterval != nil { try session.query("SET \(variable) = 1") }
+        // If the session is lost, the server keeps the default interval until it restarts, which does no harm.
+        defer { if let longInterval { _ = try? session.query("SET \(variable) = \(setting: longInterval)") } }
+        try body()
+    }
+
     private static func lsn(_ kind: String, _ session: SQLSession) throws(SQLError) -> UInt64 {
         let name = "Innodb_lsn_" + kind
         guard let lsn = try DatabaseProbe.status(session, like: name).values.first.flatMap({ UInt64($0) }) else {

@@ -40,8 +40,6 @@ final class RelayBinlogSender {
     private var batcher: RowTransactionMerger?
     /// Adds a Galera site's position to each transaction; nil adds nothing.
     private var positions: PositionRowInserter?
-    /// The last `CREATE TABLE … SELECT` that waited for all earlier transactions, and whether its statement is sent.
-    private var createSelect: (gtid: GTID, isDefined: Bool)?
     /// An applier that is behind has earlier batches to work on, so the next one may grow meanwhile.
     private var isApplierBehind: Bool = false
     private var sentAtLastProbe: GTIDPosition = GTIDPosition()
@@ -241,32 +239,12 @@ final class RelayBinlogSender {
 
     /// DDL itself passes, because every node runs it after all that came before. `CREATE TABLE … SELECT` has rows too.
     private func passesDDLBarrier(_ entry: RaftLogEntry) -> Bool {
-        guard let ddlBarrier else { return true }
-        if ddlBarrier.isOpen { defineTable(of: entry, behind: ddlBarrier) }
-        if ddlBarrier.isOpen || GTIDEvent(entry.body)?.flags.isSuperset(of: [.ddl, .standalone]) == true {
+        if ddlBarrier?.isOpen != false || GTIDEvent(entry.body)?.flags.isSuperset(of: [.ddl, .standalone]) == true {
             return true
         }
         pause = .barrier
         session.flush()
         return false
-    }
-
-    /// Takes the next step towards the rows of a `CREATE TABLE … SELECT`, if one is left, and closes the barrier. The
-    /// statement goes in another GTID domain, which parallel appliers would not keep in order with the rest.
-    private func defineTable(of entry: RaftLogEntry, behind barrier: any DDLBarrier) {
-        guard positions != nil, let statement = CreateTableSelect(entry.body), statement.hasRows,
-            let gtid = entry.gtid, !skip.covers(gtid)
-        else { return }
-        if createSelect?.gtid != gtid {
-            createSelect = (gtid, false)
-            batcher?.flush(to: sendTransaction)
-            for earlier in skip.gtids + sent.gtids { barrier.didSend(ddl: earlier) }
-        }
-        guard barrier.isOpen, createSelect?.isDefined == false, let definition = positions?.definition(of: statement)
-        else { return }
-        createSelect = (gtid, true)
-        session.send(events: definition.events)
-        barrier.didSend(ddl: definition.gtid)
     }
 
     private func serveFragment(_ batch: LogBatch) throws {
