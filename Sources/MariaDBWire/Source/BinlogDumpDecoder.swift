@@ -96,6 +96,11 @@ struct BinlogDumpDecoder {
         let ackWanted = semiSync ? try readSemiSyncFlag(at: start + 1) : false
         let length = Int(header.length)
         let frameEventBytes = frameBytesLeft - prefixBytes
+        if length == frameEventBytes, header.isBareFiller {
+            inbound.moveReaderIndex(forwardBy: prefixBytes + length)
+            frameBytesLeft = 0
+            return true
+        }
         guard length >= BinlogEvent.bytesMin,
             frameContinues ? length >= frameEventBytes : length == frameEventBytes
         else { throw Self.violation("event of \(length) bytes in a packet of \(frameEventBytes)") }

@@ -31,6 +31,17 @@ import Testing
         #expect(stream.formatDescription == Make.artificial.formatDescription())
     }
 
+    @Test(arguments: [1, 1_000]) func theFillerEventOfStreamingReplicationIsSkipped(_ pieceBytes: Int) throws {
+        var filler = ByteBuffer()
+        filler.writeMultipleIntegers(
+            UInt32(0), UInt8(28), UInt32(1), UInt32(19), UInt32(19), UInt16(0x80), endianness: .little)
+        let events = [filler, Make.gtid("0-1-7", end: 100), Make.rows(300, end: 400), Make.xid(end: 450)]
+        var stream = BinlogDumpDecoder.make()
+        let captured = try stream.feed(Make.stream(events.map { ($0, false) }), pieceBytes: pieceBytes)
+        #expect(captured.map(\.events) == [Make.concatenated(Array(events.dropFirst()))])
+        #expect(captured.map(\.endOffset) == [450])
+    }
+
     /// From 11.4 on, only the first and the last event of a transaction say where they end.
     @Test func positionsAreRightBehindFourGigabytes() {
         let assembler = TransactionAssembler(fragmentBytesMax: 1 << 20, allocator: ByteBufferAllocator())

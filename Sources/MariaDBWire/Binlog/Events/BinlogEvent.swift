@@ -57,6 +57,10 @@ public struct BinlogEventHeader: Hashable, Sendable {
     /// Marks an event that a reader may skip if it does not know the type.
     public static let ignorableFlag: UInt16 = 0x80
 
+    /// Whether this is an ignorable event without a body or a checksum. A Galera node with streaming replication can log
+    /// one between two transactions.
+    var isBareFiller: Bool { length == Self.bytes && flags & Self.ignorableFlag != 0 }
+
     public var timestamp: UInt32
     public var type: BinlogEventType
     public var serverID: UInt32
