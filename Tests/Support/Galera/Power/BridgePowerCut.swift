@@ -79,6 +79,8 @@ public struct BridgePowerCut: Sendable, CustomStringConvertible {
         let clusters: [GaleraCluster] = bridge.clusters.shuffled(using: &generator)
         var choices: SplitMix64 = SplitMix64(seed: ~seed)
         let createSelect: CreateSelectMoment = choices.pick(CreateSelectMoment.allCases)
+        let wasRunningDDL: Bool =
+            activity == .ddl || createSelect != .never && lab.load.features.contains(.createSelect)
         /// - Parameter mayLeaveOutNode: Whether one host of a site may return only after the bootstrap.
         func restart(mayLeaveOutNode: Bool) throws {
             if startsAgentsFirst { try lab.startAgents() }
@@ -91,10 +93,9 @@ public struct BridgePowerCut: Sendable, CustomStringConvertible {
                 if leavesOutNode {
                     PowerOperator.record("\(order[0].name) is left out of the bootstrap")
                     late.append((order[0], cluster))
-                    // The cut takes the gcache too. One that is ahead of InnoDB would break the late node's state transfer.
-                    for node in order { unlink(node.folder + "/galera.cache") }
                 }
-                try lab.startNodes(of: cluster, without: leavesOutNode ? order[0] : nil, order: order)
+                try lab.startNodes(
+                    of: cluster, without: leavesOutNode ? order[0] : nil, order: order, wasRunningDDL: wasRunningDDL)
             }
             try lab.startAgents()
             for (node, cluster) in late { try lab.startLateNode(node, of: cluster) }
