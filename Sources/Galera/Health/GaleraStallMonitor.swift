@@ -139,9 +139,10 @@ struct GaleraStall: Sendable, Equatable {
                 (
                     "the appliers of \(names) hang, after a sequence or CREATE TABLE … SELECT from a replica channel "
                         + "(MDEV-38260)",
-                    "on \(names), kill mariadbd with SIGKILL, delete grastate.dat in its data directory, and start it, so "
+                    "kill mariadbd on \(names) with SIGKILL, delete grastate.dat in its data directory, and start it, so "
                         + "that it gets a full state transfer. After a plain restart it would hang again, or lack that "
-                        + "transaction. Then upgrade all nodes to MariaDB \(fix)"
+                        + "transaction. If the kill costs the cluster its quorum, follow status before the start. Then "
+                        + "upgrade all nodes to MariaDB \(fix)"
                 )
             case nil where names.isEmpty:
                 (

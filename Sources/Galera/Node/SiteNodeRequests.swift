@@ -48,6 +48,8 @@ package struct ChannelSource: Sendable {
     package var login: MariaDBCredentials
     package var encryption: Encryption = .off
     package var ignoredDomain: UInt32?
+    /// Whether the channel ignores the node's `slave_parallel_threads`.
+    package var hasSingleApplier: Bool = false
 
     /// The name of the channel by which a standby site fetches the log from its agent.
     package static let bridgeChannel: String = "wolfscale"

@@ -295,6 +295,9 @@ package final class SQLGaleraNode: SiteNode {
                 MASTER_CONNECT_RETRY=1, MASTER_HEARTBEAT_PERIOD=1, MASTER_USE_GTID=slave_pos, \(options)
                 """
             try ChannelInfoFiles.syncing(session) { () throws(SQLError) in try session.queryChannels(change) }
+            if source.hasSingleApplier {
+                try session.query("SET GLOBAL \(identifier: name).slave_parallel_mode = 'none'")
+            }
         }
     }
 

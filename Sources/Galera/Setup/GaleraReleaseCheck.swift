@@ -32,7 +32,7 @@ enum GaleraReleaseCheck {
         let text: String =
             "\(node.name) uses streaming replication, but the bridge applies each transaction in one piece. As a standby, "
             + "this site stops at a transaction that exceeds its wsrep_max_ws_size (\(node.seen.writeSetBytesMax) bytes). "
-            + "Keep transactions below that size. As the primary, it loses its other nodes at a CREATE TABLE … SELECT, so "
+            + "Keep transactions below that size. In either role, it loses its other nodes at a CREATE TABLE … SELECT, so "
             + "use CREATE TABLE and INSERT … SELECT instead"
         return [DiagnosticCheck("streaming", .warning, text)]
     }

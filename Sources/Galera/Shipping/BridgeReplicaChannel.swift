@@ -28,6 +28,8 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
     private(set) var stops = RepeatedReplicaErrorTracker()
     private var lagTracker: ReplicationLagTracker
     private var modes: ApplyModeSelector = ApplyModeSelector()
+    /// The `CREATE TABLE … SELECT` for which the channel does without parallel appliers.
+    private var createSelect: GTID?
 
     private nonisolated static let unreachableNodeDeadline = Duration.milliseconds(300)
     private static let firstSpareServerID: UInt32 = NativeReplication.agentServerIDs.upperBound
@@ -141,7 +143,7 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
         (holder, startedAt) = (endpoint.id, nil)
         if seen.parallelThreads == 0 { modes.returnToBatches(at: clock.now) }
         consensus.relay.batcher = makeBatcher(for: seen)
-        try await changeMaster(at: endpoint, from: start, seen)
+        try await changeMaster(at: endpoint, from: start, seen, mayBeParallel: createSelect == nil)
         startedAt = clock.now
         modes.channelStarted(at: clock.now)
         site.memory.isApplierStopped = nil
@@ -155,7 +157,7 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
         try Task.checkCancellation()
         precondition(site.policy != .open, "a channel must not feed a writable site (B2): \(site.state)")
         (holder, startedAt, consensus.relay.batcher) = (endpoint.id, nil, nil)
-        try await changeMaster(at: endpoint, from: held, seen)
+        try await changeMaster(at: endpoint, from: held, seen, mayBeParallel: false)
     }
 
     func endReplay(at endpoint: MonitoredGaleraNode) async throws {
@@ -183,14 +185,17 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
         history.record("galera", text)
     }
 
-    private func changeMaster(at endpoint: MonitoredGaleraNode, from start: GTIDPosition, _ seen: GaleraObservation)
-        async throws
-    {
+    private func changeMaster(
+        at endpoint: MonitoredGaleraNode, from start: GTIDPosition, _ seen: GaleraObservation, mayBeParallel: Bool
+    ) async throws {
         revokeLogin()
         var source = ChannelSource(address: relayAddress, login: relayServer.credentials)
         if case let settings = configuration.relay, settings.tls != .off {
             source.encryption = .tls(authority: settings.tlsCA ?? "", verifiesServer: settings.tls == .verify)
         }
+        let hasParallelAppliers: Bool = seen.parallelThreads > 0 && !seen.isOrdinaryServer
+        source.hasSingleApplier = hasParallelAppliers && !mayBeParallel
+        consensus.relay.holdsCreateSelect = hasParallelAppliers && mayBeParallel
         let target = GTIDPosition(seen.slavePosition.gtids + start.gtids)
         if target != seen.slavePosition { try await continuity.setReplicaPosition(target, at: endpoint, seen) }
         try Task.checkCancellation()
@@ -284,13 +289,31 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
 
     /// A new mode needs a new channel, because the node has fetched the backlog into its relay log already.
     private func chooseMode(at endpoint: MonitoredGaleraNode, _ seen: GaleraObservation) {
-        guard configuration.galera.batchApply, seen.parallelThreads > 0 else { return }
-        let mayStartTrial: Bool = site.state == .following(.running(endpoint.id)) && !cluster.isPaused
-        let reason: String? = modes.observe(
-            applied: applied, committed: applyDelay.released, at: clock.now, mayStartTrial: mayStartTrial)
-        guard let reason else { return }
+        guard let reason = switchForCreateSelect(seen) ?? switchForRate(at: endpoint, seen) else { return }
         startedAt = nil
         site.reconciler.handle(.channelLost(endpoint.id, reason: reason))
+    }
+
+    /// A parallel applier on a Galera node rewinds the relay log at a `CREATE TABLE … SELECT`, and so repeats its rows.
+    ///
+    /// - Returns: Why the channel must restart; nil if it need not.
+    private func switchForCreateSelect(_ seen: GaleraObservation) -> String? {
+        guard let createSelect else {
+            self.createSelect = consensus.relay.heldCreateSelect(after: seen.slavePosition)
+            return self.createSelect.map {
+                "the channel restarts with one applier, for the CREATE TABLE … SELECT \($0)"
+            }
+        }
+        guard seen.slavePosition.covers(createSelect) else { return nil }
+        self.createSelect = nil
+        return "the channel returns to parallel appliers after a CREATE TABLE … SELECT"
+    }
+
+    private func switchForRate(at endpoint: MonitoredGaleraNode, _ seen: GaleraObservation) -> String? {
+        guard configuration.galera.batchApply, seen.parallelThreads > 0 else { return nil }
+        let mayStartTrial: Bool = site.state == .following(.running(endpoint.id)) && !cluster.isPaused
+        return modes.observe(
+            applied: applied, committed: applyDelay.released, at: clock.now, mayStartTrial: mayStartTrial)
     }
 }
 

@@ -2,19 +2,14 @@ import ClusterCore
 import NIOCore
 
 /// A `CREATE TABLE … SELECT` as the row format logs it: one transaction with a `CREATE TABLE` statement and the rows.
-///
-/// A Galera cluster cannot safely take that from a replica channel, so it gets the two parts separately. (decision 70)
+/// (decision 70)
 public struct CreateTableSelect {
     private let gtid: GTID
-    private let header: BinlogEventHeader
-    /// The QUERY event's body before the statement's text.
-    private let context: ByteBufferView
-    private let text: ByteBufferView
-    /// The events after the statement. In a first fragment, the last one may be incomplete.
-    let rest: ByteBuffer
+    private let statement: BinlogEvent
+    /// Whether more than the commit follows the statement.
+    public let hasRows: Bool
 
-    private static let create: [UInt8] = Array("CREATE TABLE ".utf8)
-    private static let replace: [UInt8] = Array("CREATE OR REPLACE TABLE ".utf8)
+    private static let prefixes: [String] = ["CREATE TABLE ", "CREATE OR REPLACE TABLE "]
     private static let textBytesMax: Int = 16 << 20
 
     /// Parses a transaction, or its first fragment. Only the statement tells, because a Galera node logs another node's
@@ -27,40 +22,31 @@ public struct CreateTableSelect {
             let text = event.header.type == .query
                 ? query.textBytes
                 : RowChange.inflate(ByteBuffer(query.textBytes), bytesMax: Self.textBytesMax)?.readableBytesView,
-            text.starts(with: Self.create) || text.starts(with: Self.replace)
+            Self.prefixes.contains(where: { text.starts(with: $0.utf8) })
         else { return nil }
         gtid = head.gtid
-        header = event.header
-        context = event.body.readableBytesView.dropLast(query.textBytes.count)
-        self.text = text
-        self.rest = rest
+        statement = event
+        let next: BinlogEventType? = rest.readEvent()?.header.type
+        hasRows = rest.readableBytes > 0 || next != .xid && next != .query
     }
 
-    /// Whether more than the commit follows the statement.
-    public var hasRows: Bool {
-        var rest: ByteBuffer = rest
-        guard let next = rest.readEvent(), rest.readableBytes == 0 else { return true }
-        return next.header.type != .xid && next.header.type != .query
-    }
-
-    /// The statement alone, as ordinary DDL under its own GTID.
-    var standalone: ByteBuffer { ddl(Array(text), as: gtid) }
-
-    /// The statement alone, under another GTID. It is repeated if the channel stops before the rows, so it replaces the
-    /// table. Only the channel's node would do that unasked, and the others would fail and outvote it.
-    func repeatable(as gtid: GTID) -> ByteBuffer {
-        let mayFail: Bool = text.starts(with: Self.create) && !text.starts(with: Self.create + "IF NOT EXISTS ".utf8)
-        return ddl(mayFail ? Self.replace + text.dropFirst(Self.create.count) : Array(text), as: gtid)
-    }
-
-    private func ddl(_ text: [UInt8], as gtid: GTID) -> ByteBuffer {
-        var header: BinlogEventHeader = header
-        header.serverID = gtid.server
-        var events: ByteBuffer = ByteBuffer()
+    /// The statement alone, as ordinary DDL.
+    var standalone: ByteBuffer {
+        var header: BinlogEventHeader = statement.header
         header.type = .gtid
+        var events: ByteBuffer = ByteBuffer()
         events.writeEvent(header, body: GTIDEvent.body(gtid, flags: [.standalone, .ddl]))
-        header.type = .query
-        events.writeEvent(header, body: ByteBuffer(bytes: context + text))
+        events.writeImmutableBuffer(statement.bytes)
         return events
+    }
+
+    /// Appends a statement that gives the replica's I/O thread a head start, and that the replica does not log.
+    ///
+    /// A Galera node peeks into its relay log to see whether rows follow `CREATE TABLE`. If they are not there yet, it
+    /// replicates the statement twice, and is evicted. The applier has no way to wait for that condition.
+    func writePause(to events: inout ByteBuffer) {
+        var header: BinlogEventHeader = statement.header
+        header.type = .query
+        events.writeEvent(header, body: QueryEvent.body("DO SLEEP(0.05)", in: PositionRowEvents.positions.schema))
     }
 }

@@ -5,7 +5,7 @@ import NIOCore
 /// (I26, decision 70)
 ///
 /// The row has to come first. A node builds the GTID event of its write set at the first row event. If that is a
-/// sequence's, the other nodes commit `gtid_slave_pos` early, or hang (MDEV-38260).
+/// sequence's, or follows `CREATE TABLE`, the other nodes commit `gtid_slave_pos` early, or hang (MDEV-38260).
 public struct PositionRowInserter: Sendable {
     /// What one replica connection has got of a GTID domain.
     private struct Progress: Sendable {
@@ -30,23 +30,20 @@ public struct PositionRowInserter: Sendable {
     private let rows: PositionRowEvents
     /// The agent's own transactions, which precede those of the log.
     private var preamble: [(gtid: GTID, events: ByteBuffer)] = []
-    /// The GTID for the agent's next own transaction.
-    private var nextGTID: GTID
     private var progress: [UInt32: Progress] = [:]
 
     /// - Parameters:
     ///   - stored: The position that the site's rows show; nil if it lacks their tables.
     ///   - held: What the site has applied. Where the rows show less, the preamble renews them.
-    ///   - firstGTID: The GTID for the agent's first own transaction. The others get the following ones.
+    ///   - firstGTID: The GTID for the preamble's first transaction. The others get the following ones.
     ///   - timestamp: The present time, in seconds since 1970.
     public init(
         _ rows: PositionRowEvents, stored: GTIDPosition?, held: GTIDPosition, firstGTID: GTID, timestamp: UInt32
     ) {
         self.rows = rows
-        nextGTID = firstGTID
         if stored == nil {
             for statement in PositionRowEvents.definitions {
-                addToPreamble(at: timestamp, flags: [.standalone, .ddl]) { header, events in
+                addToPreamble(from: firstGTID, at: timestamp, flags: [.standalone, .ddl]) { header, events in
                     header.type = .query
                     // With this default schema, a replica's filters treat the statement as they treat the rows.
                     events.writeEvent(header, body: QueryEvent.body(statement, in: PositionRowEvents.positions.schema))
@@ -55,7 +52,7 @@ public struct PositionRowInserter: Sendable {
         }
         let stale: [GTID] = held.gtids.filter { stored?.covers($0) != true }
         if stale.isEmpty { return }
-        addToPreamble(at: timestamp, flags: .transactional) { header, events in
+        addToPreamble(from: firstGTID, at: timestamp, flags: .transactional) { header, events in
             for gtid in stale {
                 var progress: Progress = Progress(at: stored?[gtid.domain]?.sequence ?? gtid.sequence)
                 progress.generation = PositionRowEvents.generation(of: gtid.sequence)
@@ -67,10 +64,11 @@ public struct PositionRowInserter: Sendable {
     }
 
     private mutating func addToPreamble(
-        at timestamp: UInt32, flags: GTIDEvent.Flags,
+        from first: GTID, at timestamp: UInt32, flags: GTIDEvent.Flags,
         body: (inout BinlogEventHeader, inout ByteBuffer) -> Void
     ) {
-        let gtid: GTID = takeGTID()
+        var gtid: GTID = first
+        gtid.sequence += UInt64(preamble.count)
         var header = BinlogEventHeader(
             timestamp: timestamp, type: .gtid, serverID: gtid.server, logPosition: 0, flags: 0)
         var events: ByteBuffer = ByteBuffer()
@@ -79,29 +77,16 @@ public struct PositionRowInserter: Sendable {
         preamble.append((gtid, events))
     }
 
-    private mutating func takeGTID() -> GTID {
-        defer { nextGTID.sequence += 1 }
-        return nextGTID
-    }
-
     /// The last transaction of the preamble; nil if the site's rows are current.
     public var endOfPreamble: GTID? { preamble.last?.gtid }
 
     /// Begins a replica connection, and returns the transactions of the preamble that the replica lacks.
     public mutating func begin(at position: GTIDPosition) -> [ByteBuffer] {
         for gtid in position.gtids { progress[gtid.domain] = Progress(at: gtid.sequence) }
-        if let own = position[nextGTID.domain] { nextGTID.sequence = max(nextGTID.sequence, own.sequence + 1) }
         return preamble.filter { !position.covers($0.gtid) }.map(\.events)
     }
 
-    /// The transaction that creates the table. The replica must have applied it before it gets the rows.
-    public mutating func definition(of statement: CreateTableSelect) -> (gtid: GTID, events: ByteBuffer) {
-        let gtid: GTID = takeGTID()
-        return (gtid, statement.repeatable(as: gtid))
-    }
-
-    /// Adds the position row to the next transaction, unless it is DDL, XA, or a change outside InnoDB. Of a
-    /// `CREATE TABLE … SELECT` with rows, this leaves out the statement, which ``definition(of:)`` has.
+    /// Adds the position row to the next transaction, unless it is DDL, XA, or a change outside InnoDB.
     ///
     /// Whether a transaction also prunes depends only on its GTID and the previous one. A replica that reconnects in the
     /// middle of a transaction skips as many events as it has received, so their number must not change.
@@ -120,7 +105,6 @@ public struct PositionRowInserter: Sendable {
         let createSelect: CreateTableSelect? = CreateTableSelect(events)
         if let createSelect, !createSelect.hasRows { return createSelect.standalone }
         guard createSelect != nil || Self.canCarryRow(head, rest, isWhole: isWhole) else { return events }
-        rest = createSelect?.rest ?? rest
         domain.unpruned.insert(generation)
 
         let pruned: [UInt64] = entersGeneration ? domain.prune() : []
@@ -131,6 +115,7 @@ public struct PositionRowInserter: Sendable {
         } else {
             output.writeImmutableBuffer(first.bytes)
         }
+        createSelect?.writePause(to: &output)
         rows.write(gtid, pruning: pruned, like: first.header, to: &output)
         output.writeImmutableBuffer(rest)
         return output

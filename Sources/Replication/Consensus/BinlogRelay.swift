@@ -24,6 +24,8 @@ package final class BinlogRelay: NodeComponent {
     package var batcher: RowTransactionMerger?
     /// Each new session starts with a copy of this inserter. Only a Galera site sets one.
     package var positions: PositionRowInserter?
+    /// Whether new sessions stop before a `CREATE TABLE … SELECT` with rows, because their replica cannot apply it.
+    package var holdsCreateSelect: Bool = false
     private var end: LSN { limit.map { min($0, committed) } ?? committed }
     /// The GTID position sent on sessions that have ended.
     private var sentBefore = GTIDPosition()
@@ -57,6 +59,11 @@ package final class BinlogRelay: NodeComponent {
     /// Lets batches grow while the applier is behind.
     package func applierReached(_ position: GTIDPosition) { for feed in feeds.values { feed.applierReached(position) } }
 
+    /// The `CREATE TABLE … SELECT` that a session holds back, once its replica has applied everything before it.
+    package func heldCreateSelect(after applied: GTIDPosition) -> GTID? {
+        feeds.values.first { $0.heldCreateSelect != nil && applied.covers($0.sent) }?.heldCreateSelect
+    }
+
     package var sessionCount: Int { feeds.count }
     /// The number of entries sent since the agent started.
     package var sentEntries: UInt64 { feeds.values.reduce(endedEntries) { $0 + $1.sentEntries } }
@@ -79,6 +86,7 @@ package final class BinlogRelay: NodeComponent {
             self?.failed(session, error)
         }
         (feed.barrier, feed.ddlBarrier) = (barrier, ddlBarrier)
+        feed.holdsCreateSelect = holdsCreateSelect
         (feed.delay, feed.released) = (applyDelay, applyDelay.limit ?? .limit)
         feeds[ObjectIdentifier(session)] = feed
         logger.debug("the local server asks for the log", metadata: ["position": "\(position)"])

@@ -53,6 +53,9 @@ final class RelayBinlogSender {
     private var pause: PauseReason?
     weak var barrier: (any DurabilityBarrier)?
     weak var ddlBarrier: (any DDLBarrier)?
+    /// Whether a `CREATE TABLE … SELECT` with rows is held back for good.
+    var holdsCreateSelect: Bool = false
+    private(set) var heldCreateSelect: GTID?
     /// How many entries of the batch at `next` were passed before a pause.
     private var passedEntries: Int = 0
     /// The fragmented transaction that begins at `next`, as far as it is known.
@@ -239,7 +242,12 @@ final class RelayBinlogSender {
 
     /// DDL itself passes, because every node runs it after all that came before. `CREATE TABLE … SELECT` has rows too.
     private func passesDDLBarrier(_ entry: RaftLogEntry) -> Bool {
-        if ddlBarrier?.isOpen != false || GTIDEvent(entry.body)?.flags.isSuperset(of: [.ddl, .standalone]) == true {
+        if holdsCreateSelect, CreateTableSelect(entry.body)?.hasRows == true, let gtid = entry.gtid, !skip.covers(gtid)
+        {
+            heldCreateSelect = gtid
+        } else if ddlBarrier?.isOpen != false
+            || GTIDEvent(entry.body)?.flags.isSuperset(of: [.ddl, .standalone]) == true
+        {
             return true
         }
         pause = .barrier

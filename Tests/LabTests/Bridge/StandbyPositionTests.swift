@@ -93,7 +93,13 @@ import Testing
             for node in lab.b.nodes {
                 #expect(try number("SELECT next_not_cached_value FROM shop.s", at: node) > 1_000)
             }
-            #expect(!lab.tail(lab.agentB, lines: .max).contains("this site receives no transactions"))
+            let log = lab.tail(lab.agentB, lines: .max)
+            #expect(!log.contains(/this site receives no transactions: (?!the channel re)/))
+            #expect(log.contains("the channel restarts with one applier") == (parallelThreads > 0))
+            try Lab.eventually("the channel has the node's parallel mode") {
+                try lab.nodeInUse(lab.agentB)?.execute("SELECT @@GLOBAL.wolfscale.slave_parallel_mode").scalar
+                    == "optimistic"
+            }
         }
     }
 
@@ -139,6 +145,15 @@ import Testing
                 #expect(try number("SELECT COUNT(*) FROM mysql.wolfscale_position", at: node) == 2)
             }
             #expect(try source.execute("SHOW TABLES FROM mysql LIKE 'wolfscale_position'").rows.isEmpty)
+
+            // A replica that moves between nodes or sites can get the agent's domain twice, so no user data may be in it.
+            func agentGTID() throws -> Substring? { try lab.b.position(other).firstMatch(of: /\d+999-[\d-]+/)?.0 }
+            let before = try #require(try agentGTID())
+            try source.execute("CREATE TABLE shop.copied (PRIMARY KEY (n)) SELECT n FROM shop.keyless")
+            try Lab.eventually("the replica has the new table") {
+                try number("SELECT COUNT(*) FROM shop.copied", at: replica) == 6
+            }
+            #expect(try agentGTID() == before)
             try replica.execute("STOP SLAVE")
 
             // The agent's writes are no stray writes, no orphans and no difference.

@@ -93,21 +93,19 @@ import Testing
         #expect(GTIDEvent(inserter.adding(to: transaction(4), isWhole: false))?.flags == .transactional)
     }
 
-    @Test(arguments: [GTIDEvent.Flags.ddl, parallel]) func createTableSelectIsSplit(flags: GTIDEvent.Flags) throws {
+    @Test(arguments: [GTIDEvent.Flags.ddl, parallel]) func createTableSelectKeepsItsGTID(flags: GTIDEvent.Flags) throws
+    {
         var inserter = inserter()
-        for (logged, sent) in [
-            ("CREATE TABLE t (id INT)", "CREATE OR REPLACE TABLE t (id INT)"),
-            ("CREATE OR REPLACE TABLE t (id INT)", "CREATE OR REPLACE TABLE t (id INT)"),
-            ("CREATE TABLE IF NOT EXISTS t (id INT)", "CREATE TABLE IF NOT EXISTS t (id INT)"),
-        ] {
-            let original = transaction(1, flags: flags, statement: logged)
-            let definition = inserter.definition(of: try #require(CreateTableSelect(original)))
-            #expect(BinlogDDLStatement(definition.events)?.text == sent && definition.gtid.domain == Self.own.domain)
-            #expect(GTIDEvent(definition.events)?.gtid == definition.gtid && BinlogDDLStatement.isDDL(original))
-            #expect(DecodedBinlogTransaction(inserter.adding(to: original)).statements.isEmpty)
+        for statement in ["CREATE TABLE t (id INT)", "CREATE OR REPLACE TABLE t (id INT)"] {
+            let original = transaction(1, flags: flags, statement: statement)
+            #expect(BinlogDDLStatement.isDDL(original))
+            var sent = inserter.adding(to: original)
+            let events = Array(AnyIterator { sent.readEvent() })
+            #expect(events.prefix(5).map(\.header.type) == [.gtid, .query, .tableMap, .writeRowsV1, .query])
+            #expect(events.compactMap { QueryEvent($0.bytes)?.text } == ["DO SLEEP(0.05)", statement])
 
-            let empty = inserter.adding(to: transaction(2, flags: flags, statement: logged, tables: []))
-            #expect(BinlogDDLStatement(empty)?.text == logged && GTIDEvent(empty)?.gtid.sequence == 2)
+            let empty = inserter.adding(to: transaction(2, flags: flags, statement: statement, tables: []))
+            #expect(BinlogDDLStatement(empty)?.text == statement && GTIDEvent(empty)?.gtid.sequence == 2)
         }
         #expect(CreateTableSelect(transaction(3, statement: "SAVEPOINT `a`")) == nil)
     }
