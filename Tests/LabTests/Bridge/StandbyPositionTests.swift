@@ -103,6 +103,26 @@ import Testing
         }
     }
 
+    @Test func thePositionOfCreateTableSelectCommitsWithItsRows() throws {
+        try withBridge("position-create-select", options: []) { lab, holder, other in
+            let newest = "SELECT MAX(seq_no) FROM mysql.wolfscale_position"
+            for node in [holder, other] {
+                let session = try node.administrator()
+                defer { session.close() }
+                try lab.a.nodes[0].execute(
+                    "CREATE TABLE shop.\(node.name) (PRIMARY KEY (seq)) SELECT seq FROM shop.seq_1_to_100000")
+                let sequence = try number("SELECT SUBSTRING_INDEX(WSREP_LAST_SEEN_GTID(), '-', -1)", at: lab.a.nodes[0])
+                try Lab.eventually("a snapshot of \(node.name) has the position", every: .milliseconds(2)) {
+                    try session.query("START TRANSACTION WITH CONSISTENT SNAPSHOT")
+                    return try session.query(newest).scalar == "\(sequence)"
+                }
+                #expect(try session.query("SELECT COUNT(*) FROM shop.\(node.name)").scalar == "100000")
+                try session.query("COMMIT")
+                try expectEqualWithoutResync(lab)
+            }
+        }
+    }
+
     @Test func aSiteWithStreamingReplicationFollowsOnItsOtherNode() throws {
         let options = ["wsrep_trx_fragment_unit=rows", "wsrep_trx_fragment_size=100"]
         try withBridge("position-streaming", options: options) { lab, holder, other in
