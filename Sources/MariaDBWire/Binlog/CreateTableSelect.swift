@@ -50,3 +50,10 @@ public struct CreateTableSelect {
         events.writeEvent(header, body: QueryEvent.body("DO SLEEP(0.05)", in: PositionRowEvents.positions.schema))
     }
 }
+
+extension BinlogDDLStatement {
+    /// Whether a transaction, or its first fragment, is DDL of any kind.
+    public static func isDDL(_ events: ByteBuffer) -> Bool {
+        GTIDEvent(events)?.flags.contains(.ddl) == true || CreateTableSelect(events) != nil
+    }
+}

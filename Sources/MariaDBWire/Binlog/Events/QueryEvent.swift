@@ -94,11 +94,6 @@ public struct BinlogDDLStatement: Sendable {
         (schema, sqlMode, text) = (query.schema, query.sqlMode, query.text)
     }
 
-    /// Whether a transaction, or its first fragment, is DDL of any kind.
-    public static func isDDL(_ events: ByteBuffer) -> Bool {
-        GTIDEvent(events)?.flags.contains(.ddl) == true || CreateTableSelect(events) != nil
-    }
-
     /// The QUERY event of a standalone DDL transaction; nil for any other transaction.
     static func event(in events: ByteBuffer) -> BinlogEvent? {
         var rest = events
