@@ -200,7 +200,11 @@ import Testing
                 try node.execute("FLUSH LOCAL ENGINE LOGS", "SET GLOBAL innodb_flush_log_at_timeout = 600")
             }
             try lab.syncDisks()
-            for _ in 1...4 { try source.execute("INSERT INTO shop.numbers VALUES (NEXTVAL(shop.replayed))") }
+            // The node that runs such a statement logs it with other flags than the other node does.
+            for node in bridge.a.nodes + bridge.a.nodes {
+                try node.execute(
+                    "SET SESSION wsrep_sync_wait = 15", "INSERT INTO shop.numbers VALUES (NEXTVAL(shop.replayed))")
+            }
             try bridge.waitUntilEqualPositions(from: bridge.a)
             try lab.cutPower(nodes: bridge.a.nodes, agents: [bridge.agentA])
 
