@@ -188,7 +188,8 @@ public final class GaleraNode: Sendable {
     /// Follows "A system table is damaged" in the bridge's runbook.
     public func restoreSystemTable(_ table: String, from intact: GaleraNode) throws {
         let dump: String = "\(data)/../\(table).sql"
-        try intact.runClient("mariadb-dump", ["--result-file=\(dump)", "mysql", table])
+        // A node with streaming replication refuses the lock.
+        try intact.runClient("mariadb-dump", ["--skip-lock-tables", "--result-file=\(dump)", "mysql", table])
         let local: [String] = ["--init-command=SET wsrep_on = OFF, sql_log_bin = 0", "--abort-source-on-error"]
         for statement in ["TRUNCATE \(table)", "source \(dump)"] {
             try runClient("mariadb", local + ["mysql", "-e", statement])
