@@ -1,6 +1,7 @@
 import ClusterCore
 import MariaDBWire
 import NIOCore
+import Reconciler
 import ReplicatedLog
 
 /// Where a site's own transactions end in the log.
@@ -105,6 +106,14 @@ extension Log {
     /// Whether the first transaction after `position` is DDL or a change of accounts, of any size. This blocks.
     func hasStatement(after position: GTIDPosition) throws -> Bool {
         try entry(after: position)?.body.beginsStatement == true
+    }
+
+    /// The GTID of the first transaction after `position`, if that is a `CREATE TABLE … SELECT` with rows. This blocks.
+    func createSelect(after position: GTIDPosition) throws -> GTID? {
+        guard case .success = try retainedStart(for: position), let entry = try entry(after: position),
+            CreateTableSelect(entry.body)?.hasRows == true
+        else { return nil }
+        return entry.gtid
     }
 
     private func entry(after position: GTIDPosition) throws -> RaftLogEntry? {

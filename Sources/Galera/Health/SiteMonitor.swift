@@ -94,6 +94,7 @@ final class SiteMonitor: GaleraSiteComponent {
             quarantined: site.nodesWithLostBinlog.map(\.name), inconsistent: site.inconsistentNodes.map(\.name),
             filters: filters, unshipped: unshipped,
             strayWrite: strayWrite, hasCorrections: site.memory.isApplierStopped == true,
+            hasLostRows: channel.hasLostRows,
             hasSharedData: continuity.record.hasLed || continuity.record.standby != nil,
             isOrdinaryServer: site.galeraIdentity?.isOrdinaryServer == true)
     }

@@ -70,6 +70,8 @@ enum SiteProblem {
         var strayWrite: GTID?
         /// Whether the site's orphans were written while its applier was stopped.
         var hasCorrections = false
+        /// Whether the applier has stopped at a transaction whose rows only a resynchronisation can bring.
+        var hasLostRows: Bool = false
         /// Whether the site has had the bridge's data, so that comparing is cheaper than copying.
         var hasSharedData: Bool = false
         var isOrdinaryServer: Bool = false
@@ -142,12 +144,17 @@ enum SiteProblem {
                 action: retry)
         case .following(.searching(let reason)):
             return Problem(.replicationInterrupted, reason: "nothing arrives at this site: \(reason)", action: retry)
+        case .following(.faulted(_, let reason)) where view.hasLostRows:
+            return Problem(
+                .applierStopped, reason: "replication stopped at \(reason)",
+                advice: "fix the cause of the rollback, which is in that node's error log. Then run "
+                    + "`wolfscale bridge resync` there")
         case .following(.faulted(_, let reason)):
             return Problem(
                 .applierStopped, reason: "replication stopped at \(reason)",
                 advice:
                     "run `wolfscale bridge conflict` there to see the transaction. Correct the row, the schema or the setting, then "
-                    + "run `wolfscale bridge retry --accept-orphans`. It repeats the transaction, unless that was applied only in part"
+                    + "run `wolfscale bridge retry --accept-orphans`. It repeats the transaction, but skips one that was applied only in part"
             )
         case .fenced(let reason):
             return Problem(

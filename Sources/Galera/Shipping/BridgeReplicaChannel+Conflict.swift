@@ -25,7 +25,13 @@ extension BridgeReplicaChannel {
             $0["Connection_name"] == ChannelSource.bridgeChannel
         }
         guard let error = channel?["Last_SQL_Error"]?.shortened(to: 2_000), !error.isEmpty else { return nil }
-        let held = try await site.channelStart(after: site.observe(endpoint, inSync: false).position)
+        let seen: GaleraObservation = try await site.observe(endpoint, inSync: false)
+        // The position is past such a statement, so the next transaction is not the one that failed.
+        if let rolledBack = try await site.rolledBackCreateSelect(at: endpoint, seen) {
+            return BridgeApplyConflict(
+                node: endpoint.name, error: "\(error). \(rolledBack)", transaction: nil, conflict: nil)
+        }
+        let held = try await site.channelStart(after: seen.position)
         guard let events = try await readLog({ try Self.firstTransaction(after: held, in: $0) }) else {
             return BridgeApplyConflict(node: endpoint.name, error: error, transaction: nil, conflict: nil)
         }

@@ -30,6 +30,8 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
     private var modes: ApplyModeSelector = ApplyModeSelector()
     /// The `CREATE TABLE … SELECT` for which the channel does without parallel appliers.
     private var createSelect: GTID?
+    /// Whether the last start was refused because only a resynchronisation can bring the rows of a transaction.
+    private(set) var hasLostRows: Bool = false
 
     private nonisolated static let unreachableNodeDeadline = Duration.milliseconds(300)
     private static let firstSpareServerID: UInt32 = NativeReplication.agentServerIDs.upperBound
@@ -117,6 +119,12 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
         }
         var seen = try await site.observe(endpoint, inSync: true)
         if site.overstatesPosition(seen) { throw ServerControlError.wrongState(Self.overstated) }
+        let rolledBack: String? = try await site.rolledBackCreateSelect(at: endpoint, seen)
+        hasLostRows = rolledBack != nil
+        if let rolledBack {
+            (site.memory.partialTransaction, site.memory.isApplierStopped) = (rolledBack, true)
+            return .applierStopped(reason: rolledBack)
+        }
         try await continuity.becomeStandby(holding: seen.position)
         seen = try await site.observe(endpoint, inSync: true)
         let expected = comparator.highWaterMark

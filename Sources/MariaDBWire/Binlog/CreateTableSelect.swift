@@ -6,10 +6,17 @@ import NIOCore
 public struct CreateTableSelect {
     private let gtid: GTID
     private let statement: BinlogEvent
+    /// The statement's event body up to its text.
+    private let context: ByteBufferView
+    /// The statement's text from the table's name on.
+    private let definition: ByteBufferView
+    /// The events after the statement.
+    private let rows: ByteBuffer
     /// Whether more than the commit follows the statement.
     public let hasRows: Bool
 
-    private static let prefixes: [String] = ["CREATE TABLE ", "CREATE OR REPLACE TABLE "]
+    private static let replacing: String = "CREATE OR REPLACE TABLE "
+    private static let prefixes: [String] = ["CREATE TABLE IF NOT EXISTS ", "CREATE TABLE ", replacing]
     private static let textBytesMax: Int = 16 << 20
 
     /// Parses a transaction, or its first fragment. Only the statement tells, because a Galera node logs another node's
@@ -22,10 +29,13 @@ public struct CreateTableSelect {
             let text = event.header.type == .query
                 ? query.textBytes
                 : RowChange.inflate(ByteBuffer(query.textBytes), bytesMax: Self.textBytesMax)?.readableBytesView,
-            Self.prefixes.contains(where: { text.starts(with: $0.utf8) })
+            let prefix = Self.prefixes.first(where: { text.starts(with: $0.utf8) })
         else { return nil }
         gtid = head.gtid
         statement = event
+        context = event.body.readableBytesView.dropLast(query.textBytes.count)
+        definition = text.dropFirst(prefix.utf8.count)
+        rows = rest
         let next: BinlogEventType? = rest.readEvent()?.header.type
         hasRows = rest.readableBytes > 0 || next != .xid && next != .query
     }
@@ -38,6 +48,20 @@ public struct CreateTableSelect {
         events.writeEvent(header, body: GTIDEvent.body(gtid, flags: [.standalone, .ddl]))
         events.writeImmutableBuffer(statement.bytes)
         return events
+    }
+
+    /// Appends the statement as `CREATE OR REPLACE TABLE`, and then the rest of the transaction.
+    ///
+    /// If the channel's node rolls the transaction back, as at a shutdown, it keeps the empty table. It would be evicted when
+    /// it gets a plain `CREATE TABLE` from the node that has taken over.
+    func writeRepeatable(to events: inout ByteBuffer) {
+        var header: BinlogEventHeader = statement.header
+        header.type = .query
+        var body: ByteBuffer = ByteBuffer(context)
+        body.writeString(Self.replacing)
+        body.writeBytes(definition)
+        events.writeEvent(header, body: body)
+        events.writeImmutableBuffer(rows)
     }
 
     /// Appends a statement that gives the replica's I/O thread a head start, and that the replica does not log.

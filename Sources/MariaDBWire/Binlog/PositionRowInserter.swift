@@ -117,7 +117,7 @@ public struct PositionRowInserter: Sendable {
         }
         createSelect?.writePause(to: &output)
         rows.write(gtid, pruning: pruned, like: first.header, to: &output)
-        output.writeImmutableBuffer(rest)
+        if let createSelect { createSelect.writeRepeatable(to: &output) } else { output.writeImmutableBuffer(rest) }
         return output
     }
 

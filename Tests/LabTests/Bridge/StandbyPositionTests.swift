@@ -123,6 +123,45 @@ import Testing
         }
     }
 
+    @Test func aNodeThatStopsDuringCreateTableSelectRejoins() throws {
+        try withBridge("position-create-stop", options: []) { lab, holder, _ in
+            try lab.a.nodes[0].execute("CREATE TABLE shop.big (PRIMARY KEY (seq)) SELECT seq FROM shop.seq_1_to_400000")
+            try Lab.eventually("the node has created the table", every: .milliseconds(2)) {
+                FileManager.default.fileExists(atPath: holder.data + "/shop/big.frm")
+            }
+            try holder.stop()
+            try lab.b.restart(holder)
+            try expectEqualWithoutResync(lab)
+        }
+    }
+
+    @Test func aCreateTableSelectThatWasRolledBackIsNeverSkipped() throws {
+        try withBridge("position-create-fail", options: []) { lab, _, _ in
+            func run(_ arguments: String...) throws -> String {
+                try Lab.run(Lab.agent, arguments + ["--config", lab.agentB.configuration], expecting: nil).output
+            }
+            // The node that runs these statements logs them with other flags than the other node does.
+            for source in lab.a.nodes {
+                for node in lab.b.nodes { try node.execute("SET GLOBAL wsrep_max_ws_rows = 50") }
+                try source.execute(
+                    "CREATE TABLE shop.\(source.name) (PRIMARY KEY (seq)) SELECT seq FROM shop.seq_1_to_100",
+                    "INSERT INTO shop.t (n) VALUES (1)")
+                try lab.waitUntil(lab.agentB, is: "faulted")
+                #expect(try run("bridge", "conflict").contains("has lost its rows in a rollback"))
+                for node in lab.b.nodes { try node.execute("SET GLOBAL wsrep_max_ws_rows = 0") }
+
+                _ = try run("bridge", "retry")
+                try Lab.eventually("status advises a resynchronisation") {
+                    try run("status").contains("`wolfscale bridge resync`")
+                }
+                _ = try run("bridge", "resync", "--yes")
+                try source.execute("INSERT INTO shop.t (n) VALUES (2)")
+                try lab.waitUntilEqualPositions(from: lab.a, within: .seconds(30))
+                try lab.requireEqual()
+            }
+        }
+    }
+
     @Test func aSiteWithStreamingReplicationFollowsOnItsOtherNode() throws {
         let options = ["wsrep_trx_fragment_unit=rows", "wsrep_trx_fragment_size=100"]
         try withBridge("position-streaming", options: options) { lab, holder, other in

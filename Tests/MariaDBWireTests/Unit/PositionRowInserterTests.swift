@@ -96,13 +96,14 @@ import Testing
     @Test(arguments: [GTIDEvent.Flags.ddl, parallel]) func createTableSelectKeepsItsGTID(flags: GTIDEvent.Flags) throws
     {
         var inserter = inserter()
-        for statement in ["CREATE TABLE t (id INT)", "CREATE OR REPLACE TABLE t (id INT)"] {
+        let replacing = "CREATE OR REPLACE TABLE t (id INT)"
+        for statement in ["CREATE TABLE t (id INT)", "CREATE TABLE IF NOT EXISTS t (id INT)", replacing] {
             let original = transaction(1, flags: flags, statement: statement)
             #expect(BinlogDDLStatement.isDDL(original))
             var sent = inserter.adding(to: original)
             let events = Array(AnyIterator { sent.readEvent() })
             #expect(events.prefix(5).map(\.header.type) == [.gtid, .query, .tableMap, .writeRowsV1, .query])
-            #expect(events.compactMap { QueryEvent($0.bytes)?.text } == ["DO SLEEP(0.05)", statement])
+            #expect(events.compactMap { QueryEvent($0.bytes)?.text } == ["DO SLEEP(0.05)", replacing])
 
             let empty = inserter.adding(to: transaction(2, flags: flags, statement: statement, tables: []))
             #expect(BinlogDDLStatement(empty)?.text == statement && GTIDEvent(empty)?.gtid.sequence == 2)
