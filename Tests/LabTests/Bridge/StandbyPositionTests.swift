@@ -123,15 +123,23 @@ import Testing
         }
     }
 
-    @Test func aNodeThatStopsDuringCreateTableSelectRejoins() throws {
-        try withBridge("position-create-stop", options: []) { lab, holder, _ in
-            try lab.a.nodes[0].execute("CREATE TABLE shop.big (PRIMARY KEY (seq)) SELECT seq FROM shop.seq_1_to_400000")
-            try Lab.eventually("the node has created the table", every: .milliseconds(2)) {
-                FileManager.default.fileExists(atPath: holder.data + "/shop/big.frm")
-            }
+    /// A shutdown during the statement rolls it back too, but only if it comes at the right moment.
+    @Test func aNodeThatHasRolledBackCreateTableSelectRejoins() throws {
+        try withBridge("position-create-stop", options: []) { lab, holder, other in
+            try holder.execute("SET GLOBAL wsrep_max_ws_rows = 50")
+            try lab.a.nodes[0].execute("CREATE TABLE shop.copied (PRIMARY KEY (seq)) SELECT seq FROM shop.seq_1_to_100")
+            try lab.waitUntil(lab.agentB, is: "faulted")
+            #expect(try holder.execute("SELECT COUNT(*) FROM shop.copied").scalar == "0")
             try holder.stop()
+            try Lab.run(Lab.agent, ["bridge", "retry", "--config", lab.agentB.configuration])
+            try lab.waitUntil(lab.agentB, is: "replica")
+            try Lab.eventually("the other node has the rows") {
+                try number("SELECT COUNT(*) FROM shop.copied", at: other) == 100
+            }
             try lab.b.restart(holder)
             try expectEqualWithoutResync(lab)
+            // The lab starts an evicted node again, so only its log tells.
+            #expect(!holder.tail(lines: .max).contains("already exists"))
         }
     }
 
