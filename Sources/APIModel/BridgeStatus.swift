@@ -207,6 +207,10 @@ public struct SiteDataReloadStatus: Sendable, Hashable, Codable {
     }
 
     public var state = State.none
+    /// Differs for each job, and stays the same if the job resumes after a restart. Nil from earlier releases.
+    public var id: String?
+    /// True if the job was given up before it finished. Then `state` is `failed`, and `failure` says why.
+    public var abandoned: Bool?
     /// A human-readable description of the reload's current step.
     public var step = ""
     /// What the reload would replace. Only a dry run has it.
@@ -230,7 +234,7 @@ public struct SiteDataReloadStatus: Sendable, Hashable, Codable {
     public var serviceAccounts: [String]?
 
     enum CodingKeys: String, CodingKey {
-        case state, step, preview, resync, failure, orphans
+        case state, id, abandoned, step, preview, resync, failure, orphans
         case copiedBytes = "copied_bytes"
         case totalBytes = "total_bytes"
         case receivedBytes = "received_bytes"

@@ -205,6 +205,8 @@ enum OpenAPISchemas {
             "tables":{"type":"integer"},"bytes":{"type":"integer"}}},
         "SiteReloadRequest": {"type":"object","properties":{"dry_run":{"type":"boolean"},"replace":{"type":"string"}}},
         "SiteReload": {"type":"object","properties":{"state":{"type":"string","enum":["none","running","finished","failed"]},
+            "id":{"type":"string","description":"Differs for each reload or resynchronisation."},
+            "abandoned":{"type":"boolean","description":"True if the job was given up. Then the state is failed."},
             "preview":{"type":"object","description":"Only after a dry run.","properties":{
             "replaced":{"$ref":"#/components/schemas/SiteContents"},"source":{"$ref":"#/components/schemas/SiteContents"},
             "replicas":{"type":"array","items":{"type":"string"}}}},
