@@ -101,3 +101,11 @@ public struct SiteReloadPreview: Sendable, Hashable, Codable {
         self.replicas = replicas
     }
 }
+
+/// The response of `POST /bridge/cancel`.
+public struct SiteCancellation: Sendable, Hashable, Codable {
+    /// What was cancelled, such as `a resynchronisation`.
+    public var operation: String
+
+    public init(operation: String) { self.operation = operation }
+}

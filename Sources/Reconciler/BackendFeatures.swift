@@ -51,6 +51,8 @@ package protocol SiteRepairOperations: AnyObject, Sendable {
     func startDrill(_ request: DrillStartRequest) async throws(AdministrationError) -> DrillStatus
     func endDrill(_ request: DrillEndRequest) throws(AdministrationError) -> DrillStatus
     var drillStatus: DrillStatus { get }
+    /// Stops the operation that has the site, if that is safe, and returns when it has stopped.
+    func cancelOperation() async throws(AdministrationError) -> SiteCancellation
     /// The transaction at which the applier has stopped; otherwise nil.
     func conflict() async throws -> BridgeApplyConflict?
 

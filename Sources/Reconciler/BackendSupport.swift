@@ -86,3 +86,9 @@ package func administer<Value>(_ body: @NodeLoop () async throws -> Value) async
         throw error as? AdministrationError ?? .unavailable(reason: "\(error)", retryAfterSeconds: 1)
     }
 }
+
+/// Runs `body`, and reports any failure that is not an ``AdministrationError`` as a refusal.
+@NodeLoop
+package func refusing<Value>(_ body: @NodeLoop () async throws -> Value) async throws(AdministrationError) -> Value {
+    do { return try await body() } catch { throw error as? AdministrationError ?? .refused(reason: "\(error)") }
+}

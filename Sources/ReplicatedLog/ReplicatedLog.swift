@@ -183,6 +183,24 @@ public final class ReplicatedLog {
         return execute(raft.handle(event, now: now), arriving: [], baseline: baseline)
     }
 
+    /// Cuts a diverged log back to `shared`, which must end a batch. The caller has exported the later entries.
+    public func rewind(to shared: RaftLogPosition, _ membership: MembershipRecord, now: Instant) -> Output {
+        handle(.rewound(to: shared, membership), now: now)
+    }
+
+    /// The entries go last. If a crash leaves them, they no longer count as committed, and the leader replaces them.
+    private func removeCommitted(after lsn: LSN) throws(WALError) {
+        version += 1
+        unwritten.committed = nil
+        try files.write(version) { () throws(WALError) in
+            metadata.membership = committedMembership
+            try files.metadata.save(metadata)
+            marked = min(marked, lsn)
+            try files.mark.save(marked, isSynced: true)
+            try entries.truncate(after: lsn)
+        }
+    }
+
     private func restart(at baseline: RaftSnapshotMetadata) throws(WALError) {
         version += 1
         unwritten.committed = nil
@@ -283,6 +301,7 @@ public final class ReplicatedLog {
                 guard let baseline else { preconditionFailure("the log cannot be reset without a baseline") }
                 try restart(at: baseline)
             }
+            if let lsn = effects.rewindTo { try removeCommitted(after: lsn) }
             if let lsn = effects.truncateAfter {
                 if let term = entries.term(at: lsn.next), term.era < raft.term.era {
                     try onAbandoned?(lsn.next)

@@ -57,7 +57,7 @@ extension PowerCutTests {
             a.isComparisonStalled = true
             try await bridge.cyclePower(of: a)
             try await bridge.catchMoment {
-                hasBegun ? a.backend.reload.status.step == "copying" : a.backend.site.state.awaitsComparison
+                hasBegun ? a.backend.reloadStatus.step == "copying" : a.backend.site.state == .needsCopy(.unproven)
             }
             let repair = try await bridge.lose(b)
             try await bridge.wait("the witness elects the agent") { a.cluster.isLeader }
@@ -76,7 +76,7 @@ extension PowerCutTests {
             try await bridge.expectRows([1])
             b.isComparisonStalled = true
             _ = try await b.backend.resyncSite(SiteReloadRequest())
-            try await bridge.wait("the sites are being compared") { b.backend.reload.status.step == "copying" }
+            try await bridge.wait("the sites are being compared") { b.backend.reloadStatus.step == "copying" }
             a.galera.restore(backup)
             try await bridge.wait("the primary site is set back") { a.state == .provisioning && a.cluster.isLeader }
             let refusal = await #expect(throws: (any Error).self) {

@@ -91,16 +91,7 @@ struct AdminAPIHandler: ClusterAdministration {
 
     private func delay(_ operation: ApplyDelayOperation) async throws -> ApplyDelayStatus {
         let commands: ApplyDelayCommands = ApplyDelayCommands(node.environment)
-        switch operation {
-        case .hold, .forward:
-            let isReplacingData: Bool =
-                node.backend.state == .rebuilding || features.siteRepair?.reloadStatus.state == .running
-            guard node.applyDelay.isInForce, isReplacingData else { break }
-            throw AdministrationError.refused(
-                reason: "this member's data is being replaced with the primary's, which a hold cannot stop. For older "
-                    + "data, use `wolfscale restore --table` with a backup")
-        case .show, .resume, .suspend: break
-        }
+
         var status: ApplyDelayStatus =
             switch operation {
             case .show: try await commands.status()

@@ -22,8 +22,11 @@ public enum BridgeRoleInput: RoleMachineInput, Sendable, Hashable {
     case logRejoined
     /// An administrator has fixed the applier's error or resolved the orphans, so replication is tried again.
     case retry
-    /// This site's data is being replaced with the other site's. It stays read-only until a ``retry``.
-    case reload(reason: String)
+    /// The site needs the primary site's data, or is getting it. It stays read-only until a ``retry``, which is ignored
+    /// while the data is being replaced.
+    case needsCopy(CopyNeed)
+    /// The reload or the resynchronisation has ended in any way, so the site is compared with the log again.
+    case replacementEnded
     /// This standby site is set aside for a drill. While that is open, its nodes are writable for test clients.
     case drill(isOpen: Bool)
     /// The drill's writes are discarded, so the site may follow or lead again.
@@ -98,5 +101,5 @@ public enum SiteToLogComparison: Sendable, Hashable {
     /// The site has transactions that are missing from the committed log and may no longer be captured.
     case orphans([GTID])
     /// The site lacks transactions that the log cannot supply.
-    case needsCopy(reason: String)
+    case needsCopy(CopyNeed)
 }

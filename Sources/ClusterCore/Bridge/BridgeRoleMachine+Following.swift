@@ -46,7 +46,7 @@ extension BridgeRoleMachine {
             isCompared = true
             enter(.following(.clearing(id)), .clearChannels)
         case .orphans(let gtids): diverge(gtids, id)
-        case .needsCopy(let reason): requireCopy(reason)
+        case .needsCopy(let need): requireCopy(need)
         }
     }
 
@@ -84,11 +84,11 @@ extension BridgeRoleMachine {
     }
 
     /// Fences a site that needs a copy. New writes there would reuse the GTIDs of the transactions that it lacks.
-    mutating func requireCopy(_ reason: String) {
-        note(.needsCopy, reason)
-        resignIfLeader(reason)
+    mutating func requireCopy(_ need: CopyNeed) {
+        note(.needsCopy, need.description)
+        resignIfLeader(need.description)
         setSite(.closed)
-        enter(.needsCopy(reason: reason), isClosed ? nil : .close)
+        enter(.needsCopy(need), isClosed ? nil : .close)
     }
 
     /// Retries until every node of a site that needs a copy is read-only.
@@ -98,12 +98,19 @@ extension BridgeRoleMachine {
     }
 
     /// Fences the site while its data is replaced. Any divergence of its data or its log no longer matters.
-    mutating func reload(_ reason: String) {
-        if leadership.isLeader { return }
+    mutating func fenceForCopy(_ need: CopyNeed) {
+        // A site that may hold test data is never promoted, so it is safe to fence even while its agent leads.
+        if leadership.isLeader, state != .drilling { return }
         divergedAt = nil
         isClosed = false
         setSite(.closed)
-        enter(.needsCopy(reason: reason), .close)
+        enter(.needsCopy(need), .close)
+    }
+
+    mutating func replacementEnded() {
+        guard case .needsCopy = state else { return }
+        state = .needsCopy(.partlyLoaded)
+        retry()
     }
 
     mutating func channelLost(_ id: GaleraNodeID, _ reason: String) {
@@ -134,6 +141,7 @@ extension BridgeRoleMachine {
 
     mutating func retry() {
         switch state {
+        case .needsCopy(.beingReplaced): break
         case .needsCopy where leadership.isLeader:
             // Only a promotion can recover what the site has lost of its own writes.
             enter(.waiting)

@@ -12,8 +12,8 @@ extension BridgeRoleMachine {
             isCompared = true
             close()
         case (.comparing(let id), .compared(.orphans(let gtids))): diverge(gtids, id)
-        case (.comparing, .compared(.needsCopy(let reason))), (.connecting, .compared(.needsCopy(let reason))):
-            requireCopy(reason)
+        case (.comparing, .compared(.needsCopy(let need))), (.connecting, .compared(.needsCopy(let need))):
+            requireCopy(need)
         case (.comparing, _): restartPromotion()
         case (.applying, _):
             note(.channelLost, "what the log holds could not be applied: \(outcome.failureReason)")
@@ -81,7 +81,7 @@ extension BridgeRoleMachine {
             note(.capturing, "from endpoint \(id)")
         case (.connecting, .failed(let reason)):
             enter(.sourcing(.searching(reason: reason), term: term), .pause)
-        case (.connecting, .compared(.needsCopy(let reason))): requireCopy(reason)
+        case (.connecting, .compared(.needsCopy(let need))): requireCopy(need)
         case (.connecting, .compared(.contained)): restartPromotion()
         case (.connecting, _), (.searching, _): startCapture(term)
         case (.running, _): break

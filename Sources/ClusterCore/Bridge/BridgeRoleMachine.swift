@@ -68,7 +68,8 @@ public struct BridgeRoleMachine: RoleMachine, EffectBufferingRoleMachine, Hashab
         case .logDiverged(let lsn): logDiverged(at: lsn)
         case .logRejoined: divergedAt = nil
         case .retry: retry()
-        case .reload(let reason): reload(reason)
+        case .needsCopy(let need): fenceForCopy(need)
+        case .replacementEnded: replacementEnded()
         case .drill(let isOpen): drill(isOpen: isOpen)
         case .drillEnded: endDrill()
         case .stop: enter(.stopped)

@@ -15,7 +15,7 @@ public enum BridgeRoleState: Sendable, Hashable {
     /// The site has transactions that the log lacks. They are exported; it stays read-only and does not replicate.
     case diverged(reason: String)
     /// The site cannot catch up from the log, and needs a fresh copy of the data.
-    case needsCopy(reason: String)
+    case needsCopy(CopyNeed)
     /// The site may hold the writes of a drill. Its agent stores the log, but applies nothing.
     case drilling
     case stopped
@@ -55,8 +55,9 @@ public enum BridgeRoleState: Sendable, Hashable {
     public var trouble: String? {
         switch self {
         case .following(.faulted(_, let reason)), .following(.searching(let reason)), .fenced(let reason),
-            .diverged(let reason), .needsCopy(let reason), .sourcing(.searching(let reason), _):
+            .diverged(let reason), .sourcing(.searching(let reason), _):
             reason
+        case .needsCopy(let need): need.description
         case .drilling: "a drill is in progress, which `wolfscale drill end` there ends"
         case .waiting, .following, .promoting, .sourcing, .draining, .stopped: nil
         }

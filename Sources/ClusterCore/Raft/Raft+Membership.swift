@@ -95,6 +95,24 @@ extension Raft {
         }
         follower.newTerm(matched: committed)
     }
+
+    /// Ends a divergence by removing the entries after `shared`, although they were committed. The earlier ones stay,
+    /// because a delayed database has yet to apply them.
+    mutating func rewind(
+        to shared: RaftLogPosition, _ record: MembershipRecord, _ now: Instant, _ effects: inout RaftEffects
+    ) {
+        guard let conflict = divergedAt, shared.lsn < conflict, log.contains(shared) else { return }
+        becomeFollower(reason: .provisioned, now, &effects)
+        log.truncate(after: shared.lsn)
+        durable = min(durable, shared.lsn)
+        committed = min(committed, shared.lsn)
+        divergedAt = nil
+        memberships = MembershipHistory([record])
+        effects.rewindTo = shared.lsn
+        effects.committed = committed
+        effects.note(.membershipChanged(record.membership, at: record.position.lsn))
+        follower.newTerm(matched: committed)
+    }
 }
 
 public struct MembershipRecord: Sendable, Hashable, Codable {

@@ -121,6 +121,7 @@ public struct Raft: Sendable {
         case .durable(let position): advanceDurable(to: position, now, &effects)
         case .trimmed(let lsn): trim(through: lsn, &effects)
         case .provisioned(let base, let record, let term): provision(base, record, asOf: term, now, &effects)
+        case .rewound(let shared, let record): rewind(to: shared, record, now, &effects)
         case .campaign: startElection(.forced, now, &effects)
         case .transferLeadership(let target): startTransfer(to: target, now, &effects)
         case .stepDown(let reason):

@@ -18,6 +18,8 @@ public enum RaftInput: Sendable, Hashable {
     /// InstallSnapshot). `asOf` is the term in which the donor knew the entry to be committed. A log that contains the
     /// entry is kept; any other is discarded.
     case provisioned(through: RaftLogPosition, MembershipRecord, asOf: Term)
+    /// The diverged log is cut back to an entry that the leader has too. The record is the membership at that entry.
+    case rewound(to: RaftLogPosition, MembershipRecord)
     /// An operator, or the bootstrap, wants this node to lead: it asks for votes now, even if a leader is alive.
     case campaign
     /// Hands leadership to that voter, or to the most caught-up one.
@@ -44,6 +46,9 @@ public struct RaftEffects: Sendable, Hashable {
 
     /// 2. Durably discard the whole log and restart it after this entry.
     public var restartLogAfter: RaftLogPosition?
+
+    /// 2. Durably remove everything after this LSN, including committed entries.
+    public var rewindTo: LSN?
 
     /// 2. Remove everything after this LSN from the local log, before `store`. Never below the committed LSN.
     public var truncateAfter: LSN?

@@ -15,64 +15,44 @@ import Replication
 /// A site that joins with data is left as it is until this has run, or until it is reloaded. Each run starts from a new
 /// survey of both sites, so an interrupted one can be repeated.
 @NodeLoop
-final class SiteAdoption: UsesBridgeActionExecutor {
-    private let reload: SiteDataReload
-    private let job: Job
-    /// Checks whether the site can be adopted without a command.
-    private let startCheck: Job
+final class SiteAdoption: SiteOperationSteps, GaleraSiteComponent {
+    let operation: SiteOperation = .adoption
+    let progress: OperationProgress = OperationProgress()
+    let attemptsMax: Int = 1
+    private let exporter: SiteOrphanExporter
+    /// Nil if the agent has started the adoption.
+    private var request: SiteAdoptionRequest?
     private var removed: [NativeChannel] = []
 
-    private static let checkInterval: Duration = .seconds(5)
     private static let pollInterval: Duration = .milliseconds(200)
     /// The limit for the primary site to receive this site's last writes, and for each other wait without progress.
     private static let stepTimeout: Duration = .seconds(30)
 
-    init(_ reload: SiteDataReload) {
-        self.reload = reload
-        job = reload.jobs.makeJob("site adoption", backoff: .fixed(Self.checkInterval))
-        startCheck = reload.jobs.makeJob("the check for an adoptable site", backoff: .fixed(Self.checkInterval))
-    }
+    init(_ exporter: SiteOrphanExporter) { self.exporter = exporter }
 
-    var bridge: BridgeActionExecutor { reload.bridge }
-    var isRunning: Bool { job.isRunning }
+    var site: GaleraSite { exporter.site }
 
     var status: SiteAdoptionStatus {
         SiteAdoptionStatus(
-            state: .init(job.state), step: job.step, failure: job.failure, channels: removed.map(\.description))
+            state: progress.state, step: progress.step, failure: progress.failure, channels: removed.map(\.description))
     }
 
-    /// Why a site that awaits its adoption does not follow yet, and what to do; nil for any other site.
-    var problem: Problem? {
-        guard site.awaitsAdoption, case .needsCopy(let reason) = site.state, site.chosen != nil else { return nil }
-        return isRunning
-            ? Problem(.awaitingAdoption, reason: "this site is being adopted", action: job.step)
-            : Problem(.awaitingAdoption, reason: startCheck.failure ?? job.failure ?? reason)
-    }
+    // MARK: Surveys
 
-    // MARK: Starting
-
-    /// Called periodically. Adopts a new site automatically if that needs no change to any channel.
-    func runIfNeeded() {
-        guard site.awaitsAdoption, job.isDue, site.chosen != nil, obstacle == nil, !cluster.isPaused else { return }
-        startCheck.startIfDue { [self] in
-            let plan = try await plan(SiteAdoptionRequest())
-            _ = try plan.catchUpChannel(isInLog: try await isInLog(plan))
-            if let channel = (plan.inbound + plan.outbound).first {
-                throw AgentError(
-                    "the bridge does not replicate to this site yet, because of \(channel). To take over without a copy, run "
-                        + "`wolfscale bridge adopt` at this site")
-            }
-            // An empty site is loaded instead.
-            guard !plan.standby.contents.isEmpty else { return startCheck.postpone(by: Self.checkInterval) }
-            if !isRunning, obstacle == nil { start(SiteAdoptionRequest(), isAutomatic: true) }
+    /// False for an empty site, which is loaded instead. Throws if an adoption would have to change a channel.
+    func isPossibleWithoutCommand() async throws -> Bool {
+        let plan = try await plan(SiteAdoptionRequest())
+        _ = try plan.catchUpChannel(isInLog: try await isInLog(plan))
+        if let channel = (plan.inbound + plan.outbound).first {
+            throw AgentError(
+                "the bridge does not replicate to this site yet, because of \(channel). To take over without a copy, run "
+                    + "`wolfscale bridge adopt` at this site")
         }
+        return !plan.standby.contents.isEmpty
     }
 
-    /// Checks an administrator's request, and starts the adoption unless it is a dry run.
-    func begin(_ request: SiteAdoptionRequest) async throws -> SiteAdoptionStatus {
-        if isRunning { return status }
-        // An agent that has just joined has yet to receive the log, and to probe its nodes.
-        try await clock.wait(upTo: Self.checkInterval) { site.state != .waiting }
+    /// Checks an administrator's request, and returns what it would remove.
+    func preview(_ request: SiteAdoptionRequest) async throws -> SiteAdoptionStatus {
         let plan = try await plan(request)
         if let reason = await site.privilegeObstacle(to: .verify) { throw AgentError(reason) }
         if request.source == nil || !plan.wasReplica { _ = try plan.catchUpChannel(isInLog: try await isInLog(plan)) }
@@ -83,45 +63,20 @@ final class SiteAdoption: UsesBridgeActionExecutor {
         if request.source != nil, let running = plan.inbound.first(where: \.isRunning) {
             throw AgentError("--from would apply the same transactions as \(running). Stop that, or leave out --from")
         }
-        if request.dryRun == true {
-            var preview = SiteAdoptionStatus(channels: (plan.inbound + plan.outbound).map(\.description))
-            preview.warnings = plan.warnings
-            return preview
-        }
-        if !isRunning { start(request, isAutomatic: false) }
-        return status
+        var preview = SiteAdoptionStatus(channels: (plan.inbound + plan.outbound).map(\.description))
+        preview.warnings = plan.warnings
+        return preview
     }
 
     /// Whether the primary site's agent reports this node of its own as unreachable.
     private func isOffline(_ node: String) -> Bool {
-        let nodes = bridge.exporter.leaderReport?.site?.nodes ?? []
+        let nodes = exporter.leaderReport?.site?.nodes ?? []
         return nodes.contains { $0.endpoint == node && $0.verdict == GaleraNodeVerdict.unreachable.rawValue }
-    }
-
-    private var obstacle: String? {
-        guard !cluster.isLeader || cluster.otherSites.isEmpty else {
-            return "this is the primary site. Run `wolfscale bridge adopt` at the standby site"
-        }
-        return reload.status.state == .running ? "this site is being reloaded" : reload.obstacle
-    }
-
-    private func start(_ request: SiteAdoptionRequest, isAutomatic: Bool) {
-        (removed, job.step) = ([], "surveying both sites")
-        job.reset()
-        job.start { [self] in
-            try await adopt(request)
-            if isAutomatic { try await site.askPrimary(.verify) }
-        } onFailure: { [self] error in
-            let message: String = "this site is not adopted: \(error)".addingRemedy(
-                "Fix the cause, and run `wolfscale bridge adopt` again")
-            logger.error("\(message)")
-            history.record("site.adoption", "failed: \(error)")
-        }
     }
 
     /// The standby site is surveyed first, so that a running channel cannot make it seem ahead of the primary site.
     private func plan(_ request: SiteAdoptionRequest) async throws -> SiteAdoptionPlan {
-        if let obstacle { throw AgentError(obstacle) }
+
         let standby = try await site.summary()
         let primary = try await site.askPrimary(.survey(withSizes: false))
         return try SiteAdoptionPlan(standby: standby, primary: primary, request, isNew: site.awaitsAdoption)
@@ -137,6 +92,37 @@ final class SiteAdoption: UsesBridgeActionExecutor {
         return try await readLog { if case .success = try $0.retainedStart(for: start) { true } else { false } }
     }
 
+    // MARK: What the runner calls
+
+    /// Call this just before the runner starts the adoption.
+    func prepare(_ request: SiteAdoptionRequest?) {
+        self.request = request
+        removed = []
+    }
+
+    func run() async throws {
+        progress.step = "surveying both sites"
+        try await adopt(request ?? SiteAdoptionRequest())
+        if request == nil { try await site.askPrimary(.verify) }
+    }
+
+    func didFail(_ error: any Error) {
+        let message: String = "this site is not adopted: \(error)".addingRemedy(
+            "Fix the cause, and run `wolfscale bridge adopt` again")
+        logger.error("\(message)")
+        history.record("site.adoption", "failed: \(error)")
+    }
+
+    func abandon(because reason: String) async throws {
+        if request?.source != nil {
+            for channel in try await site.summary().topology.channels
+            where channel.name == SiteAdoptionPlan.temporaryChannel {
+                try await site.retire(channel)
+            }
+        }
+        history.record("site.adoption", "abandoned, because \(reason)")
+    }
+
     // MARK: The steps
 
     private func adopt(_ request: SiteAdoptionRequest) async throws {
@@ -149,7 +135,7 @@ final class SiteAdoption: UsesBridgeActionExecutor {
             for channel in plan.inbound { try await retire(channel) }
             return try await awaitFollowing()
         }
-        let catchUp = NativeCatchUp(site: site, plan: plan) { [job] in job.step = $0 }
+        let catchUp = NativeCatchUp(site: site, plan: plan) { [progress] in progress.step = $0 }
         if let source = request.source {
             try await catchUp.run(from: source)
         } else if let channel = try plan.catchUpChannel(isInLog: try await isInLog(plan)) {
@@ -169,13 +155,14 @@ final class SiteAdoption: UsesBridgeActionExecutor {
     }
 
     private func fence() async throws {
-        job.step = "making this site read-only"
+        progress.step = "making this site read-only"
         let nodes = site.managedNodes.filter(\.isReachable)
         try site.requireNone(await site.failures(at: nodes) { try await $0.fence() })
     }
 
     private func retire(_ channel: NativeChannel) async throws {
-        job.step = "removing the native channel"
+        try Task.checkCancellation()
+        progress.step = "removing the native channel"
         try await site.retire(channel)
         if channel.name != SiteAdoptionPlan.temporaryChannel { removed.append(channel) }
     }
@@ -184,7 +171,7 @@ final class SiteAdoption: UsesBridgeActionExecutor {
     /// change the primary site's data. What it has not delivered is exported as orphans.
     private func retireOutbound(_ plan: SiteAdoptionPlan) async throws {
         guard !plan.outbound.isEmpty else { return }
-        job.step = "removing the native channel into the primary site"
+        progress.step = "removing the native channel into the primary site"
         let own = try await site.summary()
         if plan.outbound.contains(where: \.isRunning), let last = own.logged.position[own.topology.domain] {
             try await clock.wait(upTo: Self.stepTimeout, pollingEvery: Self.pollInterval) {
@@ -198,7 +185,7 @@ final class SiteAdoption: UsesBridgeActionExecutor {
 
     /// Waits until the log has what the native channel has applied. Until then, that would look like orphans.
     private func awaitLog(_ plan: SiteAdoptionPlan) async throws {
-        job.step = "waiting for the log"
+        progress.step = "waiting for the log"
         while let last = plan.received, try await !site.position(through: cluster.committed).covers(last) {
             let committed = cluster.committed
             guard try await clock.wait(upTo: Self.stepTimeout, until: { cluster.committed > committed }) else {
@@ -233,21 +220,21 @@ final class SiteAdoption: UsesBridgeActionExecutor {
             galera.accepted = try await site.summary().logged.restricted(to: [galera.domain]).description
         }
         galera.awaitsAdoption = nil
-        try await reload.setGalera(galera)
-        bridge.retry()
+        try await site.register(galera)
+        site.retry()
         let text = "this site is adopted without a copy, at \(plan.standby.position)"
         logger.notice("\(text)")
         history.record("site.adoption", text)
     }
 
     private func awaitFollowing() async throws {
-        job.step = "starting the bridge's channel"
+        progress.step = "starting the bridge's channel"
         // A site whose export is empty rejoins automatically.
-        var hasOrphans: Bool { site.state.serving == .diverged && bridge.exporter.latest?.count ?? 0 > 0 }
+        var hasOrphans: Bool { site.state.serving == .diverged && exporter.latest?.count ?? 0 > 0 }
         try await clock.wait(upTo: Self.stepTimeout) {
             site.state.isRunning || site.state.serving == .faulted || hasOrphans
         }
-        if site.state.isRunning { return job.step = "this site follows the other one" }
+        if site.state.isRunning { return progress.step = "this site follows the other one" }
         throw AgentError(
             hasOrphans
                 ? "this site has writes that the primary site never received. They are exported: run `wolfscale orphans "

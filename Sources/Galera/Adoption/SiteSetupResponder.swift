@@ -10,6 +10,7 @@ import Replication
 @NodeLoop
 struct SiteSetupResponder {
     let verification: CrossSiteDataCheck
+    let auditor: GTIDAuditor
 
     private var site: GaleraSite { verification.site }
 
@@ -59,7 +60,7 @@ struct SiteSetupResponder {
         }
         let node = site[id]
         if try await node.connection.lastSequence() < floor {
-            return try await verification.bridge.auditor.realign(above: floor)
+            return try await auditor.realign(above: floor)
         }
         try await node.connection.commit(.createMarkerTable)
         try await node.connection.commit(.marker)

@@ -44,29 +44,29 @@ extension GaleraBackend {
         [
             .gauge(
                 "wolfscale_bridge_capture_lag_seconds", "Age of the oldest write that is only in the nodes' binlogs.",
-                bridge.unshipped.captureLagSeconds),
+                unshipped.captureLagSeconds),
             .gauge(
                 "wolfscale_bridge_at_risk_seconds", "Age of the oldest write that no other member has on disk.",
-                bridge.unshipped.atRiskSeconds),
+                unshipped.atRiskSeconds),
             .counter(
                 "wolfscale_bridge_errant_total",
                 "Transactions that are not shipped, because only one node has them or another source wrote them.",
                 own.capture?.errant ?? 0),
             .gauge(
                 "wolfscale_bridge_misses_writes", "1 while some writes of this site do not reach the other one.",
-                bridge.monitor.problem?.isAlarm ?? false),
+                monitor.problem?.isAlarm ?? false),
             .gauge(
                 "wolfscale_bridge_capture_paused", "1 while the bridge waits for room in the log.",
                 own.capture?.paused ?? false),
             .gauge(
                 "wolfscale_bridge_drill", "1 while this site is in a drill, or catches up after one.",
-                drill.isSetAside || drill.status.state == .catchingUp),
+                drillStatus.state.isSetAside || drillStatus.state == .catchingUp),
             .gauge(
                 "wolfscale_bridge_channel_running", "1 while the replica channel runs.", own.channel?.running ?? false),
             .gauge(
                 "wolfscale_bridge_channel_parallel",
                 "1 while the standby site applies with slave_parallel_threads instead of batches. It needs no action.",
-                bridge.channel.isParallel),
+                channel.isParallel),
             .gauge(
                 "wolfscale_bridge_channel_lag_seconds", "How far the replica channel is behind.",
                 own.capture == nil ? lagSeconds : nil),

@@ -16,17 +16,17 @@ import WANLink
 /// The site's part of `/status` and `/health`.
 extension GaleraBackend {
     package var state: DatabaseServingState { site.state.serving }
-    package var lagSeconds: Double? { bridge.channel.lagSeconds }
+    package var lagSeconds: Double? { channel.lagSeconds }
 
     package var status: NodeStatus.Database {
         NodeStatus.Database(
-            mode: "galera", state: site.state.name, endpoint: (bridge.inUse ?? site.choice.id).map { site[$0].name },
-            gtid: site.chosen?.observation?.position.description, writable: bridge.monitor.isWritable)
+            mode: "galera", state: site.state.name, endpoint: (site.inUse ?? site.choice.id).map { site[$0].name },
+            gtid: site.chosen?.observation?.position.description, writable: monitor.isWritable)
     }
 
     package var health: NodeRoleHealth {
-        let isStalled: Bool = site.isSource && bridge.monitor.stalls.stall?.isFailure == true
-        if let problem = bridge.monitor.problem, isStalled || !problem.isAlarm && !problem.isBrief {
+        let isStalled: Bool = site.isSource && monitor.stalls.stall?.isFailure == true
+        if let problem = monitor.problem, isStalled || !problem.isAlarm && !problem.isBrief {
             return .failing(reason: problem.reason)
         }
         if let trouble = site.state.trouble { return .failing(reason: site.named(trouble)) }
@@ -34,7 +34,7 @@ extension GaleraBackend {
     }
 
     package var warnings: [Problem] {
-        var warnings: [Problem] = [drill.warning].compactMap(\.self)
+        var warnings: [Problem] = [operations.drill.warning].compactMap(\.self)
         warnings += site.unreachableMembers.map {
             Problem(
                 .nodeUnreachable, reason: $0,
@@ -43,29 +43,23 @@ extension GaleraBackend {
             )
         }
         warnings += site.serviceWarnings
-        warnings.add(.fencingIncomplete, bridge.monitor.fencingWarnings)
-        warnings.add(.nodeLocalWrites, bridge.monitor.errantWarnings)
-        warnings.add(.gtidsShifted, bridge.auditor.warnings)
-        warnings.add(.siteTopology, bridge.monitor.topologyWarnings)
-        warnings.add(.scheduledEvents, bridge.events.warnings)
+        warnings.add(.fencingIncomplete, monitor.fencingWarnings)
+        warnings.add(.nodeLocalWrites, monitor.errantWarnings)
+        warnings.add(.gtidsShifted, auditor.warnings)
+        warnings.add(.siteTopology, monitor.topologyWarnings)
+        warnings.add(.scheduledEvents, events.warnings)
         warnings.add(.nodeSetting, site.settingFindings.map(\.message))
         warnings.add(.apiPrivileges, apiAccount.warning)
-        warnings.add(.siteReload, reload.warning)
-        warnings.add(.siteReload, rebuiltSite.warning)
-        warnings.add(.agentReplacement, bridge.replacement.warning)
+        warnings.add(.siteReload, operations.reload.warning)
+        warnings.add(.siteReload, operations.automatic.warning)
+        warnings.add(.agentReplacement, replacement.warning)
         return warnings
     }
 
     package var problem: Problem? {
         if let problem = environment.logProblem(leads: false) { return problem }
-        if let problem = bridge.monitor.problem, problem.blocksReload { return problem }
-        if let problem = drill.problem ?? resync.problem { return problem }
-        guard let problem = bridge.monitor.problem else { return nil }
-        if reload.status.state == .running {
-            return Problem(problem.code, reason: problem.reason, action: "loading the other site's data")
-        }
-        if let reason = reload.automaticLoadObstacle, !adoption.isRunning { return Problem(.needsCopy, reason: reason) }
-        return adoption.problem ?? problem
+        if let problem = monitor.problem, problem.blocksReload { return problem }
+        return operations.urgentProblem ?? monitor.problem.map(operations.explain)
     }
 
     package var details: BackendSpecificStatus {
@@ -88,45 +82,45 @@ extension GaleraBackend {
     }
 
     var siteStatus: BridgeSiteStatus {
-        let candidates = site.endpoints.map { $0.candidate(for: bridge.neededBinlogs) }
+        let candidates = site.endpoints.map { $0.candidate(for: site.delegate?.neededBinlogs) }
         return BridgeSiteStatus(
             member: cluster.membership[identity.number]?.id ?? "", site: configuration.node.site,
             state: site.state.name,
-            trouble: (resync.problem ?? bridge.monitor.problem)?.reason ?? site.state.trouble.map(site.named),
+            trouble: (operations.resyncProblem ?? monitor.problem)?.reason ?? site.state.trouble.map(site.named),
             domain: site.ownDomain,
             clusterID: site.galeraIdentity?.stateID, nodes: site.endpoints.map(nodeStatus), channel: channelStatus,
-            capture: captureStatus, choice: bridge.inUse.map { GaleraNodeChoice.explain($0, among: candidates) },
-            writable: bridge.monitor.isWritable, mayBeWritable: site.mayTakeUnseenWrites ? true : nil)
+            capture: captureStatus, choice: site.inUse.map { GaleraNodeChoice.explain($0, among: candidates) },
+            writable: monitor.isWritable, mayBeWritable: site.mayTakeUnseenWrites ? true : nil)
     }
 
     func nodeStatus(_ endpoint: MonitoredGaleraNode) -> GaleraNodeStatus {
         let seen = endpoint.observation
         let assessment = endpoint.tracker.assessment
         let reason =
-            assessment.reason.isEmpty ? endpoint.candidate(for: bridge.neededBinlogs).missing : assessment.reason
+            assessment.reason.isEmpty
+            ? endpoint.candidate(for: site.delegate?.neededBinlogs).missing : assessment.reason
         return GaleraNodeStatus(
             endpoint: endpoint.name, name: seen?.nodeName ?? "", verdict: assessment.verdict.rawValue,
-            reason: reason, inUse: bridge.inUse == endpoint.id,
+            reason: reason, inUse: site.inUse == endpoint.id,
             wsrepState: endpoint.isReachable ? seen?.localStateComment ?? "" : "", readOnly: seen?.isReadOnly ?? false,
             receiveQueue: seen?.receiveQueue ?? 0, flowControlPausedNs: seen?.flowControlPausedNs ?? 0,
             gtid: seen?.position.description ?? "", roundTripMS: endpoint.isReachable ? endpoint.roundTripMS : nil)
     }
 
     private var channelStatus: BridgeReplicaChannelStatus? {
-        guard let holder = bridge.channel.holder else { return nil }
-        let channel = bridge.channel.status
-        let failure = channel?.sqlFailure ?? channel?.ioFailure
+        guard let holder = channel.holder else { return nil }
+        let failure = channel.status?.sqlFailure ?? channel.status?.ioFailure
         return BridgeReplicaChannelStatus(
-            endpoint: site[holder].name, running: channel?.isRunning ?? false,
-            secondsBehind: UInt64(bridge.channel.lagSeconds),
+            endpoint: site[holder].name, running: channel.status?.isRunning ?? false,
+            secondsBehind: UInt64(channel.lagSeconds),
             error: failure.map { "error \($0.errno): \($0.message)" })
     }
 
     private var captureStatus: BridgeCaptureStatus? {
         guard site.isSource else { return nil }
-        let capture = bridge.capture
+
         return BridgeCaptureStatus(
-            endpoint: capture.isAttached ? bridge.inUse.map { site[$0].name } : nil, paused: capture.isPaused,
+            endpoint: capture.isAttached ? site.inUse.map { site[$0].name } : nil, paused: capture.isPaused,
             gtid: capture.captured.description, transactions: capture.intake.transactions, bytes: capture.intake.bytes,
             errant: capture.errantCount)
     }
@@ -134,7 +128,7 @@ extension GaleraBackend {
     private func endpointHealth(_ endpoint: MonitoredGaleraNode) -> GaleraNodeHealthSummary {
         let reason = endpoint.tracker.assessment.reason
         return GaleraNodeHealthSummary(
-            endpoint: endpoint.name, healthy: endpoint.verdict.isSynced, inUse: bridge.inUse == endpoint.id,
+            endpoint: endpoint.name, healthy: endpoint.verdict.isSynced, inUse: site.inUse == endpoint.id,
             reason: reason.isEmpty ? nil : reason)
     }
 }

@@ -15,25 +15,34 @@ import WANLink
 
 /// The ``DatabaseBackend`` for the Galera cluster at one site of a bridge.
 @NodeLoop
-package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
-    package let environment: NodeEnvironment
-    let bridge: BridgeActionExecutor
-    let verification: CrossSiteDataCheck
-    /// Loads the other site's data.
-    let reload: SiteDataReload
-    let adoption: SiteAdoption
-    let drill: SiteDrill
-    private lazy var setup: SiteSetupResponder = SiteSetupResponder(verification: verification)
-    private(set) lazy var resync: AutomaticResync = AutomaticResync(reload)
-    let rebuiltSite: RebuiltSiteLoader
-    private lazy var backups: SiteBackupSource = SiteBackupSource(bridge)
-    /// Sends this site's data to a site that reloads.
-    private lazy var copies = SiteCopyServer(bridge) { [weak self] in try await self?.skipLostBinlogs() }
-    private lazy var seeds: SeedServer = SeedServer(bridge) { [weak self] in try await self?.skipLostBinlogs() }
-    let apiAccount: GaleraAPIAccount
-    private lazy var skipping: Job = jobs.makeJob("skipping lost binlogs", backoff: .fixed(.seconds(2)))
+package final class GaleraBackend: DatabaseBackend, GaleraSiteComponent {
+    let site: GaleraSite
 
-    var exporter: SiteOrphanExporter { bridge.exporter }
+    // The parts that run the site.
+    let capture: BridgeBinlogCapture
+    let channel: BridgeReplicaChannel
+    let exporter: SiteOrphanExporter
+    let monitor: SiteMonitor
+    let auditor: GTIDAuditor
+    let unshipped: UnshippedWriteMonitor
+    let events: ScheduledEventReconciler
+    let replacement: SiteAgentReplacement
+    let apiAccount: GaleraAPIAccount
+    private let starter: CaptureStarter
+    private let truncatedLog: TruncatedLogKeeper
+    private let handover: LeadershipHandover
+    private let executor: BridgeActionExecutor
+
+    // What is done to the site, and what is read from it.
+    let operations: SiteOperations
+    let verification: CrossSiteDataCheck
+    private let switchover: SiteSwitchover
+    private let checksums: StandbyChecksumResponder
+    private let setup: SiteSetupResponder
+    private let backups: SiteBackupSource
+    private let copies: SiteCopyServer
+    private let seeds: SeedServer
+    private lazy var skipping: Job = jobs.makeJob("skipping lost binlogs", backoff: .fixed(.seconds(2)))
 
     /// A backend for real Galera nodes.
     package convenience init(_ leadership: LeadershipCoordinator, relayServer: BinlogServer) throws {
@@ -50,38 +59,69 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
         _ leadership: LeadershipCoordinator, connector: any SiteConnector, relayServer: any RelayListener,
         copies: any SiteCopyReceiver, drillSnapshots: any DrillSnapshotStore
     ) throws {
-        environment = leadership.environment
-        bridge = try BridgeActionExecutor(leadership, connector: connector, relayServer: relayServer)
-        verification = CrossSiteDataCheck(bridge)
-        apiAccount = GaleraAPIAccount(environment, drain: leadership.drain)
-        reload = SiteDataReload(bridge, copies: copies)
-        adoption = SiteAdoption(reload)
-        drill = SiteDrill(reload, snapshots: drillSnapshots, verification: verification)
-        rebuiltSite = RebuiltSiteLoader(reload)
+        site = try GaleraSite(leadership, connector: connector)
+        channel = try BridgeReplicaChannel(SiteGTIDHistoryCheck(site), relayServer: relayServer)
+        capture = BridgeBinlogCapture(site)
+        exporter = SiteOrphanExporter(site)
+        monitor = SiteMonitor(capture, channel)
+        starter = CaptureStarter(capture, channel)
+        auditor = GTIDAuditor(capture, starter)
+        unshipped = UnshippedWriteMonitor(capture)
+        events = ScheduledEventReconciler(site)
+        truncatedLog = TruncatedLogKeeper(site)
+        handover = LeadershipHandover(site, leadership)
+        replacement = SiteAgentReplacement(site.consensus, site.reconciler)
+        apiAccount = GaleraAPIAccount(site.environment, drain: leadership.drain)
+        executor = BridgeActionExecutor(leadership, capture, channel, starter, exporter, monitor, handover, replacement)
+
+        let journal: SiteResyncJournal = SiteResyncJournal(in: leadership.configuration.node.dataDirectory)
+        let runner: SiteOperationRunner = SiteOperationRunner(SiteFactsReader(channel, monitor, exporter, journal))
+        let nodes: ReferenceNodeChoice = ReferenceNodeChoice(capture)
+        verification = CrossSiteDataCheck(capture)
+        let drill: SiteDrill = SiteDrill(
+            runner, channel, steps: DrillSteps(runner, channel, exporter, verification, snapshots: drillSnapshots))
+        operations = SiteOperations(
+            runner, SiteDataReload(channel, exporter, truncatedLog, journal, copies: copies), SiteAdoption(exporter),
+            drill)
+        switchover = SiteSwitchover(leadership, monitor, runner, drill)
+        checksums = StandbyChecksumResponder(runner, monitor)
+        setup = SiteSetupResponder(verification: verification, auditor: auditor)
+        backups = SiteBackupSource(runner, nodes, channel)
+        self.copies = SiteCopyServer(nodes, starter)
+        seeds = SeedServer(nodes, starter)
+
+        applyDelay.obstacleToHolding = { [weak runner] in
+            if case .refuse(let reason)? = runner?.policy.decide(.hold) { reason } else { nil }
+        }
         cluster.subscribe { [weak self] in self?.handle($0) }
     }
 
+    package var environment: NodeEnvironment { site.environment }
+
     package func start() {
-        bridge.start()
-        drill.resume()
+        executor.start()
+        operations.start()
     }
 
     package func reconcile() {
         applyDelay.reconcile(applied: appliedLSN)
-        bridge.reconcile()
+        site.checkSettingsIfDue()
+        replacement.reconcile()
+        capture.applyBackpressure()
+        auditor.reconcile()
+        truncatedLog.reconcile()
+        unshipped.update()
+        executor.reconcile()
+        events.reconcile()
         verification.reconcile()
-        adoption.runIfNeeded()
-        if !adoption.isRunning { reload.runIfNeeded() }
-        resync.reconcile()
-        rebuiltSite.reconcile()
-        drill.reconcile()
-        bridge.switchover.reconcileVotes()
+        operations.reconcile()
+        handover.reconcileVotes()
         if site.state.isRunning, let node = readableNode ?? site.chosen {
             apiAccount.reconcile(at: node, isWritable: writableNode == node.address)
         }
         // No other site needs the lost transactions, and the next base backup has them.
-        if cluster.isOnlyDatabase, bridge.starter.isStuck || continuity.doubt != nil && site.state.isRunning {
-            skipping.startIfDue { try await self.skipLostBinlogs() }
+        if cluster.isOnlyDatabase, starter.isStuck || continuity.doubt != nil && site.state.isRunning {
+            skipping.startIfDue { try await self.starter.skipGap() }
         }
     }
 
@@ -90,13 +130,14 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
 
     package func stop() {
         verification.stop()
-        bridge.stop()
+        checksums.close()
+        executor.stop()
         copies.stop()
         seeds.stop()
-        reload.stop()
+        operations.runner.interrupt()
     }
 
-    package var appliedLSN: LSN { site.isSource ? cluster.committed : bridge.channel.applied }
+    package var appliedLSN: LSN { site.isSource ? cluster.committed : channel.applied }
     package var backupSource: (any BackupCapableDatabase)? { backups }
     package var orphans: OrphanExport? { exporter.latest }
     package var comparison: (any DataVerificationBackend)? { verification }
@@ -107,31 +148,12 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
     package func leadershipChanged(to view: LocalLeadershipState) { site.reconciler.leadershipChanged(to: view) }
 
     package func stepDown(to target: NodeNumber?, abandoning: Bool) {
-        bridge.switchover.stepDown(to: target, abandoning: abandoning)
+        handover.stepDown(to: target, abandoning: abandoning)
     }
 
     package func switchover(_ request: SwitchoverRequest) async throws(AdministrationError) -> SwitchoverResult? {
-        guard drill.isSetAside, request.force == true, [nil, identity.nodeID].contains(request.to),
-            [nil, configuration.node.site].contains(request.site)
-        else { return try await bridge.switchover.run(request) }
-        var preview: SwitchoverRequest = request
-        preview.dryRun = true
-        if let result = try await bridge.switchover.run(preview) {
-            if request.dryRun == true { return result }
-            try await drill.yieldToTakeover(catchesUp: false)
-        } else if cluster.leader.flatMap(cluster.recentReport)?.site?.trouble != nil {
-            // The primary site's agent answers, and hands over only to a site that replicates.
-            if request.dryRun == true {
-                return SwitchoverResult(leaderID: identity.nodeID, term: cluster.term, risk: Self.drillRisk)
-            }
-            try await drill.yieldToTakeover(catchesUp: true)
-        }
-        return try await bridge.switchover.run(request)
+        try await switchover.run(request)
     }
-
-    private static let drillRisk: String =
-        "This ends the drill, and discards its writes. What the primary site wrote last may not be in the log. It will be "
-        + "missing here, and is exported when that site comes back."
 
     package func obstacle(toRemoving id: String) -> String? {
         guard cluster.resumingPrimary?.id == id else { return leaseObstacle(toRemoving: id) }
@@ -141,7 +163,7 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
     package func prepareToAdmit(_ applicant: PeerRequest.JoinRequest) async -> PeerAnswer? {
         if let reason = leaseObstacle(toRemoving: applicant.id) { return .tryLater(reason: reason) }
         if let objection = await setup.objection(to: applicant) { return objection }
-        return await bridge.replacement.prepareToAdmit(applicant)
+        return await replacement.prepareToAdmit(applicant)
     }
 
     /// Removing the lease holder would remove its lease record too, so no site would wait for the expiry.
@@ -163,14 +185,15 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
     // MARK: Other members
 
     private func handle(_ event: ClusterEvent) {
-        bridge.switchover.handle(event)
+        handover.handle(event)
+        if case .raft(.membershipChanged(_, let lsn)) = event { continuity.noteMembership(at: lsn) }
         guard case .report(let peer) = event, let report = cluster.reports[peer]?.content else { return }
-        bridge.monitor.readReports()
+        monitor.readReports()
         if let topology = report.topology, let member = cluster.knownMembership[peer] {
             site.rememberTopology(topology, of: member.id)
         }
         guard peer == cluster.leader else { return }
-        bridge.channel.primarySiteCommitted(through: report.applied)
+        channel.primarySiteCommitted(through: report.applied)
         verification.adopt(report.verification)
         if let events = report.siteEvents { site.events = events }
     }
@@ -180,8 +203,8 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
         report.site = siteStatus
         report.delay = applyDelay.status
         report.topology = site.topology
-        report.atRiskSeconds = bridge.unshipped.atRiskSeconds
-        report.captureWatermark = bridge.capture.watermark
+        report.atRiskSeconds = unshipped.atRiskSeconds
+        report.captureWatermark = capture.watermark
         report.replicated =
             GTIDPosition(site.endpoints.flatMap { $0.observation?.slavePosition.gtids ?? [] }).description
         report.nodeTLS = configuration.proxy.databaseTLS != .off
@@ -198,10 +221,13 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
         if case .repair = request, id != cluster.leaderMember?.id {
             return .refused(reason: "only the primary site can repair tables; run `wolfscale verify --repair` there")
         }
-        return await verification.standby.answer(request)
+        return await checksums.answer(request)
     }
 
     package func openCopy(for id: String) -> DatabaseCopyResponse { copies.open(for: id) }
+    /// Prepares a snapshot for another site, and returns the node at which it is taken.
+    package func copySource() async throws -> PeerAddress { try await copies.prepareSnapshot().address }
+
     package func openSeed(for address: String) -> DatabaseCopyResponse { seeds.open(for: address) }
 
     package var tunnelTarget: TunnelTarget {
@@ -220,7 +246,7 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
     /// Galera's flow control lets the channel apply only as fast as the slowest node does. Parallel appliers overlap
     /// their own reads, so prefetching would only take processor time from them.
     package var applyingServers: [SQLConfiguration] {
-        bridge.channel.holder == nil || bridge.channel.isParallel
+        channel.holder == nil || channel.isParallel
             ? [] : site.usableNodes.filter(\.verdict.isSynced).map(\.login)
     }
 
@@ -247,14 +273,14 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
             return site.chosen
         }
         let isPastLog = node.observation.map {
-            $0.counter.sequence >= bridge.capture.resumePosition?.sequence(in: $0.domain) ?? 0
+            $0.counter.sequence >= capture.resumePosition?.sequence(in: $0.domain) ?? 0
         }
-        return continuity.isInStep(node) && node.isWritable || bridge.starter.isStuck && isPastLog == true ? node : nil
+        return continuity.isInStep(node) && node.isWritable || starter.isStuck && isPastLog == true ? node : nil
     }
 
     /// The standby site reads at the node with the replica channel, since only it knows the replicated position.
     private var readableNode: MonitoredGaleraNode? {
-        if case .following(.running(let id)) = site.state, !bridge.channel.isLeftStopped { site[id] } else { nil }
+        if case .following(.running(let id)) = site.state, !channel.isLeftStopped { site[id] } else { nil }
     }
 
     package func fill(_ route: inout NodeRoutingInfo) {
@@ -298,7 +324,7 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
     package var readableAddress: (address: BackendAddress, secondsBehind: Int)? {
         if applyDelay.isInForce { return nil }
         return (readableNode?.address).map {
-            (.tcp(host: $0.host, port: $0.port), Int(bridge.channel.status?.secondsBehind ?? 0))
+            (.tcp(host: $0.host, port: $0.port), Int(channel.status?.secondsBehind ?? 0))
         }
     }
 }

@@ -14,8 +14,10 @@ import Synchronization
 
 /// A Galera site as the source of backups. It copies one node, by SQL or by a state transfer.
 @NodeLoop
-final class SiteBackupSource: BackupCapableDatabase, StreamedBackupSource, UsesBridgeActionExecutor {
-    let bridge: BridgeActionExecutor
+final class SiteBackupSource: BackupCapableDatabase, StreamedBackupSource, GaleraSiteComponent {
+    private let operations: SiteOperationRunner
+    private let nodes: ReferenceNodeChoice
+    private let channel: BridgeReplicaChannel
     private let volatileTables: VolatileTables = VolatileTables()
     /// Why the last physical copy failed after it had begun. With `backup.method = "auto"`, the next backup is logical.
     private nonisolated let physicalFailure: Mutex<String?> = Mutex(nil)
@@ -25,7 +27,13 @@ final class SiteBackupSource: BackupCapableDatabase, StreamedBackupSource, UsesB
     private static let catchUpTimeout: Duration = .seconds(120)
     private static let pollInterval: Duration = .milliseconds(100)
 
-    init(_ bridge: BridgeActionExecutor) { self.bridge = bridge }
+    init(_ operations: SiteOperationRunner, _ nodes: ReferenceNodeChoice, _ channel: BridgeReplicaChannel) {
+        self.operations = operations
+        self.nodes = nodes
+        self.channel = channel
+    }
+
+    var site: GaleraSite { channel.site }
 
     var isPrimary: Bool { site.state.serving == .primary }
     var runner: SQLRunner? { site.chosen?.connection.runner }
@@ -36,8 +44,8 @@ final class SiteBackupSource: BackupCapableDatabase, StreamedBackupSource, UsesB
     var isFitForBackup: Bool {
         // An alarm at a standby site means that its data may differ from the primary's.
         site.isSource
-            || site.state.isRunning && !applyDelay.isInForce && bridge.monitor.problem?.isAlarm != true
-                && bridge.channel.lagSeconds < Self.lagSecondsMax
+            || site.state.isRunning && !applyDelay.isInForce && !operations.policy.facts.hasAlarm
+                && channel.lagSeconds < Self.lagSecondsMax
     }
 
     func requireRestorePrivileges() async throws(AdministrationError) { try await site.require(.receive) }
@@ -68,9 +76,8 @@ final class SiteBackupSource: BackupCapableDatabase, StreamedBackupSource, UsesB
     }
 
     private func openLogical(containing lsn: LSN) async throws -> BackupStream {
-        let drill: Int = bridge.drillCount
-        try requireNoDrill(since: drill)
-        let node: MonitoredGaleraNode = try await snapshotNode()
+        let startCount: Int = try admit()
+        let node: MonitoredGaleraNode = try await nodes.forSnapshot()
         let required: GTIDPosition = try await awaitApplied(lsn, at: node)
         let survey: CopiedNodeSurvey = try await survey(node, isPhysical: false)
         let reader: SiteCopyReader = try await BlockingThread.run("backup") { [login = node.login, volatileTables] in
@@ -80,7 +87,7 @@ final class SiteBackupSource: BackupCapableDatabase, StreamedBackupSource, UsesB
             isPhysical: false, dataBytes: survey.dataBytes, settings: survey.settings.values,
             dump: { consume in try reader.run { try consume($0.encoded()) } },
             end: { [position = reader.position] in
-                try await self.requireNoDrill(since: drill)
+                try await self.requireNoOperation(since: startCount)
                 return try await self.lastEntry(in: position, orIn: required, atLeast: lsn)
             },
             close: reader.interrupt)
@@ -89,9 +96,8 @@ final class SiteBackupSource: BackupCapableDatabase, StreamedBackupSource, UsesB
     }
 
     private func openPhysical(containing lsn: LSN) async throws -> BackupStream {
-        let drill: Int = bridge.drillCount
-        try requireNoDrill(since: drill)
-        let (node, accepted): (MonitoredGaleraNode, String) = (try await donorNode(), unloggedWrites)
+        let startCount: Int = try admit()
+        let (node, accepted): (MonitoredGaleraNode, String) = (try await nodes.forStateTransfer(), unloggedWrites)
         let required: GTIDPosition = try await awaitApplied(lsn, at: node)
         let survey: CopiedNodeSurvey = try await survey(node, isPhysical: true)
         let isOptional: Bool = configuration.backup.method == .auto
@@ -105,7 +111,7 @@ final class SiteBackupSource: BackupCapableDatabase, StreamedBackupSource, UsesB
                 }
             },
             end: {
-                try await self.requireNoDrill(since: drill)
+                try await self.requireNoOperation(since: startCount)
                 try await self.requireUnchanged(accepted: accepted)
                 return try await self.lastEntry(in: copy.position, orIn: required, atLeast: lsn)
             }, close: copy.interrupt)
@@ -113,15 +119,21 @@ final class SiteBackupSource: BackupCapableDatabase, StreamedBackupSource, UsesB
         return stream
     }
 
-    /// A drill's writes must never be restored. (B10)
-    private func requireNoDrill(since count: Int) throws {
-        guard site.state == .drilling || bridge.drillCount != count else { return }
-        throw DataTransferError("this site has begun a drill, so the backup is made again")
+    /// - Returns: The value to pass to ``requireNoOperation(since:)`` when the copy has ended.
+    private func admit() throws -> Int {
+        if case .refuse(let reason) = operations.policy.decide(.backUp) { throw DataTransferError(reason) }
+        return operations.startCount
     }
 
-    /// A reload or a repair writes outside the log, and nothing in a physical copy shows how far that had come.
+    /// A copy must hold neither a drill's writes nor a part of a reload. (B10)
+    private func requireNoOperation(since startCount: Int) throws {
+        guard operations.startCount != startCount else { return }
+        throw DataTransferError("a drill, a reload or a resynchronisation has begun, so the backup is made again")
+    }
+
+    /// A repair writes outside the log, and nothing in a physical copy shows how far that had come.
     private func requireUnchanged(accepted: String) throws {
-        guard bridge.isReplacingData || unloggedWrites != accepted else { return }
+        guard unloggedWrites != accepted else { return }
         throw DataTransferError(
             "this site was reloaded or repaired during the backup, so the copy is inconsistent and is discarded")
     }

@@ -9,6 +9,8 @@ struct ContinuityRecord: Codable, Sendable, Equatable {
         var own: GTIDState
         /// The bridge's baseline. If that moves, the log has a gap.
         var baseline: GTIDState
+        /// The membership entry with which the baseline first moved.
+        var gap: LSN?
         /// Whether an administrator has written at the site since.
         var hasStrayWrites: Bool = false
         /// The end of the log when the site last returned from a crash.

@@ -44,7 +44,7 @@ struct CopiedNodeSurvey: Sendable {
     }
 }
 
-extension UsesBridgeActionExecutor {
+extension GaleraSiteComponent {
     func survey(_ node: MonitoredGaleraNode, isPhysical: Bool) async throws -> CopiedNodeSurvey {
         try await BlockingThread.run("survey") { [login = node.login, baseline = cluster.membership.galeraBaseline] in
             try CopiedNodeSurvey(login, isPhysical: isPhysical, baseline: baseline)

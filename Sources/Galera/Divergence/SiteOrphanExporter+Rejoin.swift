@@ -114,8 +114,8 @@ extension SiteOrphanExporter {
         return (RaftLogPosition(lsn: lsn, term: term), known)
     }
 
-    /// After another site's forced takeover, exports the tail that only this log has, and restarts the log at the last
-    /// shared entry.
+    /// After another site's forced takeover, exports the tail that only this log has, and cuts the log back to the
+    /// last shared entry.
     private func truncateDivergedLog(holding held: GTIDPosition) throws {
         guard cluster.divergedAt != nil else { return }
         guard leaderReport != nil else { throw AgentError(Self.noLeader) }
@@ -123,9 +123,7 @@ extension SiteOrphanExporter {
             throw AdministrationError.refused(reason: "\(Self.noSharedHistory): run `wolfscale bridge resync`")
         }
         try exportDivergedLog(unlessIn: held)
-        let state = try cluster.log.state(through: position.lsn)
-        consensus.install(
-            RaftSnapshotMetadata(position: position, membership: membership, state: state), asOf: cluster.term)
+        try consensus.rewindLog(to: position, membership)
         site.reconciler.handle(.logRejoined)
         history.record("member", "the log continues after entry \(position.lsn), the last that both sites share")
     }

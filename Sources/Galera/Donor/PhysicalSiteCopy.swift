@@ -137,21 +137,7 @@ final class PhysicalSiteCopy: Sendable {
     }
 }
 
-extension UsesBridgeActionExecutor {
-    /// The node to copy physically. Load balancers avoid a donor, so the cluster's last synced node is never taken.
-    func donorNode() async throws -> MonitoredGaleraNode {
-        // The donor of the previous copy takes a moment to catch up.
-        let deadline: ClusterCore.Instant = clock.now + .seconds(10)
-        while site.endpoints.count != 1, site.endpoints.count(where: \.verdict.isSynced) < 2 {
-            guard clock.now < deadline else {
-                throw DataTransferError(
-                    "a physical copy needs two synced Galera nodes, so that applications keep one while the other is the donor; start another node"
-                )
-            }
-            try await clock.sleep(for: .milliseconds(200))
-        }
-        return try await snapshotNode()
-    }
+extension GaleraSiteComponent {
 
     /// - Parameter requiresMethod: See ``DonorProfile/obstacle(_:requiresMethod:)``.
     func openPhysicalCopy(of node: MonitoredGaleraNode, _ survey: CopiedNodeSurvey, requiresMethod: Bool = false)

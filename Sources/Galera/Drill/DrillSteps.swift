@@ -14,9 +14,10 @@ import Verification
 
 /// Runs the steps of a ``SiteDrill``. Each can be repeated after a failure or a power cut, and records the next one.
 @NodeLoop
-final class DrillSteps: UsesBridgeActionExecutor {
-    let bridge: BridgeActionExecutor
-    private let reload: SiteDataReload
+final class DrillSteps: GaleraSiteComponent {
+    private let runner: SiteOperationRunner
+    private let channel: BridgeReplicaChannel
+    private let exporter: SiteOrphanExporter
     private let snapshots: any DrillSnapshotStore
     private let verification: CrossSiteDataCheck
     private(set) var record: DrillRecord = DrillRecord()
@@ -28,8 +29,15 @@ final class DrillSteps: UsesBridgeActionExecutor {
     /// How long the reports of the primary site may take to show a verification.
     private static let reportDelayMax: Duration = .seconds(3)
 
-    init(_ reload: SiteDataReload, snapshots: any DrillSnapshotStore, verification: CrossSiteDataCheck) {
-        (self.reload, bridge, self.snapshots, self.verification) = (reload, reload.bridge, snapshots, verification)
+    init(
+        _ runner: SiteOperationRunner, _ channel: BridgeReplicaChannel, _ exporter: SiteOrphanExporter,
+        _ verification: CrossSiteDataCheck, snapshots: any DrillSnapshotStore
+    ) {
+        self.runner = runner
+        self.channel = channel
+        self.exporter = exporter
+        self.verification = verification
+        self.snapshots = snapshots
         do { record = try DrillRecord.load(from: configuration.node.dataDirectory) } catch {
             logger.error(
                 """
@@ -38,6 +46,8 @@ final class DrillSteps: UsesBridgeActionExecutor {
                 """)
         }
     }
+
+    var site: GaleraSite { channel.site }
 
     /// Returns when the change is on disk.
     func update(_ change: (inout DrillRecord) -> Void) throws {
@@ -111,7 +121,7 @@ final class DrillSteps: UsesBridgeActionExecutor {
     /// After a restart, the nodes take a moment to be probed.
     private func awaitCluster() async throws -> SiteDataReloadTarget {
         try await clock.wait(upTo: .seconds(5)) { site.chosen != nil }
-        let target: SiteDataReloadTarget = try await SiteDataReloadTarget.find(bridge)
+        let target: SiteDataReloadTarget = try await SiteDataReloadTarget.find(channel)
         guard !target.isNew else {
             throw AgentError("this site's cluster has a new UUID; run `wolfscale bridge retry`")
         }
@@ -121,7 +131,7 @@ final class DrillSteps: UsesBridgeActionExecutor {
     private func accept(_ last: GTID) async throws {
         guard var galera = site.galeraIdentity, !galera.acceptedState.position.covers(last) else { return }
         galera.accepted = GTIDState(galera.acceptedState.gtids + [last]).description
-        try await reload.setGalera(galera, waits: true)
+        try await site.register(galera) { _ in }
     }
 
     // MARK: Discarding
@@ -145,7 +155,7 @@ final class DrillSteps: UsesBridgeActionExecutor {
 
         try await disconnectClients()
         try await disownForeignGTIDs()
-        let draft: OrphanExportFolder = bridge.exporter.makeDraft()
+        let draft: OrphanExportFolder = exporter.makeDraft()
         defer { try? FileManager.default.removeItem(atPath: draft.directory) }
         let hasBinlog: Bool = try await exportBinlog(of: target.endpoint, to: draft.directory)
         let (counts, notes) = try await snapshots.restore(
@@ -217,7 +227,7 @@ final class DrillSteps: UsesBridgeActionExecutor {
         try snapshots.remove()
         if record.status.discarded == nil { return try finish(noting: nil) }
         let goal: LSN = cluster.committed
-        while !site.state.isRunning || !site.isSource && bridge.channel.applied < goal {
+        while !site.state.isRunning || !site.isSource && channel.applied < min(goal, applyDelay.released) {
             if [.diverged, .faulted].contains(site.state.serving) {
                 return try fail(
                     "this site is \(site.state.name), and cannot catch up; `wolfscale status` shows what to do")
@@ -232,8 +242,11 @@ final class DrillSteps: UsesBridgeActionExecutor {
         // The primary site refuses until a report has told it that this site replicates again.
         let limit: ClusterCore.Instant = clock.now + Self.comparisonRetryTime
         while true {
-            if cluster.isLeader {
+            if cluster.leadsForOwnSite {
                 return try finish(noting: "the sites were not compared, because this one is the primary now")
+            }
+            if applyDelay.isInForce {
+                return try finish(noting: "the sites were not compared, because this one is delayed again")
             }
             do { return try finish(with: await runVerification()) } catch {
                 try Task.checkCancellation()
@@ -254,7 +267,7 @@ final class DrillSteps: UsesBridgeActionExecutor {
         try finish(noting: result.differs ? advice : nil)
     }
 
-    private func fail(_ reason: String) throws {
+    func fail(_ reason: String) throws {
         try commit { $0.status.failure = reason }
         try finish(noting: nil)
     }
@@ -262,13 +275,13 @@ final class DrillSteps: UsesBridgeActionExecutor {
     /// The primary site's agent compares the sites, and its reports bring the result.
     private func runVerification() async throws -> DataVerificationStatus {
 
-        if let obstacle = reload.obstacle { throw AgentError(obstacle) }
+        if let obstacle = runner.policy.sourceObstacle { throw AgentError(obstacle) }
         let previous: String? = verification.status.finishedAt
         try await site.askPrimary(.verifyNow)
         let asked: ClusterCore.Instant = clock.now
         while true {
             try await clock.sleep(for: Self.pollInterval)
-            if let obstacle = reload.obstacle { throw AgentError(obstacle) }
+            if let obstacle = runner.policy.sourceObstacle { throw AgentError(obstacle) }
             let result: DataVerificationStatus = verification.status
             guard result.table == nil else { continue }
             if result.finishedAt != previous, result.failure == nil { return result }
@@ -278,7 +291,7 @@ final class DrillSteps: UsesBridgeActionExecutor {
         }
     }
 
-    func finish(noting note: String?) throws {
+    private func finish(noting note: String?) throws {
         try snapshots.remove()
         try update {
             $0.status.notes += [note].compactMap(\.self)

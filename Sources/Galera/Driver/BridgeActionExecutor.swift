@@ -15,34 +15,35 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
     typealias Machine = BridgeRoleMachine
 
     let site: GaleraSite
-    let capture: BridgeBinlogCapture
-    let channel: BridgeReplicaChannel
-    let truncatedLog: TruncatedLogKeeper
+    private let capture: BridgeBinlogCapture
+    private let channel: BridgeReplicaChannel
+    private let starter: CaptureStarter
+    private let exporter: SiteOrphanExporter
+    private let monitor: SiteMonitor
+    private let handover: LeadershipHandover
+    private let replacement: SiteAgentReplacement
     private let leadership: LeadershipCoordinator
-    private(set) lazy var starter: CaptureStarter = CaptureStarter(capture, channel)
-    private(set) lazy var auditor: GTIDAuditor = GTIDAuditor(capture, starter)
-    private(set) lazy var exporter = SiteOrphanExporter(site)
-    private(set) lazy var monitor = SiteMonitor(capture, channel)
-    private(set) lazy var unshipped: UnshippedWriteMonitor = UnshippedWriteMonitor(capture)
-    private(set) lazy var events = ScheduledEventReconciler(site)
-    private(set) lazy var switchover = SiteSwitchover(leadership, monitor)
-    private(set) lazy var replacement: SiteAgentReplacement = .init(consensus, site.reconciler)
     private lazy var strayWrites = StandbyWriteDetector(exporter)
+
     private lazy var measuring = jobs.makeJob("finding the applied position")
-    /// Whether a reload or a resynchronisation is at work, so that the site must not start to follow.
-    var isReplacingData: Bool = false
-    /// How many drills have begun since the agent started.
-    var drillCount: Int = 0
     private var attempts = BridgeRetryPolicy()
     private var retriedTerm: Term?
     private var lastNotice: BridgeNotice?
 
-    init(_ leadership: LeadershipCoordinator, connector: any SiteConnector, relayServer: any RelayListener) throws {
+    init(
+        _ leadership: LeadershipCoordinator, _ capture: BridgeBinlogCapture, _ channel: BridgeReplicaChannel,
+        _ starter: CaptureStarter, _ exporter: SiteOrphanExporter, _ monitor: SiteMonitor,
+        _ handover: LeadershipHandover, _ replacement: SiteAgentReplacement
+    ) {
+        site = capture.site
         self.leadership = leadership
-        site = try GaleraSite(leadership, connector: connector)
-        channel = try BridgeReplicaChannel(SiteGTIDHistoryCheck(site), relayServer: relayServer)
-        capture = BridgeBinlogCapture(site)
-        truncatedLog = TruncatedLogKeeper(site)
+        self.capture = capture
+        self.channel = channel
+        self.starter = starter
+        self.exporter = exporter
+        self.monitor = monitor
+        self.handover = handover
+        self.replacement = replacement
         consensus.source = capture
         site.reconciler.executor = self
         site.delegate = self
@@ -57,30 +58,36 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
     }
 
     func reconcile() {
-        site.checkSettingsIfDue()
-        replacement.reconcile()
-        capture.applyBackpressure()
-        auditor.reconcile()
-        truncatedLog.reconcile()
         if case .following(.running) = site.state {
             continuity.watchStandby(hasStrayWrites: strayWrites.strayWrite != nil)
         }
-        strayWrites.rejoinIfHarmless { [weak self] in self?.retry() }
+        strayWrites.rejoinIfHarmless { [site] in site.retry() }
         continuity.saveIfChanged()
-        if cluster.isLeader, site.state.awaitsComparison { promoteIfNoOtherSiteCan() }
-        unshipped.update()
+        if cluster.isLeader, site.state == .needsCopy(.unproven) { promoteIfNoOtherSiteCan() }
+        fenceIfLeftBehind()
         monitor.update(lastFailure: attempts.lastReason, strayWrite: strayWrites.strayWrite)
-        events.reconcile()
+    }
+
+    /// Fences a standby site whose next entries the leader has purged. A delayed site first applies its backlog.
+    private func fenceIfLeftBehind() {
+        // The leader's report may predate a restart of this log, which has caught up since.
+        let lags: Bool =
+            cluster.leader.flatMap { cluster.reports[$0] }.map { cluster.last < $0.content.applied } == true
+        guard cluster.isLeftBehind, lags, case .following = site.state,
+            !applyDelay.isInForce || channel.applied >= cluster.committed
+        else { return }
+        let detail: String = "the log no longer reaches back to what this site has. Run `wolfscale bridge resync` here"
+        site.reconciler.handle(.needsCopy(.logPurged(detail: detail)))
     }
 
     /// There is no primary site to compare with after a forced takeover, or after all sites crashed during a switchover.
     private func promoteIfNoOtherSiteCan() {
-        if cluster.membership.voters.count == 1 { return retry() }
+        if cluster.authority == .sole { return site.retry() }
         guard retriedTerm != cluster.term,
             cluster.otherSites.allSatisfy({ cluster.recentReport(of: $0.number)?.database == .provisioning })
         else { return }
         retriedTerm = cluster.term
-        retry()
+        site.retry()
     }
 
     /// Leaves the Galera cluster running as it is. Its replica channel still applies what it has fetched.
@@ -90,29 +97,16 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
         site.stop()
     }
 
-    /// Starts over after an administrator's repair, and accepts the cluster's position even if it was once further.
-    func retry() {
-        if isReplacingData { return }
+    func startOver(with input: BridgeRoleInput) {
         channel.comparator.highWaterMark = GTIDPosition()
         channel.applied = .zero
         site.memory.partialTransaction = nil
-        site.reconciler.handle(.retry)
+        site.reconciler.handle(input)
         // The status must not advise the repair that has just ended.
         monitor.update(lastFailure: nil, strayWrite: strayWrites.strayWrite)
         // Restarting the channel compares the site with the log, which exports its stray writes.
         guard strayWrites.strayWrite != nil, let holder = channel.holder else { return }
         site.reconciler.handle(.channelLost(holder, reason: "this site has writes of its own"))
-    }
-
-    /// The node that the capture reads from, or that has the replica channel.
-    var inUse: GaleraNodeID? {
-        switch site.state {
-        case .sourcing(.running(let id), _), .sourcing(.connecting(let id), _): id
-        case .draining(.closing(let id), _, _), .draining(.settling(let id), _, _): id
-        case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .diverged, .needsCopy, .drilling,
-            .stopped:
-            channel.holder
-        }
     }
 
     // MARK: Executing the state machine's effects
@@ -121,7 +115,7 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
         // A delayed site may still lead on behalf of a primary site whose agent is being replaced.
         site.lease.awaitsRestart || applyDelay.isInForce && cluster.resumingPrimary == nil
     }
-    func handOver(to target: NodeNumber?) { switchover.handOver(to: target) }
+    func handOver(to target: NodeNumber?) { handover.handOver(to: target) }
     func willApply(_ effects: BridgeEffects) { if site.state.isRunning { attempts = BridgeRetryPolicy() } }
 
     func perform(_ action: BridgeAction) async throws -> BridgeActionResult {
@@ -134,7 +128,7 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
             try await site.fence()
         case .open:
             site.memory.promotedInEra = cluster.term.era
-            try await switchover.takeBackVote()
+            try await handover.takeBackVote()
             try await site.lease.acquire()
             try await site.makeWritable()
         case .compare(let id, let lsn): return .compared(try await channel.comparator.compare(site[id], through: lsn))
@@ -177,7 +171,7 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
     func report(_ notice: BridgeNotice) {
         var note = notice
         note.reason = site.named(note.reason)
-        switchover.handle(note)
+        handover.handle(note)
         // A notice that repeats with every retry is logged once.
         guard note != lastNotice else { return }
         lastNotice = note
@@ -239,16 +233,6 @@ extension BridgeActionExecutor: GaleraSiteDelegate {
     }
 }
 
-/// A component that works on the site through its ``BridgeActionExecutor``.
-@NodeLoop
-protocol UsesBridgeActionExecutor: GaleraSiteComponent {
-    var bridge: BridgeActionExecutor { get }
-}
-
-extension UsesBridgeActionExecutor {
-    var site: GaleraSite { bridge.site }
-}
-
 /// Paces the retries of a failed action. They are quick at first, because replication is stalled and Galera usually
 /// evicts a lost node within seconds.
 struct BridgeRetryPolicy {
@@ -273,11 +257,6 @@ struct BridgeRetryPolicy {
         defer { lastReason = reason }
         return reason != lastReason
     }
-}
-
-extension BridgeRoleState {
-    /// Whether the site's data is whole, and only a doubt keeps it from following.
-    var awaitsComparison: Bool { self == .needsCopy(reason: SiteGTIDHistoryCheck.unproven) }
 }
 
 extension BridgeNotice {

@@ -171,15 +171,15 @@ enum SiteProblem {
                 advice:
                     "run `wolfscale orphans show` there, then `wolfscale orphans apply` or `wolfscale orphans discard`"
             )
-        case .needsCopy(let reason) where view.isSource:
+        case .needsCopy(let need) where view.isSource:
             return Problem(
-                .needsCopy, reason: reason,
+                .needsCopy, reason: need.description,
                 advice:
                     "check this site's stopped nodes first. If all nodes run, run `wolfscale switchover --to \(view.other)` there"
             )
-        case .needsCopy(let reason):
+        case .needsCopy(let need):
             return Problem(
-                .needsCopy, reason: reason,
+                .needsCopy, reason: need.description,
                 advice: "run `wolfscale bridge \(view.hasSharedData ? "resync" : "reload")` there")
         case .sourcing(.connecting, _):
             return Problem(

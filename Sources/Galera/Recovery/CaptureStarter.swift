@@ -113,7 +113,9 @@ final class CaptureStarter: GaleraSiteComponent {
         if crashed.isEmpty { return try await giveUp(at: node, route, readings) }
         isStuck = false
         if site.galeraIdentity?.unproven == nil, try await shipUpToCrash(crashed) { return .again }
-        if let reason = try await recovery.run(crashed, of: readings) { return .behind(.needsCopy(reason: reason)) }
+        if let reason = try await recovery.run(crashed, of: readings) {
+            return .behind(.needsCopy(.lostOwnWrites(detail: reason)))
+        }
         return .again
     }
 
@@ -225,8 +227,8 @@ final class CaptureStarter: GaleraSiteComponent {
     /// What a cluster at `held` needs before it may take writes; nil if it has the whole log.
     private func lack(of held: GTIDPosition, _ end: LogEnd) async throws -> SiteToLogComparison? {
         if held.covers(end.position) { return nil }
-        if let reason = SiteGTIDHistoryCheck.reloadReason(held, GTIDPosition(), end.position, own: end.domain) {
-            return .needsCopy(reason: reason)
+        if let need = SiteGTIDHistoryCheck.copyNeed(held, GTIDPosition(), end.position, own: end.domain) {
+            return .needsCopy(need)
         }
         return try await held.covers(site.requiredPosition(through: cluster.last)) ? nil : .contained(complete: false)
     }

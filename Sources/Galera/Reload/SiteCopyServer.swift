@@ -12,8 +12,9 @@ import WANLink
 /// Serves copies of this site's data, whole or as a difference.
 /// Keeps one for each other site, so that it can resume after an outage.
 @NodeLoop
-final class SiteCopyServer: UsesBridgeActionExecutor {
-    let bridge: BridgeActionExecutor
+final class SiteCopyServer: GaleraSiteComponent {
+    private let nodes: ReferenceNodeChoice
+    private let starter: CaptureStarter
     /// The current copies, by the `node.id` of the receiver.
     private var copies: [String: (id: String, spool: TransferSpoolFile)] = [:]
 
@@ -24,12 +25,17 @@ final class SiteCopyServer: UsesBridgeActionExecutor {
     static let inFlightBytesMax: UInt64 = 256 << 20
     private static let logStallMax: Duration = .seconds(30)
 
-    /// Called before a copy begins.
-    private let prepare: @NodeLoop () async throws -> Void
+    init(_ nodes: ReferenceNodeChoice, _ starter: CaptureStarter) {
+        self.nodes = nodes
+        self.starter = starter
+    }
 
-    init(_ bridge: BridgeActionExecutor, prepare: @escaping @NodeLoop () async throws -> Void) {
-        self.prepare = prepare
-        self.bridge = bridge
+    var site: GaleraSite { nodes.site }
+
+    /// The node at which a snapshot for another site is taken. The log continues after any gap, which that covers.
+    func prepareSnapshot() async throws -> MonitoredGaleraNode {
+        try await starter.skipGap()
+        return try await nodes.forSnapshot()
     }
 
     func open(for id: String) -> DatabaseCopyResponse {
@@ -79,8 +85,7 @@ final class SiteCopyServer: UsesBridgeActionExecutor {
         }
         if let reason = await site.privilegeObstacle(to: .send) { throw ServerControlError.wrongState(reason) }
         try await requireNoWayBack(from: id)
-        try await prepare()
-        let endpoint = try await snapshotNode()
+        let endpoint = try await prepareSnapshot()
         // The receiver may have reconnected and repeated its request meanwhile. Two snapshots must never share an ID.
         if let copy = copies[id], copy.id == request.id { return copy.spool }
         copies.removeValue(forKey: id)?.spool.close()
@@ -154,51 +159,5 @@ final class SiteCopyServer: UsesBridgeActionExecutor {
         if let reason = SiteSafetyRules.obstacle(toWritingAt: target, protecting: try await site.summary().topology) {
             throw ServerControlError.wrongState(reason)
         }
-    }
-}
-
-extension UsesBridgeActionExecutor {
-    /// Whether a snapshot of the node would get the right position from its binlog.
-    private func knowsPosition(_ node: MonitoredGaleraNode) -> Bool {
-        if cluster.isLeader { return continuity.isInStep(node) || bridge.capture.isAttached && node.id == bridge.inUse }
-        guard let seen = node.observation, let crash = seen.restarts.last(where: { $0.cause == .crash }) else {
-            return true
-        }
-        return site.otherDomains.allSatisfy { domain in
-            seen.logged(since: crash).contains { $0.domain == domain }
-                || seen.binlogPosition[domain] == seen.position[domain]
-        }
-    }
-
-    /// The node with the fewest clients. In a tie, prefers one that the bridge does not use.
-    ///
-    /// A node with fewer tables than another is skipped. A power cut may have taken a `.frm` file from it, and its
-    /// snapshot would make the other site drop that table.
-    func snapshotNode() async throws -> MonitoredGaleraNode {
-        var best: (endpoint: MonitoredGaleraNode, cost: (Int, Int, Int))?
-        for endpoint in site.endpoints where endpoint.verdict.isSynced && knowsPosition(endpoint) {
-            let clients: Int = try await endpoint.connection.clientCount()
-            var tables: Int = 0
-            do throws(SQLError) { tables = try await endpoint.connection.contents(withSizes: false).tables } catch {
-                // A lost connection to an intact node must not make a damaged one the best.
-                guard error.isUnreadableTable else { throw error }
-                let message: String = "avoiding \(endpoint.name) for the snapshot: \(error)".addingRemedy(
-                    """
-                    That node has a table that cannot be read; see \
-                    /usr/share/doc/wolfscale/docs/bridge/runbook.md#a-table-is-damaged
-                    """)
-                logger.warning("\(message)")
-            }
-            let cost: (Int, Int, Int) = (-tables, clients, endpoint.id == bridge.inUse ? 1 : 0)
-            if best.map({ cost < $0.cost }) ?? true { best = (endpoint, cost) }
-        }
-        guard let best else {
-            throw ServerControlError.wrongState(
-                """
-                no Galera node of \(identity.nodeID) is synced and has proven GTIDs, so none can be copied; \
-                `wolfscale status` there shows each node's state
-                """)
-        }
-        return best.endpoint
     }
 }

@@ -13,14 +13,14 @@ extension SiteDataReload {
     func awaitExport() async throws -> OrphanExport? {
         try await clock.wait(upTo: timeouts.export, pollingEvery: timeouts.poll) {
             // A cluster that was recreated has no node from which that export could be read.
-            guard case .diverged = site.state, bridge.exporter.latest == nil, !site.isMismatched else { return true }
-            job.step = "exporting the writes that only this site has"
+            guard case .diverged = site.state, exporter.latest == nil, !site.isMismatched else { return true }
+            progress.step = "exporting the writes that only this site has"
             return false
         }
         guard case .diverged = site.state else { return nil }
         // An administrator may have written more since the first export.
-        if site.chosen != nil { _ = try await bridge.exporter.currentExport() }
-        return bridge.exporter.latest
+        if site.chosen != nil { _ = try await exporter.currentExport() }
+        return exporter.latest
     }
 
     func exportOrphans(of target: SiteDataReloadTarget, unless exported: OrphanExport?) async throws
@@ -31,21 +31,21 @@ extension SiteDataReload {
         if target.isNew {
             // A new cluster may have restarted its GTID sequence, so its GTIDs cannot be compared with the log.
             return try await Self.isEmpty(endpoint)
-                ? nil : bridge.exporter.exportOrphans(from: endpoint, wasSetBack: true)
+                ? nil : exporter.exportOrphans(from: endpoint, wasSetBack: true)
         }
         if let exported {
             // All nodes answer by now, and one may have binlogs that the first export could not read. (I19)
-            return try await bridge.exporter.isIncomplete(exported)
-                ? bridge.exporter.exportOrphans(from: endpoint) : exported
+            return try await exporter.isIncomplete(exported)
+                ? exporter.exportOrphans(from: endpoint) : exported
         }
         if try await wasSetBack(endpoint) {
-            return try await bridge.exporter.exportOrphans(from: endpoint, wasSetBack: true)
+            return try await exporter.exportOrphans(from: endpoint, wasSetBack: true)
         }
-        return try await hasOrphans(endpoint) ? bridge.exporter.exportOrphans(from: endpoint) : nil
+        return try await hasOrphans(endpoint) ? exporter.exportOrphans(from: endpoint) : nil
     }
 
     private func hasOrphans(_ endpoint: MonitoredGaleraNode) async throws -> Bool {
-        switch try await bridge.channel.comparator.compare(endpoint, through: .zero) {
+        switch try await channel.comparator.compare(endpoint, through: .zero) {
         case .orphans: return true
         case .contained: return false
         case .needsCopy:
@@ -55,13 +55,6 @@ extension SiteDataReload {
             else { return false }
             return try await !site.position(through: cluster.committed).covers(own)
         }
-    }
-
-    /// Fences a cluster with a new UUID, and exports all that it wrote itself.
-    func exportOwnWrites(of target: SiteDataReloadTarget) async throws {
-        try await target.fence()
-        let export = try await bridge.exporter.exportOrphans(from: target.endpoint, wasSetBack: true)
-        history.record("bridge.retry", "the writes of the new cluster are exported to \(export.directory)")
     }
 
     /// Whether the cluster wrote under GTIDs that the log has already.

@@ -9,7 +9,7 @@ import WANLink
 /// The Galera cluster that a reload writes to: its current identity, and the steps that must reach all its nodes.
 @NodeLoop
 struct SiteDataReloadTarget {
-    private let bridge: BridgeActionExecutor
+    private let channel: BridgeReplicaChannel
     /// The node through which the copy is written.
     let endpoint: MonitoredGaleraNode
     /// All nodes of the cluster, starting with ``endpoint``.
@@ -19,63 +19,71 @@ struct SiteDataReloadTarget {
     /// Identifies the run of the server at ``endpoint``.
     private let nodeID: String
 
+    private var site: GaleraSite { channel.site }
+
     /// Whether the cluster's UUID differs from the one in the membership.
-    var isNew: Bool { bridge.site.galeraIdentity.map { $0.stateID != stateID } ?? false }
+    var isNew: Bool { site.galeraIdentity.map { $0.stateID != stateID } ?? false }
     /// The addresses of all nodes, starting with that of ``endpoint``.
     var addresses: [PeerAddress] { endpoints.map { $0.address } }
 
     /// Probes the site's cluster, which may have been bootstrapped again. All nodes must answer, because Galera does
     /// not replicate every part of a reload.
-    static func find(_ bridge: BridgeActionExecutor) async throws -> SiteDataReloadTarget {
+    static func find(_ channel: BridgeReplicaChannel) async throws -> SiteDataReloadTarget {
+        let site: GaleraSite = channel.site
         var seen: [(endpoint: MonitoredGaleraNode, observation: GaleraObservation)] = []
-        for endpoint in bridge.site.endpoints {
+        for endpoint in site.endpoints {
             do {
                 let observation = try await endpoint.observe(inSync: false)
                 if GaleraNodeAssessment(observation, expected: nil).verdict != .nonPrimary,
-                    !bridge.site.isForeign(observation)
+                    !site.isForeign(observation)
                 {
                     seen.append((endpoint, observation))
                 }
             } catch {
-                bridge.logger.debug("\(endpoint.name) does not answer", metadata: ["error": "\(error)"])
+                site.logger.debug("\(endpoint.name) does not answer", metadata: ["error": "\(error)"])
             }
         }
         let usable = seen.filter {
             GaleraNodeAssessment($0.observation, expected: nil).verdict.isSynced
         }
-        guard let best = usable.max(by: { $0.endpoint.weight < $1.endpoint.weight }) else {
+        guard let cluster = usable.first?.observation else {
             throw ServerControlError.wrongState(
                 """
                 no Galera node of this site is healthy and has wsrep_gtid_domain_id \
-                \(try bridge.site.requireDomain()); `wolfscale validate` shows what the nodes lack
+                \(try site.requireDomain()); `wolfscale validate` shows what the nodes lack
                 """
             )
         }
-        let members = seen.filter { $0.observation.stateID == best.observation.stateID }
-        guard members.count == seen.count else {
+        guard seen.allSatisfy({ $0.observation.stateID == cluster.stateID }) else {
             throw ServerControlError.wrongState(
                 """
                 the nodes in [[galera.endpoint]] belong to different clusters; list only this site's nodes there, \
                 and restart the agent
                 """)
         }
-        let size = best.observation.members?.count { !$0.isArbitrator } ?? best.observation.clusterSize
-        guard members.count >= size, members.count == usable.count else {
+        let size = cluster.members?.count { !$0.isArbitrator } ?? cluster.clusterSize
+        guard seen.count >= size, seen.count == usable.count else {
             throw ServerControlError.wrongState(
                 """
                 the cluster has \(size) nodes, and \(usable.count) are ready. All are needed: wait until each is \
                 Synced, and check that the agent can reach it
                 """)
         }
-        if let known = bridge.site.galeraIdentity, known.domain != best.observation.domain {
+        if let known = site.galeraIdentity, known.domain != cluster.domain {
             throw ServerControlError.wrongState(
-                "wsrep_gtid_domain_id was \(known.domain) at this site, and is \(best.observation.domain) now; set it as it was"
+                "wsrep_gtid_domain_id was \(known.domain) at this site, and is \(cluster.domain) now; set it as it was"
             )
         }
+        let nodes: [MonitoredGaleraNode] = try ReferenceNodeChoice.forWriting(among: seen.map(\.endpoint), at: site)
         return SiteDataReloadTarget(
-            bridge: bridge, endpoint: best.endpoint,
-            endpoints: [best.endpoint] + members.map(\.endpoint).filter { $0 !== best.endpoint },
-            stateID: best.observation.stateID, domain: best.observation.domain, nodeID: best.observation.nodeID)
+            channel: channel, endpoint: nodes[0], endpoints: nodes, stateID: cluster.stateID, domain: cluster.domain,
+            nodeID: seen.first { $0.endpoint === nodes[0] }?.observation.nodeID ?? "")
+    }
+
+    /// Throws if ``endpoint`` has been disabled or quarantined since it was chosen.
+    func requireReference() throws {
+        guard let objection = ReferenceNodeChoice.objection(to: endpoint, at: site) else { return }
+        throw ServerControlError.wrongState("\(objection), so another node is compared instead")
     }
 
     /// What a cluster with a new UUID holds in its own GTID domain, compared with the log.
@@ -95,8 +103,8 @@ struct SiteDataReloadTarget {
         var nodes: [GaleraObservation] = []
         for endpoint in endpoints { nodes.append(try await endpoint.observe(inSync: true)) }
         // Only the bootstrapped node shows the crash, because the others have had a state transfer.
-        let end: LogEnd = try await bridge.continuity.logEnd()
-        let routes: [BinlogRoute] = zip(endpoints, nodes).map { bridge.continuity.route(of: $0, $1, to: end) }
+        let end: LogEnd = try await site.continuity.logEnd()
+        let routes: [BinlogRoute] = zip(endpoints, nodes).map { site.continuity.route(of: $0, $1, to: end) }
         if routes.contains(where: { $0.mark != nil && !$0.crashes.isEmpty }) { return .crashed(marked: true) }
         if nodes.contains(where: { !$0.binlogState.isEmpty && $0.isUnchangedSinceCrash }) {
             return .crashed(marked: false)
@@ -116,20 +124,20 @@ struct SiteDataReloadTarget {
 
     /// Fences all nodes, and removes the bridge's replication channel from them.
     func fence() async throws {
-        let failures = await bridge.site.failures(at: endpoints) { endpoint in
+        let failures = await site.failures(at: endpoints) { endpoint in
             try await endpoint.fence()
             try await endpoint.removeChannel()
         }
-        try bridge.site.requireNone(failures)
-        bridge.channel.revokeLogin()
-        bridge.channel.holder = nil
+        try site.requireNone(failures)
+        channel.revokeLogin()
+        channel.holder = nil
     }
 
     /// Writes the reload marker, and continues with GTIDs above `sequence`, the log's last one in this cluster's domain.
     ///
     /// - Parameter syncs: False if the membership has accepted these GTIDs already.
     func begin(above sequence: UInt64, syncs: Bool = true) async throws {
-        try await bridge.site.withoutStrictGTIDs(at: endpoints) {
+        try await site.withoutStrictGTIDs(at: endpoints) {
             try await endpoint.connection.commit(.createReloadTable)
             try await endpoint.connection.commit(.setReloadMarker)
         }
@@ -140,10 +148,10 @@ struct SiteDataReloadTarget {
     func alignCounters(above sequence: UInt64, syncs: Bool = true) async throws {
         var nodes: [(node: MonitoredGaleraNode, seen: GaleraObservation)] = []
         for node in endpoints { nodes.append((node, try await node.observe(inSync: true))) }
-        try await bridge.site.withoutStrictGTIDs(at: endpoints) {
+        try await site.withoutStrictGTIDs(at: endpoints) {
             try await SiteContinuity.alignCounters(of: nodes, above: sequence)
         }
-        if syncs { try await bridge.site.syncToDisk(endpoints) }
+        if syncs { try await site.syncToDisk(endpoints) }
     }
 
     /// The identity to record in the membership. It accepts the cluster's own writes through `last`, or all present
@@ -190,7 +198,7 @@ struct SiteDataReloadTarget {
             try await endpoint.connection.setReplicaPosition(target)
         }
         // After a power cut, an IST would bring a node the marker's removal, but not its position.
-        try await bridge.site.syncToDisk(endpoints)
+        try await site.syncToDisk(endpoints)
         guard try await lastWrite() == last else {
             throw ServerControlError.wrongState(
                 """

@@ -12,7 +12,7 @@ import WANLink
 
 /// Answers `wolfscale bridge seed` at the primary site. It keeps one copy, so that the command can resume after an outage.
 @NodeLoop
-final class SeedServer: UsesBridgeActionExecutor {
+final class SeedServer: GaleraSiteComponent {
     private struct Copy {
         let id: String
         let reply: SeedReply
@@ -20,14 +20,13 @@ final class SeedServer: UsesBridgeActionExecutor {
         let source: PhysicalSiteCopy
     }
 
-    let bridge: BridgeActionExecutor
+    private let nodes: ReferenceNodeChoice
+    private let starter: CaptureStarter
     private var copy: Copy?
     private var isOpening: Bool = false
     private var connections: Int = 0
     /// Discards the copy when its command has been offline for ``outageMax``.
     private var expiry: ScheduledTimer?
-    /// Called before a copy begins.
-    private let prepare: @NodeLoop () async throws -> Void
 
     private static let outageMax: Duration = .seconds(3_600)
     /// How long the donor is kept waiting while the spool is full. It may be holding up writes.
@@ -37,9 +36,12 @@ final class SeedServer: UsesBridgeActionExecutor {
     /// How long to wait for the donor of a discarded copy to be synced again, and for the log to reach a backup.
     private static let settleMax: Duration = .seconds(30)
 
-    init(_ bridge: BridgeActionExecutor, prepare: @escaping @NodeLoop () async throws -> Void) {
-        (self.bridge, self.prepare) = (bridge, prepare)
+    init(_ nodes: ReferenceNodeChoice, _ starter: CaptureStarter) {
+        self.nodes = nodes
+        self.starter = starter
     }
+
+    var site: GaleraSite { nodes.site }
 
     func open(for address: String) -> DatabaseCopyResponse {
         let ends: (BlockingFileDescriptor, BlockingFileDescriptor)
@@ -116,8 +118,8 @@ final class SeedServer: UsesBridgeActionExecutor {
             stop()
             try await clock.wait(upTo: Self.settleMax) { !site.endpoints.contains { $0.verdict == .donor } }
         }
-        try await prepare()
-        let node: MonitoredGaleraNode = try await donorNode()
+        try await starter.skipGap()
+        let node: MonitoredGaleraNode = try await nodes.forStateTransfer()
         let known: GTIDPosition = try await site.requiredPosition(through: cluster.committed)
         _ = try await site.observe(node, inSync: true)
         let survey: CopiedNodeSurvey = try await survey(node, isPhysical: true)

@@ -18,18 +18,12 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
     /// Called when all nodes have crashed, so that the site may have less than it had.
     var onCrash: (@NodeLoop () -> Void)?
 
-    nonisolated static let unproven: String = "this site must be compared with the primary site before it follows"
     nonisolated static let setBackAdvice: String =
         "it was restored from an older backup, or bootstrapped from a node that was behind, so it takes no writes. "
         + "If the node that you bootstrapped has stopped, start it. If a "
         + "stopped node has a higher seqno, do not start it: stop the others, bootstrap from that one, and delete "
         + "their grastate.dat before you start them. Otherwise this site must be resynchronised; if it "
         + "still leads, first run `wolfscale switchover --to NODE`"
-    private static let partlyLoaded: String =
-        "this site was seeded, or holds only a part of the other site's data. The agent completes it automatically"
-    private static let notAdopted: String =
-        "this site joined with data or channels of its own. If it replicates the primary site, `wolfscale bridge adopt` takes it "
-        + "over without a copy. Otherwise `wolfscale bridge reload` replaces its data"
 
     init(_ site: GaleraSite) { self.site = site }
 
@@ -48,8 +42,8 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
     func compare(_ endpoint: MonitoredGaleraNode, through lsn: LSN) async throws -> SiteToLogComparison {
         let domain = try site.requireDomain()
         var seen = try await site.observe(endpoint, inSync: true)
-        if try await endpoint.connection.hasReloadMarker() { return .needsCopy(reason: Self.partlyLoaded) }
-        if site.awaitsAdoption { return .needsCopy(reason: Self.notAdopted) }
+        if try await endpoint.connection.hasReloadMarker() { return .needsCopy(.partlyLoaded) }
+        if site.awaitsAdoption { return .needsCopy(.notAdopted) }
         if lsn == .zero {
             if site.memory.otherSites == nil { await cluster.awaitFirstReports() }
             if let reason = site.competingChannel { throw ServerControlError.wrongState(reason) }
@@ -64,7 +58,7 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
         let exportable: SiteContinuity.Reading? = continuity.doubt == nil ? nil : readings.firstUnpurged
         let writer = (exportable ?? readings.first)?.route.seen ?? seen
         let membership = cluster.membership
-        let (baseline, known) = (membership.galeraBaseline.position, membership.galeraKnown.position)
+        let (baseline, known) = (continuity.requiredBaseline, membership.galeraKnown.position)
         let committed = cluster.committed
         if sentAtMost.isEmpty { sentAtMost = try await site.position(through: committed) }
         let domains = site.domains
@@ -84,7 +78,7 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
         }
         if needsRecovery { try await continuity.checkFormerPrimary(readings) }
         let isUnproven = !isStandby && continuity.doubt != nil
-        let leadsAlone = lsn > .zero && membership.voters.map(\.number) == [identity.number]
+        let leadsAlone = lsn > .zero && cluster.authority == .sole
         let own = (isUnproven ? end.position : writer.position).restricted(to: [domain])
         seen.provenPosition.advance(to: own)
         if lsn > .zero, !isStandby, !readings.isEmpty, let last = end.position[domain], !seen.position.covers(last) {
@@ -97,9 +91,7 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
         let received = (seen.binlogState.gtids + seen.slavePosition.gtids).filter { $0.domain != domain }
         return try await readLog { [seen] log in
             let logged = try log.state(through: committed).position
-            if let reason = Self.reloadReason(seen.position, baseline, logged, own: domain) {
-                return .needsCopy(reason: reason)
-            }
+            if let need = Self.copyNeed(seen.position, baseline, logged, own: domain) { return .needsCopy(need) }
             var orphans = Set<GTID>()
             for gtid in written + received.filter(seen.position.covers)
             where domains.contains(gtid.domain) && !known.covers(gtid) {
@@ -120,8 +112,10 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
                 orphans = orphans.filter { $0.domain != domain }
             }
             if !orphans.isEmpty { return .orphans(orphans.sorted { $0.sequence < $1.sequence }) }
-            if isUnproven { return leadsAlone ? .contained(complete: true) : .needsCopy(reason: Self.unproven) }
-            if case .failure(let error) = try log.retainedStart(for: from) { return .needsCopy(reason: "\(error)") }
+            if isUnproven { return leadsAlone ? .contained(complete: true) : .needsCopy(.unproven) }
+            if case .failure(let error) = try log.retainedStart(for: from) {
+                return .needsCopy(.logPurged(detail: "\(error)"))
+            }
             // This site is complete without the orphans that another site has accepted.
             return .contained(complete: seen.position.covers(Self.required(wanted, logged, baseline)))
         }
@@ -168,19 +162,13 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
     }
 
     /// Why the log cannot supply what a cluster at `held` lacks; nil if it can.
-    nonisolated static func reloadReason(
+    nonisolated static func copyNeed(
         _ held: GTIDPosition, _ baseline: GTIDPosition, _ logged: GTIDPosition, own: UInt32
-    ) -> String? {
-        for gtid in baseline.gtids where !held.covers(gtid) {
-            return
-                "this site lacks data that the other one had before the bridge began or across a gap in its log (through \(gtid)). If it is empty, the agent "
-                + "loads it now. If not, `wolfscale bridge resync` here replaces what differs, and `wolfscale bridge reload` all databases"
-        }
-        if let gtid = logged[own], !held.covers(gtid) {
-            return
-                "this cluster lacks transactions that it wrote itself (through \(gtid)): \(setBackAdvice)"
-        }
-        return nil
+    ) -> CopyNeed? {
+        if let gtid = baseline.gtids.first(where: { !held.covers($0) }) { return .behindBaseline(through: gtid) }
+        guard let gtid = logged[own], !held.covers(gtid) else { return nil }
+        return .lostOwnWrites(
+            detail: "this cluster lacks transactions that it wrote itself (through \(gtid)): \(setBackAdvice)")
     }
 
     /// The domain of the last transaction in the log; nil when there is none.

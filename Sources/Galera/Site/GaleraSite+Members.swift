@@ -36,6 +36,8 @@ struct PersistedSiteState: Codable, Sendable, Equatable {
     var otherSites: [String: SiteTopology]?
     /// What the site has applied of the other sites' writes. Set only while `gtid_slave_pos` cannot be trusted.
     var provenPosition: GTIDState?
+    /// Identifies the latest reload or resynchronisation in the API.
+    var transferID: String?
 }
 
 /// Which nodes belong to the site. Galera's membership decides; the configured endpoints are where discovery starts.

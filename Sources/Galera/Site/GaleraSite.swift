@@ -20,6 +20,8 @@ protocol GaleraSiteDelegate: AnyObject {
     var channelHolder: GaleraNodeID? { get }
     /// The transactions that the chosen node must have in its binary logs; nil if the bridge reads none.
     var neededBinlogs: BinlogRangeNeededByReader? { get }
+    /// Forgets how far the site has been, and passes `input` to the state machine.
+    func startOver(with input: BridgeRoleInput)
 }
 
 /// A component that works on this agent's ``GaleraSite``.
@@ -96,6 +98,30 @@ final class GaleraSite: NodeComponent {
 
     subscript(id: GaleraNodeID) -> MonitoredGaleraNode { allEndpoints[id.index] }
     var chosen: MonitoredGaleraNode? { choice.id.map { self[$0] } }
+    /// The only node that may have the bridge's replica channel.
+    var channelHolder: GaleraNodeID? { delegate?.channelHolder }
+
+    /// The node that the capture reads from, or that has the replica channel.
+    var inUse: GaleraNodeID? {
+        switch state {
+        case .sourcing(.running(let id), _), .sourcing(.connecting(let id), _): id
+        case .draining(.closing(let id), _, _), .draining(.settling(let id), _, _): id
+        case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .diverged, .needsCopy, .drilling,
+            .stopped:
+            channelHolder
+        }
+    }
+
+    /// Compares the site with the log again after a repair, and accepts its position even if that was once further.
+    func retry() { delegate?.startOver(with: .retry) }
+
+    /// Compares the site with the log again after a reload or a resynchronisation. If that has failed, nothing counts
+    /// as repaired.
+    func endReplacement(hasFailed: Bool = false) {
+        if hasFailed { reconciler.handle(.replacementEnded) } else { delegate?.startOver(with: .replacementEnded) }
+        if let lsn = cluster.divergedAt { reconciler.handle(.logDiverged(at: lsn)) }
+    }
+
     /// Whether no node is usable, and some node has another cluster UUID or GTID domain than the membership records.
     var isMismatched: Bool { choice.id == nil && endpoints.contains { $0.verdict == .mismatched } }
 

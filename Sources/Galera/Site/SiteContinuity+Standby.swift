@@ -100,6 +100,22 @@ extension SiteContinuity {
         }
     }
 
+    /// Records where the log has a gap, so that a delayed site applies its backlog up to there and no further. Call this
+    /// with each change of the membership.
+    func noteMembership(at lsn: LSN) {
+        guard let standby = record.standby else { return }
+        let baseline: GTIDPosition = cluster.membership.galeraBaseline.position.excluding(site.ownDomain)
+        record.standby?.gap = standby.baseline.position.covers(baseline) ? nil : min(standby.gap ?? lsn, lsn)
+    }
+
+    /// What a site must hold before it applies the log. A delayed site that stops at a gap need not hold the gap.
+    var requiredBaseline: GTIDPosition {
+        guard applyDelay.isInForce, let standby = record.standby, standby.gap != nil else {
+            return cluster.membership.galeraBaseline.position
+        }
+        return standby.baseline.position
+    }
+
     /// Blames an applier's error on the last crash, if the transaction may have been in flight then.
     func applierStopped(after applied: LSN) {
         guard let end = record.standby?.logEndAtCrash, applied < end else { return }

@@ -16,7 +16,7 @@ final class SiteContinuity: GaleraSiteComponent {
 
     let site: GaleraSite
     /// Changes are saved within a second. Call ``save()`` before anything depends on one.
-    var record: ContinuityRecord
+    var record: ContinuityRecord { didSet { applyDelay.gap = record.standby?.gap } }
     private var saved: ContinuityRecord
     private var isSaving: Bool = false
     /// Whether the site is being checked or repaired, so that its nodes must not be made writable.
@@ -36,6 +36,7 @@ final class SiteContinuity: GaleraSiteComponent {
             site.loadState(Self.key, "cannot read what is known of the nodes' binary logs; they are checked again")
             ?? ContinuityRecord()
         saved = record
+        applyDelay.gap = record.standby?.gap
     }
 
     func saveIfChanged() { if record != saved { saving.startIfDue { try await self.save() } } }
@@ -70,7 +71,9 @@ final class SiteContinuity: GaleraSiteComponent {
         if let known = record.doubt, known.mayHaveOwnWrites || !mayHaveOwnWrites { return }
         record.doubt = .init(reason: reason, mayHaveOwnWrites: mayHaveOwnWrites)
         let message: String = "this site is unproven, so the sites must be resynchronised: \(reason)".addingRemedy(
-            "The resynchronisation starts automatically; follow it with `wolfscale status`")
+            applyDelay.isInForce
+                ? "This site is delayed, so it keeps its older data until you decide; see `wolfscale status`"
+                : "The resynchronisation starts automatically; follow it with `wolfscale status`")
         logger.warning("\(message)")
         history.record("site.unproven", reason)
     }

@@ -18,10 +18,9 @@ import Verification
 ///
 /// It compares the nodes in use first, and then each other node in place of the one in use at its site.
 @NodeLoop
-final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecutor {
-    let bridge: BridgeActionExecutor
-    /// Answers the primary site's requests while this site is a standby.
-    let standby: StandbyChecksumResponder
+final class CrossSiteDataCheck: DataVerificationBackend, GaleraSiteComponent {
+    let site: GaleraSite
+
     let verifier: DataVerificationRunner
     let snapshots: SiteSnapshotAligner
     private lazy var rotation: NodeRotation =
@@ -43,12 +42,11 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
     private static let resultReadDelay: Duration = .seconds(5)
     private static let rotationKey: String = "verification_rotation"
 
-    init(_ bridge: BridgeActionExecutor) {
-        self.bridge = bridge
-        standby = StandbyChecksumResponder(bridge)
-        snapshots = SiteSnapshotAligner(bridge)
-        verifier = DataVerificationRunner(jobs: bridge.jobs, clock: bridge.clock)
-        bridge.capture.intake.onDefinition = { [weak self] in self?.note($0) }
+    init(_ capture: BridgeBinlogCapture) {
+        site = capture.site
+        snapshots = SiteSnapshotAligner(capture)
+        verifier = DataVerificationRunner(jobs: site.jobs, clock: site.clock)
+        capture.intake.onDefinition = { [weak self] in self?.note($0) }
     }
 
     /// The sites that can be compared. A delayed site never holds the rows that this one has.
@@ -64,10 +62,7 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
         logger.notice("comparing \(table) at all sites: its ALTER TABLE may have filled the rows differently at each")
     }
 
-    func stop() {
-        verifier.job.cancel()
-        standby.close()
-    }
+    func stop() { verifier.job.cancel() }
 
     /// The interval of scheduled verifications; 0 if there are none.
     var intervalHours: Int { standbys.isEmpty ? 0 : configuration.database.verifyHours }
@@ -176,7 +171,7 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
     /// The nodes of all sites that are not in use. Those that cannot be compared are recorded as skipped.
     private func otherNodes() async throws -> [ComparedNodes] {
         var found: [(nodes: ComparedNodes, obstacle: String)] = []
-        for node in site.managedNodes where node.id != bridge.inUse {
+        for node in site.managedNodes where node.id != site.inUse {
             guard let standby = standbys.first else { break }
             found.append((ComparedNodes(standby: standby, replacement: .primary(node)), node.comparisonObstacle ?? ""))
         }
@@ -239,7 +234,7 @@ final class CrossSiteDataCheck: DataVerificationBackend, UsesBridgeActionExecuto
                     [table], nodes, startingWith: snapshots.align(nodes), isScheduled: run.isScheduled)
                 let agrees: Bool = found.isEmpty && status.tables > before.tables
                 verifier.status = before
-                guard agrees, let used = bridge.inUse else { continue }
+                guard agrees, let used = site.inUse else { continue }
                 let keys: [String] = verifier.takeDifference(in: table, at: nodes.standby.id, endpoint: nil)?.keys ?? []
                 verifier.recordDifference(in: table, at: identity.nodeID, endpoint: site[used].name, keys: keys)
                 outvoted.append(table)

@@ -11,8 +11,8 @@ import Replication
 /// The standby pauses its applier, and the primary opens a snapshot. The standby applies the log exactly through that
 /// snapshot's transaction, opens a snapshot too, and resumes. (docs/decisions/0028)
 @NodeLoop
-final class SiteSnapshotAligner: UsesBridgeActionExecutor {
-    let bridge: BridgeActionExecutor
+final class SiteSnapshotAligner: GaleraSiteComponent {
+    private let capture: BridgeBinlogCapture
     /// Whether this verification has logged the DDL statement of ``MarkerTransactionTable``.
     var hasSentMarksTable: Bool = false
 
@@ -21,7 +21,9 @@ final class SiteSnapshotAligner: UsesBridgeActionExecutor {
     private static let captureMax: Duration = .seconds(5)
     private static let capturePoll: Duration = .milliseconds(5)
 
-    init(_ bridge: BridgeActionExecutor) { self.bridge = bridge }
+    init(_ capture: BridgeBinlogCapture) { self.capture = capture }
+
+    var site: GaleraSite { capture.site }
 
     /// Calls `body` with this site's snapshot, while the other site has one of the same transaction.
     ///
@@ -81,8 +83,8 @@ final class SiteSnapshotAligner: UsesBridgeActionExecutor {
         do { _ = try await ask(.hold, other) } catch let refusal as ComparisonRefused {
             throw MissingPrivilegesError(description: refusal.description)
         }
-        bridge.capture.separatesTransactions = true
-        defer { bridge.capture.separatesTransactions = false }
+        capture.separatesTransactions = true
+        defer { capture.separatesTransactions = false }
         // The marker ensures that the log has a transaction after the point at which the standby has paused.
         try await mark(site[id])
         if endpoint.id != id { _ = try await endpoint.observe(inSync: true) }
@@ -103,7 +105,7 @@ final class SiteSnapshotAligner: UsesBridgeActionExecutor {
 
     /// Waits until the log has the transaction.
     private func entry(of gtid: GTID) async throws -> LSN {
-        var lsn: LSN? { bridge.capture.recent.lsn(of: gtid) }
+        var lsn: LSN? { capture.recent.lsn(of: gtid) }
         try await clock.wait(upTo: Self.captureMax, pollingEvery: Self.capturePoll) { lsn != nil }
         if let lsn { return lsn }
         throw AgentError(

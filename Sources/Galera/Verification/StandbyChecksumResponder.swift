@@ -11,8 +11,9 @@ import Verification
 /// The standby site's side of a verification: answers with checksums of its snapshot and of its definitions, and
 /// keeps the applier paused during a repair.
 @NodeLoop
-final class StandbyChecksumResponder: UsesBridgeActionExecutor {
-    let bridge: BridgeActionExecutor
+final class StandbyChecksumResponder: GaleraSiteComponent {
+    private let operations: SiteOperationRunner
+    private let monitor: SiteMonitor
     private var snapshot: ConsistentReadSession?
     private var release: ScheduledTimer?
     private var expiry: ScheduledTimer?
@@ -34,14 +35,21 @@ final class StandbyChecksumResponder: UsesBridgeActionExecutor {
     /// The number of rows that fit into a response frame. It exceeds ``partRows``, for rows that only the standby has.
     static let rowsListedMax = 700
 
-    init(_ bridge: BridgeActionExecutor) { self.bridge = bridge }
+    init(_ operations: SiteOperationRunner, _ monitor: SiteMonitor) {
+        self.operations = operations
+        self.monitor = monitor
+        // A repair's open transactions would block the operation, and commit rows that it has replaced.
+        operations.willStart = { [weak self] in self?.close() }
+    }
+
+    var site: GaleraSite { monitor.site }
 
     /// - Parameter node: The node to read in place of the one in use.
     func answer(_ request: SiteComparisonRequest, at node: MonitoredGaleraNode? = nil) async -> PeerAnswer {
         do {
             switch request {
             case .hold:
-                if let holder = bridge.channel.holder { try await site[holder].require(.verify) }
+                if let holder = site.channelHolder { try await site[holder].require(.verify) }
                 try pauseApplier()
             case .look(let lsn, let text):
                 guard let gtid = GTID(text) else { return .refused(reason: "\(text) is not a GTID") }
@@ -49,7 +57,7 @@ final class StandbyChecksumResponder: UsesBridgeActionExecutor {
                 try await openSnapshot(through: lsn, gtid)
                 if let node { try await moveSnapshot(to: node) }
             case .otherNodes:
-                let others: [MonitoredGaleraNode] = site.managedNodes.filter { $0.id != bridge.channel.holder }
+                let others: [MonitoredGaleraNode] = site.managedNodes.filter { $0.id != site.channelHolder }
                 return .checks(others.map { ChecksumResult([$0.name, $0.comparisonObstacle, nil]) })
             case .atNode(let name, let request):
                 guard node == nil, let other = site.managedNodes.first(where: { $0.name == name }) else {
@@ -84,21 +92,7 @@ final class StandbyChecksumResponder: UsesBridgeActionExecutor {
 
     private func pauseApplier() throws {
         close()
-        guard case .following(.running) = site.state else {
-            throw ServerControlError.wrongState(
-                """
-                the site is \(site.state.name), and only a running standby can be compared; see `wolfscale status` \
-                there
-                """)
-        }
-        guard !applyDelay.isInForce else {
-            throw ServerControlError.wrongState(
-                """
-                the site is delayed; run `wolfscale delay suspend` there first, and `wolfscale delay resume` \
-                afterwards
-                """
-            )
-        }
+        if case .refuse(let reason) = operations.policy.decide(.compare) { throw ServerControlError.wrongState(reason) }
         consensus.relay.limit = consensus.relay.committed
         pauseCount += 1
         resumeApplier(after: Self.holdMax)
@@ -116,7 +110,7 @@ final class StandbyChecksumResponder: UsesBridgeActionExecutor {
     }
 
     private func openSnapshot(through lsn: LSN, _ gtid: GTID) async throws {
-        guard let held = consensus.relay.limit, let holder = bridge.channel.holder else {
+        guard let held = consensus.relay.limit, let holder = site.channelHolder else {
             throw ServerControlError.wrongState("the standby site's applier is not paused any more")
         }
         consensus.relay.limit = max(held, lsn)
@@ -171,7 +165,7 @@ final class StandbyChecksumResponder: UsesBridgeActionExecutor {
         -> [ChecksumResult]
     {
         // A standby site asks the primary too, to prove that a statement has changed nothing.
-        guard let holder = bridge.inUse else {
+        guard let holder = site.inUse else {
             throw ServerControlError.wrongState(
                 """
                 the site is \(site.state.name), and only a running standby can be compared; see `wolfscale status` \
@@ -220,9 +214,9 @@ extension StandbyChecksumResponder {
     }
 
     private var repairObstacle: String? {
-        guard case .following(.running) = site.state else { return "the site is \(site.state.name)" }
+        if case .refuse(let reason) = operations.policy.decide(.compare) { return reason }
         // A repair would overwrite the site's own writes before they are exported. (I19)
-        if let problem = bridge.monitor.problem, problem.isAlarm { return problem.reason }
+        if let problem = monitor.problem, problem.isAlarm { return problem.reason }
         // A node that rejoins by IST would keep its wrong rows.
         if let node = site.managedNodes.first(where: { !$0.verdict.isSynced }) {
             return "all Galera nodes must be Synced, but \(node.name) is \(node.verdict.rawValue)"
@@ -241,7 +235,7 @@ extension StandbyChecksumResponder {
         snapshot.take()?.close()
         expiry?.cancel()
         // The node that verifications read commits last, so that the next one finds an interrupted repair.
-        let holder = bridge.channel.holder
+        let holder = site.channelHolder
         let nodes = site.managedNodes.filter { $0.id != holder } + site.managedNodes.filter { $0.id == holder }
         for node in nodes { try await node.require(.repair) }
         let started: StandbyTableRepair

@@ -67,6 +67,9 @@ package final class MariaDBBackend: DatabaseBackend, UsesLocalDatabase {
 
         database.reconciler.executor = self
         capture.intake.onDefinition = { [verification] in verification.noteDDL($0) }
+        applyDelay.obstacleToHolding = { [weak self] in
+            self?.state == .rebuilding ? SiteOperationPolicy.holdObstacle : nil
+        }
         cluster.subscribe { [weak self] event in
             if case .report(let peer) = event { self?.receivedReport(from: peer) }
         }

@@ -67,7 +67,7 @@ package final class RebuildPermits: NodeComponent {
             }
         }
         if cluster.recentReport(of: member.number)?.delay?.state == .held {
-            throw .refused(reason: ApplyDelay.heldObstacle(at: id))
+            throw .refused(reason: SiteOperationPolicy.heldObstacle(at: id))
         }
         guard cluster.recentReport(of: member.number) != nil else {
             throw .unavailable(reason: "\(id) does not answer; start its agent first", retryAfterSeconds: 5)

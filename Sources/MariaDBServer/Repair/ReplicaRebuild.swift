@@ -40,7 +40,11 @@ final class ReplicaRebuild: NodeComponent {
     private var failedAttempts = 0
     private var failedDonors: [NodeNumber] = []
     private var nextLogAt = ClusterCore.Instant.zero
+    /// Whether this member's database has ever applied the log.
+    private lazy var hasFollowed: Bool =
+        loadState(Self.followedKey, "cannot read whether this member has ever applied the log") ?? false
 
+    private static let followedKey: String = "has_followed"
     private static let backoff = Backoff(from: .seconds(2), upTo: .seconds(60))
     private static let busyDonorTimeout = Duration.seconds(60)
     private static let logInterval = Duration.seconds(5)
@@ -110,15 +114,21 @@ final class ReplicaRebuild: NodeComponent {
         }
         removeOldData()
         resolveDoubt()
+        if database.appliedLSN > .zero, !exchange(&hasFollowed, with: true) { saveState(true, as: Self.followedKey) }
         // A request is void if the database has become the primary since it was made.
         if case .primary = database.roleState { requested = nil }
         guard let reason = reasonToRebuild else { return obstacle = nil }
         guard !cluster.isStopping, permit.isDue else { return }
-        if let held = applyDelay.obstacleToReplacingData { return obstacle = held }
+        if let delayObstacle { return obstacle = delayObstacle }
         if requested == nil, let found = obstacleToAutomaticRebuild(for: reason) { return obstacle = found }
         guard cluster.leaderMember != nil else { return }
         peers.sendReport()
         permit.start { try await self.startIfPermitted(for: reason) }
+    }
+
+    /// A new delayed member has no older data, and gets its first copy automatically.
+    private var delayObstacle: String? {
+        applyDelay.obstacleToReplacingData(isAutomatic: requested == nil && hasFollowed)
     }
 
     private func obstacleToAutomaticRebuild(for reason: String) -> String? {
@@ -136,7 +146,7 @@ final class ReplicaRebuild: NodeComponent {
         // The leader may be this node: one whose database cannot serve stays leader while no other member can lead.
         switch try await peers.askLeader(.rebuild(id: identity.nodeID, isWanted: requested != nil)).get() {
         case .done:
-            if let held = applyDelay.obstacleToReplacingData { return obstacle = held }
+            if let delayObstacle { return obstacle = delayObstacle }
             (obstacle, self.reason) = (nil, reason)
             database.handle(.rebuild(reason: reason))
         case .refused(let why), .tryLater(let why):

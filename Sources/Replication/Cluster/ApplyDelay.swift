@@ -21,7 +21,11 @@ package final class ApplyDelay {
     private let search: Job
     /// Called when ``limit`` may have changed.
     var onChange: @NodeLoop () -> Void = {}
+    /// Why the member cannot be held now, as while its data is being replaced; nil if it can. The backend sets this.
+    package var obstacleToHolding: @NodeLoop () -> String? = { nil }
     var record: ApplyDelayRecord { didSet { onChange() } }
+    /// The entry after which the log lacks transactions. While the delay is in force, nothing later is released.
+    package var gap: LSN? { didSet { if gap != oldValue { onChange() } } }
     /// Whether a command is in flight.
     var isChanging: Bool = false
     private(set) var applied: LSN = .zero
@@ -81,8 +85,9 @@ package final class ApplyDelay {
     package var isHeld: Bool { state == .held }
 
     /// The last entry that the relay may send; nil if the delay is not in force.
-    package var limit: LSN? {
-        guard isInForce else { return nil }
+    package var limit: LSN? { isInForce ? min(orderedLimit, gap ?? .limit) : nil }
+
+    private var orderedLimit: LSN {
         guard case .held(let through, _) = record else { return due }
         // After a forced takeover, other entries may have these numbers.
         return cluster.term(at: through.lsn) ?? through.term == through.term ? through.lsn : .zero
@@ -220,12 +225,12 @@ package final class ApplyDelay {
     }
 
     /// Why this member's data must not be replaced; nil if it may be.
-    package var obstacleToReplacingData: String? {
-        isHeld ? Self.heldObstacle(at: configuration.node.id) : nil
-    }
-
-    package nonisolated static func heldObstacle(at id: String) -> String {
-        "\(id) is held, and a new copy would replace its delayed data. Run `wolfscale delay resume` there first"
+    ///
+    /// - Parameter isAutomatic: Only an administrator may end a delay.
+    package func obstacleToReplacingData(isAutomatic: Bool) -> String? {
+        let id: String = configuration.node.id
+        if isHeld { return SiteOperationPolicy.heldObstacle(at: id) }
+        return isInForce && isAutomatic ? "\(id) is delayed, and a new copy would replace its older data" : nil
     }
 }
 

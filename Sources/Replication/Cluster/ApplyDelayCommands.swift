@@ -25,7 +25,7 @@ package struct ApplyDelayCommands {
     /// Sends nothing more to the database. It still applies what it has received.
     package func hold() async throws -> ApplyDelayStatus {
         try await change("held") {
-            try requireInForce()
+            try requireHoldable()
             // An earlier `forward` may still be in progress.
             try await save(hold(through: delay.passed), holdingMeanwhile: true)
         }
@@ -35,7 +35,7 @@ package struct ApplyDelayCommands {
     package func forward(_ request: DelayForwardRequest) async throws -> ApplyDelayStatus {
         let target: Target = try Target(request, now: cluster.clock.date)
         return try await change("rolling forward to just before \(target)") {
-            try requireInForce()
+            try requireHoldable()
             guard let own = cluster.report(of: cluster.node), own.applied > .zero || own.database == .replica else {
                 throw AdministrationError.unavailable(
                     reason: "the position of the database is not known yet; see `wolfscale status`, and try again",
@@ -119,7 +119,8 @@ package struct ApplyDelayCommands {
                     : "Run the command on \(delayed.joined(separator: " or "))"))
     }
 
-    private func requireInForce() throws(AdministrationError) {
+    private func requireHoldable() throws(AdministrationError) {
+        if delay.isInForce, let reason = delay.obstacleToHolding() { throw .refused(reason: reason) }
         guard let status = delay.status, !status.state.isInForce else { return }
         throw .refused(
             reason: "\(id) has no older data, because its delay is \(status.summary). "
@@ -168,7 +169,7 @@ package struct ApplyDelayCommands {
     /// The last entry before `target`. Throws if the database has the target already, or the log lacks it.
     private func findStop(before target: Target) async throws -> LSN {
         let (sent, committed, id): (LSN, LSN, String) = (delay.passed, cluster.committed, id)
-        return try await cluster.threads.runIfActive { [log = cluster.log] in
+        let stop: LSN = try await cluster.threads.runIfActive { [log = cluster.log] in
             let passed: LSN = max(sent, log.first.previous)
             let tooLate: AdministrationError = .refused(
                 reason: "\(id) has already applied \(target), or is applying it, and cannot go back. "
@@ -191,5 +192,12 @@ package struct ApplyDelayCommands {
                 return try log.start(ofCopyAt: log.lastEntry(before: time, after: passed, through: committed))
             }
         }
+        guard stop <= delay.gap ?? .limit else {
+            throw AdministrationError.refused(
+                reason:
+                    "the log lacks transactions before \(target), because the primary site has crashed. Roll forward "
+                    + "to a time before that crash, or use `wolfscale restore --table` with a backup")
+        }
+        return stop
     }
 }

@@ -186,12 +186,16 @@ package final class ClusterView: @NodeLoop ReadOnlyRaftState {
     package var resumingPrimary: Member? { knownMembership.members.first { $0.resumesAsPrimary == true } }
 
     /// Whether this agent leads for its own site, and not on behalf of ``resumingPrimary``.
-    package var leadsForOwnSite: Bool { isLeader && (resumingPrimary?.number ?? node) == node }
+    package var leadsForOwnSite: Bool { authority.leadsForOwnSite }
+
+    package var authority: SiteAuthority { SiteAuthority(of: node, in: knownMembership, isLeader: isLeader) }
 
     /// The other site of a bridge that leads, else one that votes, else any other site.
     package var sourceSite: Member? {
         otherSites.first { $0.number == leader } ?? otherSites.first(where: \.role.votes) ?? otherSites.first
     }
+
+    package var areOtherSitesSilent: Bool { otherSites.allSatisfy { recentReport(of: $0.number) == nil } }
 
     /// The other members that have a database. In a bridge, each of them is a site.
     package var otherSites: [Member] { others.filter { !$0.isWitness && !membership.isOfWrongKind($0) } }

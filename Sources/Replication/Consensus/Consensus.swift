@@ -259,6 +259,17 @@ package final class Consensus: NodeComponent {
         apply(replica.install(baseline, asOf: term, now: clock.now))
     }
 
+    /// Lets a diverged log follow the leader's again after `shared`, and keeps the entries up to there if it can.
+    package func rewindLog(to shared: RaftLogPosition, _ membership: MembershipRecord) throws {
+        guard try log.read(from: shared.lsn.next, bytesMax: 1).first?.first == shared.lsn.next else {
+            // A log cannot be cut within a batch.
+            let state: GTIDState = try log.state(through: shared.lsn)
+            return install(
+                RaftSnapshotMetadata(position: shared, membership: membership, state: state), asOf: raft.term)
+        }
+        apply(replica.rewind(to: shared, membership, now: clock.now))
+    }
+
     // MARK: Output
 
     private func apply(_ output: ReplicatedLog.Output) {

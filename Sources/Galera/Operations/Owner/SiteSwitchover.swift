@@ -1,5 +1,6 @@
 import APIModel
 import ClusterCore
+import Config
 import Jobs
 import Logging
 import Platform
@@ -15,33 +16,27 @@ import WANLink
 final class SiteSwitchover: GaleraSiteComponent {
     private let leadership: LeadershipCoordinator
     private let monitor: SiteMonitor
-    private lazy var handover = jobs.makeJob("site handover")
-    /// Whether a resynchronisation of this site has yet to change its data.
-    var isOnlyComparing: @NodeLoop () -> Bool = { false }
+    private let runner: SiteOperationRunner
+    private let drill: SiteDrill
 
     private static let catchUpTimeMax = Duration.seconds(10)
     /// A switchover waits until the target is at most this many entries behind, or for ``catchUpTimeMax``.
     private static let backlogGoal: UInt64 = 200
 
-    init(_ leadership: LeadershipCoordinator, _ monitor: SiteMonitor) {
+    init(_ leadership: LeadershipCoordinator, _ monitor: SiteMonitor, _ runner: SiteOperationRunner, _ drill: SiteDrill)
+    {
+        self.runner = runner
+        self.drill = drill
         self.leadership = leadership
         self.monitor = monitor
     }
 
     var site: GaleraSite { monitor.site }
-    private var reconciler: RoleReconciler<BridgeRoleMachine> { site.reconciler }
-    private var state: BridgeRoleState { reconciler.machine.state }
-    private var isHandingOver: Bool { if case .draining(.handingOver, _, _) = state { true } else { false } }
+    private var state: BridgeRoleState { site.state }
 
     /// Whether this site's data is whole, but no other site is left to compare it with. With a witness there may be a
     /// leader, but only an administrator may let it take writes as it is.
-    var needsForcedTakeover: Bool {
-        isWholeButUncompared && cluster.otherSites.allSatisfy { cluster.recentReport(of: $0.number) == nil }
-    }
-
-    private var isWholeButUncompared: Bool {
-        state.awaitsComparison || state.serving == .provisioning && isOnlyComparing()
-    }
+    private var needsForcedTakeover: Bool { runner.policy.facts.isWholeButUncompared && cluster.areOtherSitesSilent }
 
     /// Why a member of the Galera cluster cannot be fenced; nil if all can.
     private var fencingObstacle: String? {
@@ -51,24 +46,31 @@ final class SiteSwitchover: GaleraSiteComponent {
             }
     }
 
-    /// Makes the site writable again after a failed transfer, and fences it after another site's forced takeover.
-    func handle(_ event: ClusterEvent) {
-        guard case .raft(let notice) = event else { return }
-        if case .transferAborted(_, let obstacle) = notice { reconciler.handle(.handOverFailed(reason: obstacle.text)) }
-        if case .diverged(let lsn, _) = notice { reconciler.handle(.logDiverged(at: lsn)) }
-    }
-
-    /// Fails the switchover in progress if the site could not be drained.
-    func handle(_ notice: BridgeNotice) {
-        if notice.kind == .drainFailed { leadership.transferEnded(.notDrained(reason: notice.reason)) }
-    }
-
-    func stepDown(to target: NodeNumber?, abandoning: Bool) {
-        reconciler.handle(abandoning ? .abandon(target: target) : .stepDown(target: target))
-    }
-
     /// - Returns: Nil if the request must be forwarded to the leader.
     func run(_ request: SwitchoverRequest) async throws(AdministrationError) -> SwitchoverResult? {
+        guard state == .drilling, request.force == true, [nil, identity.nodeID].contains(request.to),
+            [nil, configuration.node.site].contains(request.site)
+        else { return try await move(request) }
+        var preview: SwitchoverRequest = request
+        preview.dryRun = true
+        if let result = try await move(preview) {
+            if request.dryRun == true { return result }
+            try await drill.yieldToTakeover(catchesUp: false)
+        } else if cluster.leader.flatMap(cluster.recentReport)?.site?.trouble != nil {
+            // The primary site's agent answers, and hands over only to a site that replicates.
+            if request.dryRun == true {
+                return SwitchoverResult(leaderID: identity.nodeID, term: cluster.term, risk: Self.drillRisk)
+            }
+            try await drill.yieldToTakeover(catchesUp: true)
+        }
+        return try await move(request)
+    }
+
+    private static let drillRisk: String =
+        "This ends the drill, and discards its writes. What the primary site wrote last may not be in the log. It will be "
+        + "missing here, and is exported when that site comes back."
+
+    private func move(_ request: SwitchoverRequest) async throws(AdministrationError) -> SwitchoverResult? {
         guard !cluster.otherSites.isEmpty || !cluster.isLeader else {
             throw .refused(reason: "there is no other site to move the writes to; `wolfscale members` lists the sites")
         }
@@ -169,9 +171,11 @@ final class SiteSwitchover: GaleraSiteComponent {
 
     /// This site's condition as the target of a takeover while no leader answers.
     private var asTarget: SiteSwitchoverPolicy.TargetSiteCondition {
-        switch state {
-        case .needsCopy where isWholeButUncompared, .drilling: .ready(behind: 0)
-        case .needsCopy(let reason): .troubled(reason: site.named(reason))
+        let policy: SiteOperationPolicy = runner.policy
+        if case .refuse(let reason) = policy.decide(.takeOver) { return .troubled(reason: reason) }
+        return switch state {
+        case .needsCopy where policy.facts.isWholeButUncompared, .drilling: .ready(behind: 0)
+        case .needsCopy(let need): .troubled(reason: site.named(need.description))
         case .stopped: .troubled(reason: "its agent is stopping")
         // A faulted or diverged site can be repaired only under a leader, so it must be allowed to take over.
         case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .diverged:
@@ -275,108 +279,4 @@ final class SiteSwitchover: GaleraSiteComponent {
         + "all later ones. See `wolfscale orphans list` at both sites afterwards."
 
     private var needsRepair: Bool { [.diverged, .faulted].contains(state.serving) }
-
-    // MARK: Votes
-
-    /// Releases the lease and transfers leadership. Without a witness, the target is lent a vote only at this point, so
-    /// that losing it at any other time never stops the log.
-    func handOver(to wanted: NodeNumber?) {
-        guard let target = wanted ?? cluster.succession.nextSite?.number else {
-            reconciler.handle(.handOverFailed(reason: "there is no other site"))
-            return leadership.transferEnded(.noCandidate)
-        }
-        if isHandingOver, !isOnline(target) {
-            // With a vote for a lost agent, nothing could be committed, not even taking that vote back.
-            let name: String = cluster.membership[target]?.id ?? "the other site's agent"
-            reconciler.handle(.handOverFailed(reason: "\(name) has stopped answering"))
-            return leadership.transferEnded(.noCandidate)
-        }
-        handover.start { [self] in
-            do {
-                if isHandingOver, !reconciler.machine.isAbandoned, let released = site.lease.released() {
-                    do { try await consensus.members.change(to: released) } catch {
-                        logger.warning(
-                            """
-                            cannot release the lease, so the next site waits until it expires. The switchover \
-                            continues with a longer pause of writes; check the result with `wolfscale status`
-                            """,
-                            metadata: ["error": "\(error)"])
-                    }
-                }
-                try await consensus.lendVoteAndTransferLeadership(to: target) {
-                    // A site that was not drained, because it was still being promoted, may have opened since.
-                    if site.policy == .open {
-                        throw AgentError("this site has just become writable; repeat the switchover")
-                    }
-                }
-            } catch {
-                reconciler.handle(.handOverFailed(reason: "the other site got no vote: \(error)"))
-                leadership.transferEnded(.noCandidate)
-            }
-        }
-    }
-
-    private func isOnline(_ member: NodeNumber) -> Bool {
-        peers.linkState(of: member)?.controlConnected != false && cluster.recentReport(of: member) != nil
-    }
-
-    /// Takes the next step of the ``BridgeVotePolicy``, unless leadership is moving. Call this periodically.
-    func reconcileVotes() {
-        guard !isHandingOver, !leadership.isSwitchingOver, cluster.leadsForOwnSite, cluster.noOpCommitted,
-            let next = nextVotes(isPrimary: state.serving == .primary)
-        else { return }
-        consensus.members.proposeVotes(next)
-    }
-
-    /// Makes this agent the only voter again after a handover, whether that succeeded or not, so that its site may open.
-    func takeBackVote() async throws {
-        while site.sharesVotesWithoutLease {
-            // The change may be in flight already, or may have to wait for another one.
-            if cluster.membershipLSN <= cluster.committed, let next = nextVotes(isPrimary: true) {
-                consensus.members.proposeVotes(next)
-            }
-            try await clock.sleep(for: .milliseconds(2))
-        }
-    }
-
-    private func nextVotes(isPrimary: Bool) -> Membership? {
-        guard cluster.transferTarget == nil else { return nil }
-        return BridgeVotePolicy(cluster.membership, leader: identity.number)?.nextStep(
-            answering: cluster.answeringMembers,
-            caughtUp: Set(cluster.others.filter { consensus.members.hasCaughtUp($0) }.map(\.number)),
-            isPrimary: isPrimary)
-    }
-}
-
-extension Consensus {
-    /// Transfers leadership to another site. A learner first gets a vote, until ``SiteSwitchover/takeBackVote()``.
-    func lendVoteAndTransferLeadership(to target: NodeNumber, afterChecking check: @NodeLoop () throws -> Void = {})
-        async throws
-    {
-        if var member = cluster.membership[target], member.role == .learner {
-            member.role = .voter
-            member.promoteTo = nil
-            member.voteIsLent = true
-            try await members.change(to: cluster.membership.setting(member))
-        }
-        try check()
-        transferLeadership(to: target)
-    }
-}
-
-extension Membership {
-    /// The membership after a forced takeover: `own` is the only voter. With a witness, the others regain their votes
-    /// once they have caught up.
-    ///
-    /// - Parameter primary: The member whose site stays the primary, and only needs a new agent.
-    func takenOver(by own: Member, onBehalfOf primary: Member? = nil) -> Membership {
-        Membership(
-            members.map { member in
-                var member: Member = member.withoutVote
-                if member.number == own.number { member.role = .voter }
-                if member.number == own.number, primary == nil { member.delayed = nil }
-                member.resumesAsPrimary = member.number == primary?.number ? true : nil
-                return member
-            })
-    }
 }

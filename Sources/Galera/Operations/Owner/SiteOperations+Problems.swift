@@ -1,0 +1,103 @@
+import APIModel
+import ClusterCore
+import Probes
+import ReplicatedLog
+import Replication
+
+/// Explains in status which operation a site needs, and why that has not finished. (I18)
+extension SiteOperations {
+    /// A survey fails for a few seconds while the nodes of either site are still joining.
+    private static let quietSurveyFailures: Int = 20
+
+    /// A problem that takes precedence over those of the site's role.
+    var urgentProblem: Problem? { drill.problem ?? resyncProblem }
+
+    /// Replaces the advice for a site that does not follow, if an operation is dealing with it or has failed to.
+    func explain(_ problem: Problem) -> Problem {
+        let policy: SiteOperationPolicy = runner.policy
+        if reload.progress.outcome == .running {
+            return Problem(problem.code, reason: problem.reason, action: "loading the other site's data")
+        }
+        guard case .needsCopy(let need) = site.state, site.chosen != nil else { return problem }
+        if policy.facts.running == .adoption {
+            return Problem(.awaitingAdoption, reason: "this site is being adopted", action: adoption.progress.step)
+        }
+        if policy.facts.hasTransferFailed, let failure = reload.progress.failure {
+            return Problem(
+                .needsCopy, reason: "the other site's data could not be loaded: \(failure)",
+                advice: "fix that, and run `wolfscale bridge \(reload.command)` there")
+        }
+        if policy.transferObstacle == nil, let failure = automatic.failure(of: .load) {
+            return Problem(.needsCopy, reason: "this site cannot be loaded yet: \(failure)")
+        }
+        guard site.awaitsAdoption else { return problem }
+        return Problem(
+            .awaitingAdoption, reason: automatic.failure(of: .adopt) ?? adoption.progress.failure ?? need.description)
+    }
+
+    var resyncProblem: Problem? {
+        let policy: SiteOperationPolicy = runner.policy
+        let facts: SiteFacts = policy.facts
+        guard facts.hasUsableNode, facts.isReadyForResync || site.state.isRunning else { return nil }
+        if !facts.needsResync, facts.hasLeftoverOrphans, !cluster.isLeader {
+            return Problem(
+                .diverged, reason: "this site cannot undo its orphans", advice: "run `wolfscale bridge resync` there")
+        }
+        if facts.isWholeButUncompared, cluster.areOtherSitesSilent {
+            return Problem(
+                .needsResync, reason: "this site must be compared with the primary site, whose agent does not answer",
+                action: "waiting for that agent",
+                advice:
+                    "start it, or restore the link; if that site is lost, run `wolfscale switchover --force` on \(identity.nodeID)"
+            )
+        }
+        guard let reason = reasonToResync(facts) else { return nil }
+        if site.isSource {
+            return Problem(
+                .needsResync, reason: reason + ". It takes writes, but ships none yet",
+                action: "waiting for the standby site to resynchronise")
+        }
+        if cluster.isLeader { return nil }
+        let (action, advice): (String?, String?) = nextStepToResync(policy)
+        return Problem(.needsResync, reason: reason + (lastingFailure(policy) ?? ""), action: action, advice: advice)
+    }
+
+    private func reasonToResync(_ facts: SiteFacts) -> String? {
+        if facts.needsResync, let doubt = continuity.doubt {
+            return "this site may differ from the others: \(doubt.reason)"
+        }
+        if facts.needsResync, let primary = cluster.sourceSite, let reason = primary.galera?.unproven {
+            return "the site of \(primary.id) may differ from this one: \(reason)"
+        }
+        return facts.unfinishedResync != nil && !site.state.isRunning
+            ? "this site is being compared with the primary site" : nil
+    }
+
+    /// The sentence that ends the reason, if the agent has given up.
+    private func lastingFailure(_ policy: SiteOperationPolicy) -> String? {
+        guard reload.progress.outcome != .running, policy.transferObstacle == nil else { return nil }
+        let failure: String? =
+            policy.facts.hasTransferFailed
+            ? reload.progress.failure : automatic.failure(of: .resync, attempts: Self.quietSurveyFailures)
+        return failure.map { ". It cannot be resynchronised: \($0)" }
+    }
+
+    private func nextStepToResync(_ policy: SiteOperationPolicy) -> (action: String?, advice: String?) {
+        let id: String = identity.nodeID
+        let isRunning: Bool = reload.progress.outcome == .running
+        if isRunning, policy.continuation == .proceed {
+            return ("resynchronising" + (reload.progress.failure.map { " again, after: \($0)" } ?? ""), nil)
+        }
+        if policy.facts.delay == .held || policy.facts.delay == .scheduled && !isRunning {
+            return (
+                "keeping its older data, because \(id) is \(policy.facts.delay == .held ? "held" : "delayed")",
+                "run `wolfscale delay suspend` on \(id) when you no longer need that data. The site is then "
+                    + "resynchronised; run `wolfscale delay resume` afterwards"
+            )
+        }
+        if let obstacle = policy.sourceObstacle { return ("waiting, because \(obstacle)", nil) }
+        if lastingFailure(policy) != nil { return (nil, "fix that, and run `wolfscale bridge resync` there") }
+        guard policy.facts.isPaused else { return ("preparing to resynchronise", nil) }
+        return ("waiting, because repairs are paused", "run `wolfscale resume`, or `wolfscale bridge resync` on \(id)")
+    }
+}
