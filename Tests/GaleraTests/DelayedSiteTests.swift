@@ -216,7 +216,7 @@ import Testing
         }
     }
 
-    @Test func aResynchronisationWaitsForTheBacklogAndSaysSo() async throws {
+    @Test func aResynchronisationWaitsForAnAdministratorAndSaysSo() async throws {
         try await withDelay { bridge, a, b in
             try await bridge.commit(1, at: a)
             try await bridge.sync(a, binlog: false, engine: true)
@@ -227,8 +227,11 @@ import Testing
             try await bridge.wait("status gives the choice") {
                 b.backend.problem?.advice?.contains("delay suspend") == true
             }
-            #expect(b.ids == [])
-            try await bridge.wait("b is resynchronised", within: .seconds(150)) { b.ids == [1, 2] && bridge.isHealthy }
+            try await bridge.clock.sleep(for: .seconds(200))
+            #expect(b.ids == [1] && b.backend.problem?.code == .needsResync)
+            _ = try await b.delay.suspend()
+            try await bridge.expectRows([1, 2])
+            _ = try await b.delay.resume()
             try await bridge.commit(3, at: a)
             #expect(try await !bridge.clock.wait(upTo: .seconds(90)) { b.ids != [1, 2] })
             try await bridge.expectRows([1, 2, 3])
@@ -246,10 +249,17 @@ import Testing
             try await bridge.cyclePower(of: a)
             try await bridge.wait("c is resynchronised") { bridge.sites[2].ids == [1, 2] }
             try await bridge.insertWhenWritable(3, at: a)
-            let hasSkipped: Bool = try await bridge.clock.wait(upTo: .seconds(200), pollingEvery: .milliseconds(200)) {
-                b.ids == [1, 3] && b.backend.problem == nil
+            b.kill()
+            try b.start()
+            try await bridge.clock.sleep(for: .seconds(200))
+            #expect(b.ids == [1] && b.backend.problem?.code == .needsResync, "\(bridge.summary)")
+            let later = try await bridge.commit(4, at: a)
+            try await bridge.clock.sleep(for: .seconds(1))
+            await expectRefusal("the log lacks transactions before") {
+                try await b.delay.forward(DelayForwardRequest(beforeGTID: later.description))
             }
-            #expect(!hasSkipped && b.ids == [1, 2, 3], "\(bridge.summary)")
+            _ = try await b.delay.suspend()
+            try await bridge.expectRows([1, 2, 3, 4])
         }
     }
 
@@ -281,8 +291,58 @@ import Testing
             #expect(
                 b.ids == [] && a.isWritable && b.backend.problem?.sentence.contains("db2 is held") == true,
                 "\(bridge.summary)")
-            _ = try await b.delay.resume()
+            _ = try await b.delay.suspend()
             try await bridge.expectRows([1, 2])
+        }
+    }
+
+    @Test func aCrashDoesNotApplyTheStatementThatTheDelayHoldsBack() async throws {
+        try await withDelay { bridge, a, b in
+            try await bridge.sync(b, binlog: false, engine: false)
+            try a.nodes[0].commit(ModelWriteSet(statement: "DROP TABLE shop.orders"))
+            try await bridge.commit(1, at: a)
+            try await bridge.clock.sleep(for: .seconds(1))
+            try await bridge.cyclePower(of: b)
+            try await bridge.wait("status gives the choice") {
+                b.backend.problem?.advice?.contains("delay suspend") == true
+            }
+            try await bridge.clock.sleep(for: .seconds(60))
+            #expect(b.ids == [] && b.backend.reloadStatus.state == .none, "\(bridge.summary)")
+        }
+    }
+
+    /// The held site has received one transaction more than the site that takes over.
+    @Test(arguments: [false, true])
+    func aBacklogSurvivesAForcedFailoverBetweenOtherSites(losesPower: Bool) async throws {
+        try await withDelay(ModelBridge.Layout(sizes: [1, 1, 1])) { bridge, a, b in
+            let c = bridge.sites[2]
+            try await bridge.commit(1, at: a)
+            let mistake = try await bridge.commit(2, at: a)
+            try await bridge.wait("c has both rows") { c.ids == [1, 2] }
+            _ = try await b.delay.hold()
+            c.kill()
+            try await bridge.commit(3, at: a)
+            try await bridge.wait("b has stored the third") { b.cluster.committed == a.cluster.committed }
+            try await bridge.clock.sleep(for: .seconds(3))
+            a.kill()
+            b.kill()
+            try c.start()
+            try await bridge.clock.sleep(for: .seconds(10))
+            try await bridge.switchOver(SwitchoverRequest(force: true), at: c)
+            try await bridge.insertWhenWritable(4, at: c)
+            try b.start()
+            try await bridge.wait("b follows c") { b.state == .replica && b.cluster.last == c.cluster.last }
+            if losesPower {
+                b.cutPower()
+                try b.start()
+                try await bridge.wait("b follows again") { b.state == .replica }
+            }
+            try await bridge.clock.sleep(for: .seconds(2))
+            #expect(try b.ids == [] && b.exportedRows() == [3])
+            _ = try await b.delay.forward(DelayForwardRequest(beforeGTID: mistake.description))
+            try await bridge.wait("b is just before the mistake") { b.ids == [1] }
+            _ = try await b.delay.resume()
+            try await bridge.wait("b has caught up", within: .seconds(150)) { b.ids == [1, 2, 4] }
         }
     }
 }

@@ -115,6 +115,7 @@ package final class GaleraBackend: DatabaseBackend, GaleraSiteComponent {
         events.reconcile()
         verification.reconcile()
         operations.reconcile()
+        copies.reconcile()
         handover.reconcileVotes()
         if site.state.isRunning, let node = readableNode ?? site.chosen {
             apiAccount.reconcile(at: node, isWritable: writableNode == node.address)

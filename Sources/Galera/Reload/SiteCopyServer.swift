@@ -16,13 +16,15 @@ final class SiteCopyServer: GaleraSiteComponent {
     private let nodes: ReferenceNodeChoice
     private let starter: CaptureStarter
     /// The current copies, by the `node.id` of the receiver.
-    private var copies: [String: (id: String, spool: TransferSpoolFile)] = [:]
+    private var copies: [String: (id: String, spool: TransferSpoolFile, since: ClusterCore.Instant)] = [:]
 
     private let volatileTables: VolatileTables = VolatileTables()
 
     nonisolated static let chunkBytes = 256 << 10
     /// How much sent data may be lost in flight when the link fails. The spool keeps that much.
     static let inFlightBytesMax: UInt64 = 256 << 20
+    /// How long a report may take to show that its site is receiving a copy.
+    private static let reportDelayMax: Duration = .seconds(5)
     private static let logStallMax: Duration = .seconds(30)
 
     init(_ nodes: ReferenceNodeChoice, _ starter: CaptureStarter) {
@@ -63,6 +65,18 @@ final class SiteCopyServer: GaleraSiteComponent {
         return .socket(ends.1.number)
     }
 
+    /// Discards the copies that their sites no longer wait for, which also ends their snapshots. Call this periodically.
+    func reconcile() {
+        for (id, copy) in copies where clock.now - copy.since > Self.reportDelayMax {
+            if let member = cluster.membership[id: id] {
+                guard let report = cluster.recentReport(of: member.number), report.database != .provisioning else {
+                    continue
+                }
+            }
+            copies.removeValue(forKey: id)?.spool.close()
+        }
+    }
+
     func stop() { for copy in copies.values { copy.spool.close() } }
 
     private static func readSignature(
@@ -94,7 +108,7 @@ final class SiteCopyServer: GaleraSiteComponent {
         let directory = configuration.node.dataDirectory
         let free = try DiskSpace(of: directory).availableBytes
         let spool = try TransferSpoolFile(in: directory, unsentBytesMax: free / 2, retainedBytes: Self.inFlightBytesMax)
-        copies[id] = (request.id, spool)
+        copies[id] = (request.id, spool, clock.now)
         // Closing the spool ends this task.
         Task { [login = endpoint.login] in
             defer { spool.complete() }

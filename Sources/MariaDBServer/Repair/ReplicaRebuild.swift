@@ -7,6 +7,7 @@ import Jobs
 import Logging
 import NIOCore
 import Platform
+import Reconciler
 import ReplicatedLog
 import Replication
 import Synchronization

@@ -165,7 +165,10 @@ final class SiteSwitchover: GaleraSiteComponent {
         case .sourcing(.running, _) where monitor.problem == nil:
             return fencingObstacle.map { .troubled(reason: $0) } ?? .running
         case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .diverged, .drilling, .stopped:
-            return monitor.problem.map { .troubled(reason: $0.reason) } ?? .busy(state: state.name)
+            guard let problem = monitor.problem else { return .busy(state: state.name) }
+            // The monitor may not have noticed yet that the promotion is over.
+            let isOver: Bool = problem.code == .roleChanging && state.isRunning
+            return isOver ? .busy(state: "finishing its promotion") : .troubled(reason: problem.reason)
         }
     }
 
