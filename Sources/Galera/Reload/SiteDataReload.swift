@@ -128,7 +128,9 @@ final class SiteDataReload: SiteOperationSteps, GaleraSiteComponent {
     /// Lets the site follow or lead with the rows that it has.
     func abandon(because reason: String) async throws {
         if !site.isSource {
-            if !isOptional { continuity.raiseDoubt("it took over before it was resynchronised") }
+            if cluster.leadsForOwnSite || !isOptional {
+                continuity.raiseDoubt("it took over before it was resynchronised")
+            }
             try await continuity.save()
             if hasMarked || !isOptional { try await restorePosition() }
         }
@@ -145,7 +147,6 @@ final class SiteDataReload: SiteOperationSteps, GaleraSiteComponent {
         try await target.fence()
         var held: GTIDPosition = try await site.observe(target.endpoint, inSync: true).position
         if !held.covers(cluster.membership.galeraBaseline.position), cluster.leadsForOwnSite {
-            continuity.raiseDoubt("it took over before it was resynchronised")
             let first: LSN = try await readLog { [held] log in
                 if case .success(let start) = try log.retainedStart(for: held) { start } else { log.first }
             }
