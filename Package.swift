@@ -249,7 +249,7 @@ let package = Package(
             dependencies: [
                 "APIModel", "ClusterCore", "Config", "ControlPlaneSupport", "DiskSimulation", "Galera", "GaleraModel",
                 "Jobs", "MariaDBClient", "MariaDBWire", "Orphans", "Platform", "Proxy", "Reconciler", "ReplicatedLog",
-                "Replication", "WANLink", "Statements", nioCore, nioEmbedded, logging, argumentParser,
+                "Replication", "WANLink", "Statements", "Verification", nioCore, nioEmbedded, logging, argumentParser,
             ], path: "Tests/Simulator", swiftSettings: strict),
         .testTarget(name: "SimulationTests", dependencies: ["Simulator"], swiftSettings: strict),
         .testTarget(
@@ -301,7 +301,7 @@ let package = Package(
             dependencies: [
                 "APIModel", "CZlib", "ClusterCore", "Config", "ControlPlaneSupport", "DiskSimulation", "Galera",
                 "MariaDBClient", "MariaDBWire", "Orphans", "Platform", "Probes", "Reconciler", "ReplicatedLog",
-                "Replication", "WANLink",
+                "Replication", "Verification", "WANLink",
             ], path: "Tests/GaleraModel", swiftSettings: strict),
         .target(
             name: "ControlPlaneSupport",

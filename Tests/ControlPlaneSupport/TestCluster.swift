@@ -16,15 +16,16 @@ package final class TestCluster {
     /// How long a message takes from one node to another. Set it before they start.
     package var latency: Duration = .milliseconds(1)
     /// The directions in which all messages are lost, each as sender and receiver.
-    private(set) var cuts: [[NodeNumber]] = []
+    package private(set) var cuts: [[NodeNumber]] = []
 
     package init(_ clock: VirtualClock = VirtualClock()) { self.clock = clock }
 
-    /// Creates a process on `host`, in place of any earlier one. It runs once it has a backend.
+    /// Creates a process on `host`, in place of any earlier one of that member. It runs once it has a backend.
     @discardableResult
     package func launch(on host: TestHost) throws -> TestNode {
         let node = try TestNode(on: host, in: self)
-        if let index = nodes.firstIndex(where: { $0.host === host }) { nodes[index] = node } else { nodes.append(node) }
+        let index: Int? = nodes.firstIndex { $0.identity.nodeID == host.identity.nodeID }
+        if let index { nodes[index] = node } else { nodes.append(node) }
         return node
     }
 

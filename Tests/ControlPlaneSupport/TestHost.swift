@@ -39,4 +39,17 @@ package final class TestHost {
             in: "/wal", log: LogIncarnationID(seed), identity: identity,
             at: RaftSnapshotMetadata(position: start, membership: record, state: GTIDState()), disk: disk)
     }
+
+    /// An empty host that has just been admitted in place of `lost`.
+    package init(replacing lost: TestHost, log: LogIncarnationID, welcome: PeerAnswer.JoinAcceptance) throws {
+        configuration = lost.configuration
+        seed = lost.seed &+ 1
+        identity = MemberIdentity(
+            clusterName: welcome.clusterName, clusterID: welcome.clusterID, nodeID: lost.identity.nodeID,
+            number: welcome.number, clusterSecret: welcome.clusterSecret)
+        logger = lost.logger
+        store = try NodeStateStore(path: ":memory:")
+        let record = MembershipRecord(position: welcome.position ?? .zero, membership: welcome.membership)
+        try OpenedRaftLog.join(in: "/wal", log: log, identity: identity, membership: record, disk: disk)
+    }
 }

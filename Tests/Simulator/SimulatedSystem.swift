@@ -14,17 +14,17 @@ enum SimulatedSystem: String, CaseIterable, Sendable {
     case power
     /// Client sessions at the proxy.
     case proxy
-    /// The production backend of a bridge, on two model Galera clusters.
+    /// The production backend of a bridge on model Galera clusters, with any layout, fault and command.
     case bridges
     /// The same with a witness, and so with leases and automatic failover.
     case leases
-    /// A bridge of either kind, whose faults are nearly all power cuts.
+    /// The same, but nearly all faults are power cuts.
     case blackouts
-    /// A bridge of either kind, in which one site or both are ordinary servers.
+    /// The same, but one site or two are ordinary servers.
     case servers
-    /// A bridge of any kind, whose standby site has drills during the faults.
+    /// The same, but each round begins with a drill.
     case drills
-    /// A bridge whose standby site is delayed, and is held and rolled forward.
+    /// The same with a delayed site, which is often held and rolled forward.
     case delays
     /// Hosts that form a cluster without a manual bootstrap, and lose their disks.
     case formation
@@ -41,16 +41,22 @@ enum SimulatedSystem: String, CaseIterable, Sendable {
         case .restarts: "\(try await Self.runDatabases(seed: seed, restarts: true, tracing: tracing))"
         case .power: "\(try await Self.runDatabases(seed: seed, skipsSyncs: true, tracing: tracing))"
         case .proxy: "\(try await Self.runProxy(seed: seed, tracing: tracing))"
-        case .bridges: "\(try await BridgeSimulation.run(seed: seed, hasWitness: false, isTracing: tracing))"
-        case .leases: "\(try await BridgeSimulation.run(seed: seed, hasWitness: true, isTracing: tracing))"
-        case .blackouts:
-            "\(try await BridgeSimulation.run(seed: seed, hasWitness: seed.isMultiple(of: 2), powerCutWeights: [50], isTracing: tracing))"
-        case .servers:
-            "\(try await BridgeSimulation.run(seed: seed, hasWitness: seed.isMultiple(of: 2), ordinaryServers: [[0], [1], [0, 1]][Int(seed % 3)], isTracing: tracing))"
-        case .drills:
-            "\(try await BridgeSimulation.run(seed: seed, hasWitness: seed.isMultiple(of: 2), ordinaryServers: [[], [], [], [0], [1]][Int(seed % 5)], hasDrills: true, isTracing: tracing))"
-        case .delays: "\(try await DelayedBridgeSimulation.run(seed: seed, isTracing: tracing))"
+        case .bridges, .leases, .blackouts, .servers, .drills, .delays:
+            "\(try await BridgeSimulation.run(seed: seed, focus: bridgeFocus ?? .everything, isTracing: tracing))"
         case .formation: "\(try Self.runFormation(seed: seed))"
+        }
+    }
+
+    /// Nil unless this system is a bridge.
+    var bridgeFocus: BridgeSimulation.Focus? {
+        switch self {
+        case .bridges: .everything
+        case .leases: .witness
+        case .blackouts: .powerCuts
+        case .servers: .ordinaryServers
+        case .drills: .drills
+        case .delays: .delay
+        case .logs, .sites, .databases, .restarts, .power, .proxy, .formation: nil
         }
     }
 

@@ -14,19 +14,26 @@ struct SimulatorCommand: AsyncParsableCommand {
     @Option(help: "Simulate only this system.") var only: SimulatedSystem?
     @Flag(help: "Inject each known bug, and fail unless some seed detects it.") var sabotage = false
     @Flag(help: "Run the seeds that once found a bug.") var regressions = false
+    @Option(help: "Run the pairs of actions on a bridge whose names match, such as 'two:resync@b:*'.")
+    var pairs: String?
+    @Option(help: "Run only this part of the pairs, such as 3/200.") var slice: PairSlice?
+    @Option(help: "Run one pair at this step, with its trace. Step 0 runs the first action alone.") var step: Int?
 
     func validate() throws {
-        if sabotage, [.bridges, .leases, .blackouts, .servers, .drills, .delays].contains(only) {
+        if sabotage, only?.bridgeFocus != nil {
             throw ValidationError("the bugs of a bridge are in its source code; run scripts/inject-bridge-bugs.sh")
         }
-        guard sabotage || regressions || seed != nil || minutes != nil || seeds != nil else {
-            throw ValidationError("give --minutes, --seeds, --seed, --sabotage or --regressions")
+        guard sabotage || regressions || seed != nil || minutes != nil || seeds != nil || pairs != nil else {
+            throw ValidationError("give --minutes, --seeds, --seed, --pairs, --sabotage or --regressions")
         }
+        if pairs == nil, slice != nil || step != nil { throw ValidationError("--slice and --step need --pairs") }
     }
 
     func run() async throws {
         let passed =
-            if sabotage {
+            if let pairs {
+                try await runPairs(matching: pairs)
+            } else if sabotage {
                 await InjectedBug.areAllDetected(in: only)
             } else if regressions {
                 await RegressionSeed.allPass()
@@ -34,6 +41,18 @@ struct SimulatorCommand: AsyncParsableCommand {
                 await runSeeds()
             }
         guard passed else { throw ExitCode.failure }
+    }
+
+    private func runPairs(matching pattern: String) async throws -> Bool {
+        let selected: [BridgePair] = BridgePair.all.filter { pair in
+            pair.matches(pattern) && slice.map { pair.slice(of: $0.count) == $0.number } != false
+        }
+        guard let first = selected.first else {
+            throw ValidationError("no pair matches; a name has the form two:resync@b:reload@b")
+        }
+        guard let step else { return await PairSuite.run(selected) }
+        guard selected.count == 1 else { throw ValidationError("--step needs the whole name of one pair") }
+        return await PairSuite.trace(first, step: step)
     }
 
     /// Returns whether all runs kept the invariants.
@@ -53,6 +72,7 @@ struct SimulatorCommand: AsyncParsableCommand {
             }
             for await result in group where !result { isClean = false }
             print("\(count) seeds of \(systems.map(\.rawValue).joined(separator: ", "))")
+            if only?.bridgeFocus != nil { print("the seeds that passed had \(await BridgeSimulation.totals)") }
             return isClean
         }
     }
@@ -75,3 +95,18 @@ struct SimulatorCommand: AsyncParsableCommand {
 }
 
 extension SimulatedSystem: ExpressibleByArgument {}
+
+/// One of several equal parts of the pairs, written as `3/200`.
+struct PairSlice: ExpressibleByArgument {
+    let number: UInt64
+    let count: UInt64
+
+    init?(argument: String) {
+        let parts: [UInt64?] = argument.split(separator: "/").map { UInt64($0) }
+        guard parts.count == 2, let number = parts[0], let count = parts[1], number >= 1, number <= count else {
+            return nil
+        }
+        self.number = number
+        self.count = count
+    }
+}

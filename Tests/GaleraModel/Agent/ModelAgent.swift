@@ -3,22 +3,28 @@ import ClusterCore
 import Config
 import ControlPlaneSupport
 import DiskSimulation
+import Foundation
 import Galera
 import Orphans
 import Platform
 import Reconciler
 import ReplicatedLog
 import Replication
+import Verification
 import WANLink
 
 /// A host of a ``ModelBridge`` that runs an agent. By itself, it is a witness.
 @NodeLoop
 package class ModelAgent {
-    package let host: TestHost
+    package private(set) var host: TestHost
     unowned let bridge: ModelBridge
     /// The agent's latest process.
     package private(set) var node: TestNode
     private var orphanService: OrphanTransactionService?
+    /// Nil unless the host was replaced, and the new one has yet to be admitted.
+    package private(set) var admission: ModelAdmission?
+    /// The rows in the exports of earlier hosts, which an administrator has saved.
+    private var savedExports: Set<Int> = []
 
     init(on host: TestHost, in bridge: ModelBridge) throws {
         (self.host, self.bridge) = (host, bridge)
@@ -38,6 +44,7 @@ package class ModelAgent {
 
     package func start() throws {
         guard !isRunning else { return }
+        if let admission { return admission.start() }
         if node.process.isKilled {
             node.history.flush()
             node = try bridge.network.launch(on: host)
@@ -52,6 +59,8 @@ package class ModelAgent {
             report.warning = backend.warnings.mostUrgentWarning
         }
         node.onReconcile = {
+            // A verification would read tables through SQL sessions of its own.
+            if let comparison = backend.comparison, comparison.verifier.isRunning { _ = comparison.cancel() }
             orphans.runPeriodicTasks()
             purger.checkpoint(applied: backend.storedLSN, mayLeaveBehind: false)
         }
@@ -67,6 +76,34 @@ package class ModelAgent {
     package func kill() {
         node.crash()
         orphanService = nil
+        admission?.stop()
+    }
+
+    /// Loses the agent's host with all its files. The next start is that of `wolfscale join` on an empty one.
+    func loseHost(serving galera: ModelGaleraCluster) throws {
+        kill()
+        savedExports = try exportedRows()
+        host.configuration.node.dataDirectory += "+"
+        try FileManager.default.createDirectory(
+            atPath: host.configuration.node.dataDirectory, withIntermediateDirectories: true)
+        admission = ModelAdmission(of: self, serving: galera) { [unowned self] log, welcome in
+            host = try TestHost(replacing: host, log: log, welcome: welcome)
+            admission = nil
+            try start()
+        }
+    }
+
+    /// Calls into the agent as over a connection, which closes when the agent is killed.
+    package func call<Value: Sendable>(_ request: @escaping @NodeLoop () async throws -> Value) async throws -> Value {
+        let process: ProcessClock = node.process
+        var hasAnswered: Bool = false
+        let answer = Task {
+            defer { hasAnswered = true }
+            return try await request()
+        }
+        while !hasAnswered, !process.isKilled { try await bridge.clock.sleep(for: .milliseconds(5)) }
+        guard !process.isKilled else { throw ModelConnectionLost(to: self) }
+        return try await answer.value
     }
 
     /// Ends the agent as SIGTERM does.
@@ -92,7 +129,7 @@ package class ModelAgent {
 
     /// The ids of the application's rows that any export on this host inserts.
     package func exportedRows() throws -> Set<Int> {
-        var ids: Set<Int> = []
+        var ids: Set<Int> = savedExports
         for folder in try OrphanExportFolder.all(in: node.orphanDirectory) {
             let reader = try folder.reader()
             while let events = try reader.next() {
@@ -104,6 +141,13 @@ package class ModelAgent {
     }
 }
 
+/// The agent was killed before it answered, so the outcome of the request is unknown.
+package struct ModelConnectionLost: Error, CustomStringConvertible {
+    package let description: String
+
+    @NodeLoop package init(to agent: ModelAgent) { description = "\(agent.id) has closed the connection" }
+}
+
 /// A model cluster, and the agent that runs the production `GaleraBackend` on it.
 @NodeLoop
 package final class ModelSite: ModelAgent {
@@ -112,6 +156,10 @@ package final class ModelSite: ModelAgent {
     package var isComparisonStalled: Bool = false
     /// The rows that a drill has saved on the agent's disk.
     package var drillSnapshot: [Int: Int]?
+    /// The transfers of reloads and resynchronisations into this site that have run to their end, oldest first.
+    package internal(set) var transfers: [ModelTransfer] = []
+    /// Whether the site's agent was replaced during a drill, which the new one does not know of.
+    private var hasLostDrill: Bool = false
     private var latest: (backend: GaleraBackend, relay: ModelRelayListener)?
 
     init(_ galera: ModelGaleraCluster, on host: TestHost, in bridge: ModelBridge) throws {
@@ -138,7 +186,9 @@ package final class ModelSite: ModelAgent {
     package var nodes: [ModelGaleraNode] { galera.nodes }
     /// Whether some node would confirm an application's write now.
     package var isWritable: Bool { nodes.contains(where: \.takesClientWrites) }
-    package var isInDrill: Bool { latest?.backend.drillStatus.state.isSetAside == true }
+    package var isInDrill: Bool {
+        latest?.backend.drillStatus.state.isSetAside == true || hasLostDrill && galera.furthest.hasReloadMarker
+    }
     /// The node that the agent captures from or applies to.
     package var nodeInUse: ModelGaleraNode? { nodes.first { "\($0.address)" == backend.status.endpoint } }
 
@@ -151,6 +201,13 @@ package final class ModelSite: ModelAgent {
             drillSnapshots: ModelDrillSnapshotStore(of: self, in: node.process))
         latest = (backend, relay)
         return backend
+    }
+
+    /// Replaces the agent's host by an empty one, on which ``start()`` joins the bridge.
+    package func loseHost() throws {
+        hasLostDrill = isInDrill
+        drillSnapshot = nil
+        try loseHost(serving: galera)
     }
 
     package override func kill() {

@@ -19,10 +19,13 @@ package final class ModelBridge {
         package var hasWitness: Bool
         /// The indexes of the sites that are one server without Galera.
         package var ordinaryServers: Set<Int>
+        /// The indexes of the sites that replicate from site `a` natively, and await their adoption.
+        package var nativeReplicas: Set<Int>
         /// More members, which only store the log and vote.
         package var otherMembers: [Member] = []
 
-        package init(sizes: [Int] = [3, 3], hasWitness: Bool = false, ordinaryServers: Set<Int> = []) {
+        package init(sizes: [Int] = [3, 3], hasWitness: Bool = false, ordinaryServers: Set<Int> = [], nativeReplicas: Set<Int> = []) {
+            self.nativeReplicas = nativeReplicas
             self.sizes = sizes.enumerated().map { ordinaryServers.contains($0) ? 1 : $1 }
             (self.hasWitness, self.ordinaryServers) = (hasWitness, ordinaryServers)
         }
@@ -71,6 +74,10 @@ package final class ModelBridge {
             return TestCluster.member(
                 UInt16(cluster.domain), cluster === clusters[0] ? .voter : .learner, site: cluster.name,
                 galera: GaleraClusterIdentity(stateID: cluster.stateID, domain: cluster.domain, baseline: baseline))
+        }
+        for index in layout.nativeReplicas {
+            members[index].galera?.awaitsAdoption = true
+            clusters[index].nodes[0].replicateNatively(from: clusters[0].nodes[0])
         }
         if layout.hasWitness { members.append(TestCluster.member(UInt16(members.count + 1), .witness).withoutVote) }
         members += layout.otherMembers
@@ -122,7 +129,7 @@ package final class ModelBridge {
     /// Whether every agent reports that all is well, and the votes are where they belong.
     package var isHealthy: Bool {
         guard let primary, primary.nodes.allSatisfy(\.takesClientWrites),
-            primary.cluster.membership.voters.count == (witness == nil ? 1 : agents.count),
+            primary.cluster.membership.voters.count == voterCount,
             agents.allSatisfy({ $0.isResponsive && $0.cluster.membership == primary.cluster.membership })
         else { return false }
         return sites.allSatisfy { site in
@@ -131,6 +138,12 @@ package final class ModelBridge {
             let report = primary.cluster.recentReport(of: site.number)
             return site.state == .replica && report?.database == .replica && report?.site?.trouble == nil
         }
+    }
+
+    /// With a witness, all members but the delayed sites vote, provided that a site could take over.
+    private var voterCount: Int {
+        let delayed: Int = sites.count { $0.node.applyDelay.isInForce }
+        return witness == nil || sites.count - delayed < 2 ? 1 : agents.count - delayed
     }
 
     package var hasEqualRows: Bool { sites.flatMap(\.nodes).allSatisfy { $0.rows == sites[0].nodes[0].rows } }
@@ -158,7 +171,7 @@ package final class ModelBridge {
         var forwarded = request
         if request.site == nil { forwarded.to = request.to ?? site.id }
         guard let leader = sites.first(where: { $0.number == site.cluster.leader && $0.isResponsive }),
-            let result = try await leader.backend.switchover(forwarded)
+            let result = try await leader.call({ [forwarded] in try await leader.backend.switchover(forwarded) })
         else { throw AgentError("the leader does not answer") }
         return result
     }

@@ -44,6 +44,11 @@ final class ModelRelayListener: RelayListener, ModelBinlogSource {
     func disconnectAll() { for session in exchange(&sessions, with: []) { session.disconnect() } }
 }
 
+/// How a site has received another site's data.
+package enum ModelTransfer: Sendable {
+    case reload, resync
+}
+
 /// Copies the application's rows from another model site. As in a real copy, the old rows are dropped first, and the
 /// cluster logs all of it as its own writes.
 @NodeLoop
@@ -64,10 +69,12 @@ final class ModelCopyReceiver: SiteCopyReceiver {
     func receive(from other: Member, into nodes: [PeerAddress], mayResume: Bool) async throws -> GTIDPosition {
         let (rows, position) = try await snapshot(of: other)
         for contents in [[:], rows] { try await write(contents, at: site.node(at: nodes[0])) }
+        record(.reload)
         return position
     }
 
-    /// Exports every row that it replaces as an insert, whether it is an orphan or only stale.
+    /// Compares at the first node, and writes the difference through Galera. Exports every row that it replaces as an
+    /// insert, whether it is an orphan or only stale.
     func resync(
         from other: Member, into nodes: [PeerAddress], plan: SiteResyncPlan, didExport: @NodeLoop () throws -> Void
     ) async throws -> GTIDPosition {
@@ -82,7 +89,12 @@ final class ModelCopyReceiver: SiteCopyReceiver {
         for contents in [target.rows.filter { rows[$0.key] == $0.value }, rows] {
             try await write(contents, at: target)
         }
+        record(.resync)
         return position
+    }
+
+    private func record(_ transfer: ModelTransfer) {
+        bridge.sites.first { $0.galera === site }?.transfers.append(transfer)
     }
 
     private func export(_ rows: [Int: Int], asOrphans: Bool) throws {
@@ -103,16 +115,9 @@ final class ModelCopyReceiver: SiteCopyReceiver {
     private func snapshot(of other: Member) async throws -> (rows: [Int: Int], position: GTIDPosition) {
         guard let source = bridge.sites.first(where: { $0.id == other.id }), source.isResponsive
         else { throw AgentError("\(other.id) sends no copy") }
-        // A call into an agent that is killed may never return, whereas a real link would close.
-        let process: ProcessClock = source.node.process
-        var hasAnswered: Bool = false
-        let request = Task { [backend = source.backend] in
-            defer { hasAnswered = true }
-            return try await backend.copySource()
-        }
-        while !hasAnswered, !process.isKilled { try await agent.sleep(for: .milliseconds(5)) }
-        guard hasAnswered else { throw AgentError("\(other.id) has closed the link") }
-        let donor = try await source.galera.node(at: request.value)
+        let address: PeerAddress = try await source.call { [backend = source.backend] in try await backend.copySource() }
+        try await agent.sleep(for: .zero)
+        let donor: ModelGaleraNode = source.galera.node(at: address)
         guard donor.canCommit, donor.catchUp() else { throw AgentError("\(donor.name) sends no copy") }
         return (donor.rows, donor.disk.binlog.state.position)
     }
@@ -128,7 +133,7 @@ final class ModelCopyReceiver: SiteCopyReceiver {
 }
 
 extension ModelGaleraCluster {
-    fileprivate func node(at address: PeerAddress) -> ModelGaleraNode {
+    package func node(at address: PeerAddress) -> ModelGaleraNode {
         guard let node = nodes.first(where: { $0.address == address }) else {
             preconditionFailure("no node at \(address)")
         }

@@ -330,8 +330,11 @@ package final class ModelSiteNode: SiteNode {
         try await run { [node] _ in node.disk.engine.lastGTID.domain = node.cluster.domain }
     }
 
-    /// The model has no strict mode.
-    package func setStrictGTIDs(_ isOn: Bool) -> Bool { false }
+    /// The model keeps the setting of a node whose option file has it, but does not enforce it.
+    package func setStrictGTIDs(_ isOn: Bool) async throws(SQLError) -> Bool {
+        guard node.options.hasStrictGTIDs else { return false }
+        return try await run { exchange(&$0.hasStrictGTIDs, with: isOn) != isOn }
+    }
 
     package func lastSequence() async throws(SQLError) -> UInt64 {
         try await runInSync { _ in self.node.lastSequence }

@@ -103,6 +103,22 @@ package final class ModelGaleraCluster {
         for member in members where member.isInGroup { member.receive([writeSet]) }
     }
 
+    /// Galera's inconsistency voting. If a write set fails on some members, the minority leaves the cluster, and needs a
+    /// full state transfer. Success wins a tie.
+    func vote(on writeSet: ModelWriteSet, from origin: ModelGaleraNode) throws(SQLError) {
+        guard members.contains(where: \.isDamaged) else { return }
+        let failing: [ModelGaleraNode] = members.filter {
+            $0.catchUp() && (try? $0.disk.engine.check(writeSet.changes)) == nil
+        }
+        let isOutvoted: Bool = failing.count * 2 > members.count
+        for node in isOutvoted ? [origin] : failing {
+            world.transcript.record(name, "\(node.name) is evicted as inconsistent")
+            node.shutDown()
+            node.forgetState()
+        }
+        if isOutvoted { throw .notReady }
+    }
+
     // MARK: Membership
 
     /// Does what the runbook says when all nodes have stopped: starts the furthest as a new primary component, and
@@ -158,7 +174,8 @@ package final class ModelGaleraCluster {
         let engine = node.disk.engine
         if engine.stateID == stateID, (seqno - UInt64(cache.count)...seqno).contains(engine.seqno) {
             node.receive(cache.filter { $0.seqno > engine.seqno })
-        } else if let donor = members.first, donor.catchUp() {
+        } else if let donor = members.first(where: { !$0.isDamaged }), donor.catchUp() {
+            // The administrator keeps a damaged node out of `wsrep_sst_donor`.
             // The joiner's binlog begins at the GTID counter in InnoDB.
             let start = GTIDState([donor.disk.engine.lastGTID].filter { $0.sequence > 0 })
             node.replaceDisk(

@@ -1,5 +1,6 @@
 import ClusterCore
 import ControlPlaneSupport
+import Galera
 import MariaDBClient
 import MariaDBWire
 import Platform
@@ -22,6 +23,8 @@ package final class ModelGaleraNode {
         package var applierThreads: Int = 1
         package var writeSetRowsMax: UInt64 = 0
         package var lacksGTIDSettings: Bool = false
+        /// `gtid_strict_mode`
+        package var hasStrictGTIDs: Bool = false
     }
 
     package let name: String
@@ -72,6 +75,7 @@ package final class ModelGaleraNode {
 
     package var address: PeerAddress { PeerAddress(host: "\(name).invalid", port: 3306) }
     package var rows: [Int: Int] { disk.engine.tables[.application] ?? [:] }
+    package var hasReloadMarker: Bool { disk.engine.tables[.reloadMarker]?[1] != nil }
     /// `wsrep_gcomm_uuid`, which changes with each start.
     var groupID: String { "\(name)-\(startCount)" }
     /// The number in the XID event of the last commit. An ordinary server counts from its start.
@@ -203,11 +207,36 @@ package final class ModelGaleraNode {
         sync()
     }
 
+    /// The row that only a damaged node has.
+    package static let damagedRow: Int = 1_000_000_000
+
+    /// Setting this inserts or deletes ``damagedRow`` with `wsrep_on = OFF`.
+    package var isDamaged: Bool {
+        get { rows[Self.damagedRow] != nil }
+        set {
+            disk.engine.apply([ModelChange(id: Self.damagedRow, after: newValue ? 1 : nil)])
+            sync()
+        }
+    }
+
     func replaceDisk(by copy: ModelDisk) {
         for channel in exchange(&channels, with: []) { channel.reset() }
         (disk, hasBinlogOfBootstrap) = (copy, false)
         if server != nil { disk.binlog.openFile(beginsRun: true) }
         sync()
+    }
+
+    /// Turns `gtid_strict_mode` on, in the running server and in the option file.
+    package func requireStrictGTIDs() {
+        options.hasStrictGTIDs = true
+        server?.hasStrictGTIDs = true
+    }
+
+    /// Starts a replica channel of an administrator's, which reads another node's binlog.
+    package func replicateNatively(from source: ModelGaleraNode) {
+        let login = MariaDBCredentials(user: "replica", password: "")
+        channels.append(ModelChannel("native", from: ChannelSource(address: source.address, login: login), on: self))
+        channels.last?.start()
     }
 
     // MARK: Transactions
@@ -230,6 +259,7 @@ package final class ModelGaleraNode {
         var writeSet = writeSet
         (writeSet.origin, writeSet.originID) = (name, disk.engine.lastGTID.server)
         cluster.willCommit(writeSet, self)
+        try cluster.vote(on: writeSet, from: self)
         cluster.replicate(writeSet)
         catchUp()
     }

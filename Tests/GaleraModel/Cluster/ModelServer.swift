@@ -37,6 +37,8 @@ package final class ModelServer {
     var startPosition: RecoveredPosition?
     /// Whether the server lacks the GTID settings, so that it logs its cluster's writes in domain 0.
     package var lacksGTIDSettings: Bool
+    /// `gtid_strict_mode`
+    package internal(set) var hasStrictGTIDs: Bool
     private var timers: [LeaseTimer] = []
 
     init(_ options: ModelGaleraNode.Options, in world: ModelWorld) {
@@ -45,6 +47,7 @@ package final class ModelServer {
         startedReadOnly = options.isReadOnly
         serverID = options.serverID
         lacksGTIDSettings = options.lacksGTIDSettings
+        hasStrictGTIDs = options.hasStrictGTIDs
     }
 
     func exit() {

@@ -11,15 +11,47 @@ import Replication
 final class BridgeAdministrator {
     private let bridge: ModelBridge
     private let clients: BridgeClients
+    private let commands: BridgeCommandRunner
     private var readings = 0
     /// The advice that was read last, for a failure's message.
     private(set) var lastStatus = ""
 
-    init(_ bridge: ModelBridge, _ clients: BridgeClients) { (self.bridge, self.clients) = (bridge, clients) }
+    init(_ bridge: ModelBridge, _ clients: BridgeClients, _ commands: BridgeCommandRunner) {
+        self.bridge = bridge
+        self.clients = clients
+        self.commands = commands
+    }
 
     private var world: ModelWorld { bridge.world }
 
+    /// Whether no pause, drill, disabled node, hold or suspension remains.
+    var hasUndoneOrders: Bool { bridge.sites.allSatisfy { commandsThatUndoOrders(at: $0).isEmpty } }
+
+    private func commandsThatUndoOrders(at site: ModelSite) -> [BridgeCommand] {
+        var undoing: [BridgeCommand] = []
+        if site.cluster.isPaused { undoing.append(.resume) }
+        if [.preparing, .open].contains(site.backend.drillStatus.state) { undoing.append(.drillEnd) }
+        if commands.disabled.contains(where: { $0.cluster === site.galera }) { undoing.append(.enable) }
+        if [.held, .suspended].contains(site.node.applyDelay.state) { undoing.append(.delayResume) }
+        return undoing
+    }
+
+    /// Takes each order back after a while, so that the repairs meet it first.
+    private func undoOrders(at site: ModelSite) async {
+        for command in commandsThatUndoOrders(at: site) where world.happens(percent: 30) {
+            if command == .delayResume, !mayResumeDelay(at: site) { continue }
+            await commands.run(command, at: site)
+        }
+    }
+
+    /// A suspension lasts until its repair is done, and a hold until the site has rolled forward.
+    private func mayResumeDelay(at site: ModelSite) -> Bool {
+        guard site.node.applyDelay.isHeld else { return bridge.isHealthy }
+        return commands.delay?.hasReachedTarget == true || site.backend.problem != nil
+    }
+
     func takeNextStep() async throws {
+        for site in bridge.sites where site.isResponsive { await undoOrders(at: site) }
         let running = bridge.agents.filter(\.isResponsive)
         readings += 1
         guard !running.isEmpty else { return }
@@ -35,7 +67,7 @@ final class BridgeAdministrator {
     }
 
     private func follow(_ cause: ClusterOverview.Cause, at agent: ModelAgent) async throws {
-        let step = cause.nextStep
+        let step = cause.nextStep.hasPrefix("Do what this warning says") ? cause.reason : cause.nextStep
         let command = step.split(separator: "`").dropFirst().first ?? ""
         if command == "systemctl start wolfscale" { return try agent.start() }
         guard let site = agent as? ModelSite, site.isResponsive else { return }
@@ -55,9 +87,11 @@ final class BridgeAdministrator {
                 site.galera.bootstrap()
             }
         case "wolfscale bridge retry": try await retry(at: site)
-        case "wolfscale orphans show": try await site.discardOrphans()
-        case "wolfscale bridge resync": _ = try await site.backend.resyncSite(SiteReloadRequest())
-        case "wolfscale bridge reload": _ = try await site.backend.reloadSite(SiteReloadRequest())
+        case "wolfscale orphans show": await commands.run(.discardOrphans, at: site)
+        case "wolfscale bridge resync": await commands.run(.resync, at: site)
+        case "wolfscale bridge reload": await commands.run(.reload, at: site)
+        case "wolfscale bridge adopt": await commands.run(.adopt, at: site)
+        case "wolfscale delay suspend": await commands.run(.delaySuspend, at: commands.delay?.site ?? site)
         case _ where command.hasPrefix("wolfscale switchover --to"): try await handOver(from: site)
         case "wolfscale bridge conflict": throw Violation("I10: the applier of \(site.id) has stopped: \(cause.reason)")
         default: break
@@ -66,23 +100,22 @@ final class BridgeAdministrator {
 
     /// A refusal names the command to run instead.
     private func retry(at site: ModelSite) async throws {
-        do { _ = try await site.backend.retryBridge(acceptingOrphans: false) } catch {
-            if site.cluster.isLeader, "\(error)".contains("must not be the primary site") {
-                return try await forceTakeover(from: site)
+        guard case .refused(let reason) = await commands.run(.retry, at: site) else { return }
+        if site.cluster.isLeader, reason.contains("must not be the primary site") {
+            return try await forceTakeover(from: site)
+        }
+        if reason.contains("All are needed") {
+            for node in site.nodes where node.isDiskHung {
+                node.kill()
+                node.isDiskHung = false
             }
-            if "\(error)".contains("All are needed") {
-                for node in site.nodes where node.isDiskHung {
-                    node.kill()
-                    node.isDiskHung = false
-                }
-                for node in site.nodes { node.start() }
-            }
-            guard "\(error)".contains("wolfscale bridge resync") else { throw error }
-            if site.cluster.isLeader {
-                _ = try await site.backend.retryBridge(acceptingOrphans: true)
-            } else {
-                _ = try await site.backend.resyncSite(SiteReloadRequest())
-            }
+            for node in site.nodes { node.start() }
+        }
+        guard reason.contains("wolfscale bridge resync") else { return }
+        if site.cluster.isLeader {
+            _ = try await site.backend.retryBridge(acceptingOrphans: true)
+        } else {
+            await commands.run(.resync, at: site)
         }
     }
 
@@ -94,20 +127,24 @@ final class BridgeAdministrator {
         guard site.backend.problem == problem, site.nodes.allSatisfy(\.canCommit) else { return }
         // Without those binlogs, a crashed site looks like a restored one, and its unshipped writes are exported.
         if !site.nodes.contains(where: \.hasBinlogOfBootstrap) { clients.expectsFailover = true }
-        do { try await bridge.switchOver(SwitchoverRequest(), at: site) } catch {
-            guard "\(error)".contains("may differ from the others") else { throw error }
+        guard case .refused(let reason) = await commands.run(.switchover, at: site) else { return }
+        if reason.contains("wolfscale delay suspend"), let delayed = commands.delay?.site {
+            await commands.run(.delaySuspend, at: delayed)
+        } else if reason.contains("may differ from the others") {
             try await forceTakeover(from: site)
         }
     }
 
     /// Gives up a primary site that cannot be repaired, as its refusal advises. Its unshipped writes become orphans.
     private func forceTakeover(from site: ModelSite) async throws {
-        guard let other = bridge.sites.first(where: { $0 !== site }) else { return }
+        let others: [ModelSite] = bridge.sites.filter { $0 !== site && $0.isResponsive }
+        guard let other = others.first(where: { !$0.node.applyDelay.isInForce }) ?? others.first else { return }
+        if other.node.applyDelay.isInForce { await commands.run(.delaySuspend, at: other) }
         world.transcript.record("ADMIN", "stops \(site.id), and runs switchover --force at \(other.id)")
         clients.expectsFailover = true
         site.kill()
         try await bridge.clock.sleep(for: .seconds(15))
-        do { try await bridge.switchOver(SwitchoverRequest(force: true), at: other) } catch {
+        do { try await commands.takeOver(at: other) } catch {
             world.transcript.record("ADMIN", "the command at \(other.id) fails: \(error)")
         }
         try site.start()

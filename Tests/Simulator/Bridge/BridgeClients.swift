@@ -108,6 +108,17 @@ final class BridgeClients {
         mayBeLost.formUnion(unsettled.filter { origins[$0] == galera.domain && rows[$0] == nil })
     }
 
+    /// Accepts that the rows which a site lacks when it takes over are only exported, although two sites had them.
+    func expectExport(ofRowsMissingAt site: ModelSite) {
+        let rows: [Int: Int] = site.galera.rows
+        let missing: Set<Int> = durable.filter { rows[$0] == nil }
+        durable.subtract(missing)
+        unsettled.formUnion(missing)
+    }
+
+    /// A log that is lost with its host no longer protects the rows that it has confirmed.
+    func forgetRemoteConfirmations() { durable.subtract(unsettled) }
+
     private func insert(at node: ModelGaleraNode, _ commit: (Int) throws -> Void) {
         lastID += 1
         do { try commit(lastID) } catch { report("\(node.name) refuses row \(lastID): \(error)") }
@@ -125,7 +136,8 @@ final class BridgeClients {
 
     // MARK: Checks
 
-    private func report(_ text: String) {
+    /// Records the first violation that any check has seen.
+    func report(_ text: String) {
         guard violation == nil else { return }
         world.transcript.record("clients", "VIOLATION \(text)")
         violation = Violation(text)
@@ -137,6 +149,9 @@ final class BridgeClients {
     }
 
     private func check(_ writeSet: ModelWriteSet, at node: ModelGaleraNode) {
+        if writeSet.changes.contains(where: { $0.id == ModelGaleraNode.damagedRow }) {
+            report("a disabled node's damage is written through Galera at \(node.name)")
+        }
         guard let gtid = writeSet.sourceGTID else { return }
         if writeSet.changes.contains(where: { $0.table == .application && $0.id < 0 }) {
             report("B10: \(node.name) applies \(gtid), which a drill has written")

@@ -4,41 +4,41 @@ import ControlPlaneSupport
 import Galera
 import GaleraModel
 import Platform
+import Reconciler
 import Replication
 
-/// What goes wrong in a simulated bridge, and what its administrators do to it.
+/// What goes wrong in a simulated bridge.
 enum BridgeFault: CaseIterable {
     case nodeKilled, nodeRestarted, nodeFrozen, nodePartitioned, nodeCutOffFromAgent, nodeRebuilt
     case nodeLags, diskHangs, applierSlow, channelStopped, captureKilled, binlogsPurged, siteKilled
     case agentKilled, agentRestarted, agentFrozen, agentLosesPower, agentIsolated, linkCutOneWay
-    case switchover, forcedFailover, strayWrite, maintenance, failedDDL, reload
+    case strayWrite, maintenance, failedDDL, disabledNodeDamaged
     case nodeLosesPower, nodesLosePower, siteLosesPower, allSitesLosePower
 
-    /// Switchovers are frequent, because most invariants are at stake during one.
-    static let weighted: [BridgeFault] =
-        allCases + [.switchover, .switchover, .switchover, .nodeCutOffFromAgent, .applierSlow]
     static let powerCuts: [BridgeFault] = [
         .nodeLosesPower, .nodesLosePower, .agentLosesPower, .siteLosesPower, .allSitesLosePower,
     ]
 }
 
-/// Causes one ``BridgeFault`` at a place that the seed picks, and ends it after a while.
+/// Causes one ``BridgeFault``, and ends it after a while.
 @NodeLoop
 struct BridgeFaultInjector {
     private let bridge: ModelBridge
     private let clients: BridgeClients
+    private let commands: BridgeCommandRunner
     private let site: ModelSite
     private let node: ModelGaleraNode
     private let agent: ModelAgent
     private let duration: Duration
 
-    init(_ bridge: ModelBridge, _ clients: BridgeClients) {
-        (self.bridge, self.clients) = (bridge, clients)
-        let world = bridge.world
-        site = world.pick(bridge.sites)
-        node = (world.happens(percent: 50) ? site.nodeInUse : nil) ?? world.pick(site.nodes)
-        agent = world.pick(bridge.agents)
-        duration = world.duration(upTo: world.pick([.seconds(1), .seconds(6), .seconds(18)]))
+    init(_ scenario: BridgeScenario, at target: BridgeTarget) {
+        bridge = scenario.bridge
+        clients = scenario.clients
+        commands = scenario.commands
+        site = target.site
+        node = target.node
+        agent = target.agent
+        duration = target.duration
     }
 
     /// Returns when the fault has ended; false if it cannot happen at the moment.
@@ -74,19 +74,16 @@ struct BridgeFaultInjector {
             let peer = bridge.world.pick(bridge.agents.filter { $0 !== agent })
             let repair = bridge.network.cutLink(from: agent.number, to: peer.number)
             try await hold(fault, at: "\(agent.id) → \(peer.id)", until: repair)
-        case .channelStopped: await command(fault, at: node.name) { for channel in node.channels { channel.stop() } }
-        case .captureKilled: await command(fault, at: node.name) { node.server?.killBinlogReaders() }
-        case .binlogsPurged: await command(fault, at: node.name, node.purgeBinlogs)
-        case .strayWrite: await command(fault, at: node.name) { clients.writeIgnoringFence(at: node) }
+        case .channelStopped: await once(fault, at: node.name) { for channel in node.channels { channel.stop() } }
+        case .captureKilled: await once(fault, at: node.name) { node.server?.killBinlogReaders() }
+        case .binlogsPurged: await once(fault, at: node.name, node.purgeBinlogs)
+        case .strayWrite: await once(fault, at: node.name) { clients.writeIgnoringFence(at: node) }
         case .maintenance:
-            await command(fault, at: node.name) { try node.commit(ModelWriteSet(statement: "ANALYZE TABLE shop.t")) }
+            await once(fault, at: node.name) { try node.commit(ModelWriteSet(statement: "ANALYZE TABLE shop.t")) }
         case .failedDDL:
             let statement = ModelWriteSet(statement: "CREATE TABLE shop.t", failsAt: Set(site.nodes.map(\.name)))
-            await command(fault, at: node.name) { try node.commit(statement) }
-        case .reload: await command(fault, at: site.id) { _ = try await site.backend.reloadSite(SiteReloadRequest()) }
-        case .switchover:
-            await command(fault, at: site.id) { try await bridge.switchOver(SwitchoverRequest(), at: site) }
-        case .forcedFailover: try await forceFailover()
+            await once(fault, at: node.name) { try node.commit(statement) }
+        case .disabledNodeDamaged: return await damageDisabledNode()
         }
         return true
     }
@@ -108,9 +105,7 @@ struct BridgeFaultInjector {
         case .agentIsolated, .linkCutOneWay: true
         case .maintenance, .failedDDL: node.canCommit
         case .strayWrite: node.canCommit && site.state == .replica
-        case .switchover: site.isResponsive
-        case .reload: site.isResponsive && site.state == .replica
-        case .forcedFailover: site.isResponsive && site.state == .replica && !clients.expectsTwoWriters
+        case .disabledNodeDamaged: site.isResponsive && site.nodes.count > 1 && site.nodes.allSatisfy(\.canCommit)
         }
     }
 
@@ -145,17 +140,18 @@ struct BridgeFaultInjector {
         }
     }
 
-    /// Cuts the primary site off, and lets the standby site take over.
-    private func forceFailover() async throws {
-        (clients.expectsFailover, clients.expectsTwoWriters) = (true, true)
-        let repair = bridge.isolate(bridge.primary ?? site)
-        try await bridge.clock.sleep(for: .seconds(4))
-        if site.isResponsive {
-            await command(.forcedFailover, at: site.id) {
-                try await bridge.switchOver(SwitchoverRequest(force: true), at: site)
-            }
-        }
-        try await hold(.agentIsolated, at: "the old primary site", until: repair)
+    /// Takes a node out of service, and changes its rows. It stays like that until it is enabled.
+    private func damageDisabledNode() async -> Bool {
+        var target = BridgeTarget(site)
+        target.node = node
+        guard await commands.run(.disable, at: target) == .accepted, site.isResponsive, node.canCommit,
+            commands.disabled.contains(where: { $0 === node }),
+            let status = site.backend.details.bridge?.sites[0].nodes.first(where: { $0.name == node.name }),
+            status.verdict == "rejecting", !status.inUse
+        else { return false }
+        bridge.world.transcript.record("FAULT", "the disabled node \(node.name) is damaged")
+        node.isDamaged = true
+        return true
     }
 
     private func hold(
@@ -178,8 +174,8 @@ struct BridgeFaultInjector {
         try await hold(fault, at: node.name, until: { node[keyPath: property] = normal })
     }
 
-    /// Runs an administrator's command, which may be refused.
-    private func command(_ fault: BridgeFault, at place: String, _ body: @NodeLoop () async throws -> Void) async {
+    /// Causes a fault that takes no time, and that the node may reject.
+    private func once(_ fault: BridgeFault, at place: String, _ body: @NodeLoop () async throws -> Void) async {
         bridge.world.transcript.record("FAULT", "\(fault) at \(place)")
         do { try await body() } catch {
             bridge.world.transcript.record("FAULT", "\(fault) at \(place) fails: \(error)")
