@@ -194,10 +194,14 @@ final class BridgeCommandRunner {
         if comparison.cancel().finishedAt != before { clients.report("I29: a cancelled verification has finished") }
     }
 
+    /// Only a primary site names its node to others. For a standby site, the node in use stands in.
     private func chooseBackupNode(at site: ModelSite) async throws {
         try await site.call { [backend = site.backend] in
-            let node: ModelGaleraNode = site.galera.node(at: try await backend.copySource())
-            guard backend.backupSource?.isFitForBackup == true, node.canCommit, node.catchUp() else { return }
+            let chosen: ModelGaleraNode? =
+                site.state == .primary ? site.galera.node(at: try await backend.copySource()) : site.nodeInUse
+            guard backend.backupSource?.isFitForBackup == true, let node = chosen, node.canCommit, node.catchUp() else {
+                return
+            }
             if node.isDamaged || node.hasReloadMarker || node.rows.keys.contains(where: { $0 < 0 }) {
                 self.clients.report("I16: a backup would copy \(node.name), whose rows are not production's")
             }
