@@ -20,7 +20,7 @@ enum BridgeAction: Hashable, Sendable, CustomStringConvertible {
 
 /// The commands that change a site, or read from one that may be changing.
 enum BridgeCommand: CaseIterable {
-    case switchover, forcedFailover, reload, resync, adopt, retry, discardOrphans, replaceAgent
+    case switchover, forcedFailover, reload, resync, adopt, cancel, retry, discardOrphans, replaceAgent
     case drillStart, drillEnd, disable, enable, pause, resume
     case delayHold, delayForward, delaySuspend, delayResume
     /// The model has no SQL, so a verification ends once it is admitted, and a backup once it has chosen its node.

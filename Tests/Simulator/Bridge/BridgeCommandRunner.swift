@@ -75,7 +75,7 @@ final class BridgeCommandRunner {
         case .discardOrphans: return site.state == .diverged
         case .backup: return site.backend.backupSource?.isFitForBackup == true && site.backend.health == .ok
         case .verify: return site.cluster.isLeader
-        case .switchover, .reload, .resync, .adopt, .retry, .drillStart, .drillEnd, .disable, .enable, .pause, .resume:
+        case .switchover, .reload, .resync, .adopt, .cancel, .retry, .drillStart, .drillEnd, .disable, .enable, .pause, .resume:
             return true
         }
     }
@@ -89,6 +89,7 @@ final class BridgeCommandRunner {
         case .reload: try await replaceData(of: site, by: .reload) { try await backend.reloadSite(SiteReloadRequest()) }
         case .resync: try await replaceData(of: site, by: .resync) { try await backend.resyncSite(SiteReloadRequest()) }
         case .adopt: _ = try await site.call { try await backend.adoptSite(SiteAdoptionRequest()) }
+        case .cancel: _ = try await site.call { try await backend.cancelOperation() }
         case .retry: _ = try await site.call { try await backend.retryBridge(acceptingOrphans: false) }
         case .discardOrphans: _ = try await site.call { try await site.discardOrphans() }
         case .replaceAgent: try replaceAgent(of: site)

@@ -76,7 +76,7 @@ final class BridgeScenario {
     // MARK: Recovery
 
     private var isHealthy: Bool {
-        bridge.isHealthy && commands.jobs.haveEnded && administrator.hasUndoneOrders
+        bridge.isHealthy && !bridge.sites.contains(where: \.hasOperation) && administrator.hasUndoneOrders
             && commands.refusals.faultsInProgress == 0
             && bridge.agents.allSatisfy { $0.status.summary.hasPrefix("Healthy") }
     }

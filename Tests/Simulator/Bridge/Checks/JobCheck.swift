@@ -29,14 +29,6 @@ final class JobCheck {
         self.clients = clients
     }
 
-    /// Whether no site has a job or a drill in progress.
-    var haveEnded: Bool {
-        bridge.sites.map(\.backend).allSatisfy {
-            $0.reloadStatus.state != .running && $0.adoptionStatus.state != .running
-                && [.none, .finished].contains($0.drillStatus.state)
-        }
-    }
-
     /// Issues a reload or a resynchronisation, and checks which job it answers with. The command line follows that one.
     func checkAnswer(
         to transfer: ModelTransfer, at site: ModelSite, _ request: @NodeLoop () async throws -> SiteDataReloadStatus
@@ -92,5 +84,13 @@ final class JobCheck {
         last.adoption = adoption
         last.drill = drill.state
         seen[site.id] = last
+    }
+}
+
+extension ModelSite {
+    /// Whether status shows a reload, a resynchronisation, an adoption or a drill in progress.
+    var hasOperation: Bool {
+        backend.reloadStatus.state == .running || backend.adoptionStatus.state == .running
+            || ![.none, .finished].contains(backend.drillStatus.state)
     }
 }

@@ -45,16 +45,18 @@ final class RefusalCheck {
             $0.node.applyDelay.isInForce || $0.cluster.membership[$0.number]?.isDelayed == true
         },
         Claim(phrases: ["has no older data"]) { !$0.node.applyDelay.isInForce },
-        Claim(phrases: ["has already applied", "has nothing to roll forward"]) { $0.node.applyDelay.isInForce },
+        Claim(phrases: ["has already applied"]) { $0.node.applyDelay.isInForce },
         Claim(phrases: ["this site is being adopted"], isAboutOwnSite: false) {
             $0.backend.adoptionStatus.state == .running
         },
-        Claim(phrases: ["is being reloaded"], isAboutOwnSite: false) {
+        Claim(phrases: ["a reload of this site is in", "a reload is in progress"], isAboutOwnSite: false) {
             $0.backend.reloadStatus.state == .running && $0.backend.reloadStatus.resync == nil
         },
-        Claim(phrases: ["is being resynchronised"], isAboutOwnSite: false) {
+        Claim(phrases: ["a resynchronisation of this site is in", "a resynchronisation is in progress"], isAboutOwnSite: false) {
             $0.backend.reloadStatus.state == .running && $0.backend.reloadStatus.resync != nil
         },
+        Claim(phrases: ["data is being replaced"]) { $0.backend.reloadStatus.state == .running },
+        Claim(phrases: ["no operation is in progress"]) { !$0.hasOperation },
         Claim(phrases: ["no other node of this site can take over"]) { site in
             let nodes: [GaleraNodeStatus] = site.backend.details.bridge?.sites[0].nodes ?? []
             return nodes.count { ["healthy", "degraded"].contains($0.verdict) && $0.reason?.isEmpty != false } < 2
