@@ -100,8 +100,8 @@ extension SiteContinuity {
         }
     }
 
-    /// Records where the log has a gap, so that a delayed site applies its backlog up to there and no further. Call this
-    /// with each change of the membership.
+    /// Records where the log has a gap, so that the site applies its backlog up to there and no further. Call this with
+    /// each change of the membership.
     func noteMembership(at lsn: LSN) {
         guard let standby = record.standby else { return }
         let baseline: GTIDPosition = cluster.membership.galeraBaseline.position.excluding(site.ownDomain)

@@ -24,7 +24,7 @@ package final class ApplyDelay {
     /// Why the member cannot be held now, as while its data is being replaced; nil if it can. The backend sets this.
     package var obstacleToHolding: @NodeLoop () -> String? = { nil }
     var record: ApplyDelayRecord { didSet { onChange() } }
-    /// The entry after which the log lacks transactions. While the delay is in force, nothing later is released.
+    /// The entry after which the log lacks transactions. Nothing later is released, with or without a delay.
     package var gap: LSN? { didSet { if gap != oldValue { onChange() } } }
     /// Whether a command is in flight.
     var isChanging: Bool = false
@@ -84,8 +84,8 @@ package final class ApplyDelay {
     package var isInForce: Bool { state?.isInForce == true }
     package var isHeld: Bool { state == .held }
 
-    /// The last entry that the relay may send; nil if the delay is not in force.
-    package var limit: LSN? { isInForce ? min(orderedLimit, gap ?? .limit) : nil }
+    /// The last entry that the relay may send; nil if it may send all.
+    package var limit: LSN? { isInForce ? min(orderedLimit, gap ?? .limit) : gap }
 
     private var orderedLimit: LSN {
         guard case .held(let through, _) = record else { return due }
