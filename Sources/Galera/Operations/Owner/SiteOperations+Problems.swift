@@ -55,11 +55,23 @@ extension SiteOperations {
         if site.isSource {
             return Problem(
                 .needsResync, reason: reason + ". It takes writes, but ships none yet",
-                action: "waiting for the standby site to resynchronise")
+                action: "waiting for the standby site to resynchronise", advice: adviceForStandby)
         }
         if cluster.isLeader { return nil }
         let (action, advice): (String?, String?) = nextStepToResync(policy)
         return Problem(.needsResync, reason: reason + (lastingFailure(policy) ?? ""), action: action, advice: advice)
+    }
+
+    /// What to do if no other site would be resynchronised automatically; otherwise nil.
+    private var adviceForStandby: String? {
+        let others: [Member] = cluster.otherSites
+        guard others.allSatisfy({ cluster.isDelayed($0) || $0.galera?.awaitsAdoption == true }),
+            let other = others.first
+        else { return nil }
+        return other.galera?.awaitsAdoption == true
+            ? "run `wolfscale bridge resync` on \(other.id), which can no longer be adopted without a comparison"
+            : "run `wolfscale delay suspend` on \(other.id) when you no longer need its older data, and "
+                + "`wolfscale delay resume` once it is resynchronised"
     }
 
     private func reasonToResync(_ facts: SiteFacts) -> String? {
