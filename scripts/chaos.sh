@@ -10,6 +10,8 @@
 #   bridge --power    power cuts of nodes, agents and sites, with the sync settings that the seed picks; needs root.
 #                     --seeds N runs N seeds from --seed on, and --list only prints them.
 #                     --without a,b leaves out sequences, keylessTable, createSelect or streaming
+#   bridge --commands N   N overlapping commands of an administrator, at three sites with a witness and backups.
+#                     --list only prints them, and --keep leaves the run's folder
 #   drills            --drills N drills under load, of which every fourth is interrupted; takes --witness and --ordinary
 #   install           no faults: adds a bridge to somebody else's clusters under load. --seeds N runs N seeds from --seed on
 #   copies            no faults: copies a site at a random point of a history, and compares each node and a restore afterwards.
@@ -38,6 +40,10 @@ while [ $# -gt 0 ]; do
     case "$1" in
     --no-build) wants_build=no ;;
     --power | --starved) what+=-${1#--} ;;
+    --commands | --commands=*)
+        what+=-commands
+        arguments+=("$1")
+        ;;
     --mariadb | --mixed)
         run=("$1")
         series=${2:?"$1" needs a release, as 11.8}

@@ -262,6 +262,7 @@ faults() {
     chaos "faults and administrators' mistakes" scripts/chaos.sh --acts --faults 16
     # With the slow tier's seed: an empty site, and two circular pairs, with steps in a wrong order.
     job "a bridge is added to clusters in production" scripts/chaos.sh install --no-build --seed 9 --seeds 2
+    chaos "overlapping commands on a bridge" scripts/chaos.sh bridge --commands 30
     chaos "faults during DDL" scripts/chaos.sh --definitions --switchovers --rest 100000 --faults 6
     root_job "faults of WAN links" scripts/chaos.sh --no-build --seed "$seed" --wan --faults 5
     if need_minio; then

@@ -13,7 +13,9 @@ public final class BridgeLab: @unchecked Sendable {
     /// The way between the sites, each way one: what A dials to reach B, and B to reach A. Nil without a WAN.
     public private(set) var lines: [TCPRelay] = []
 
-    public var agents: [LabNode] { [agentA, agentB] + moreSites.map(\.agent) + (witness.map { [$0] } ?? []) }
+    public var agents: [LabNode] { siteAgents + (witness.map { [$0] } ?? []) }
+    /// The agents of ``clusters``, in the same order.
+    var siteAgents: [LabNode] { [agentA, agentB] + moreSites.map(\.agent) }
     public var clusters: [GaleraCluster] { [a, b] + moreSites.map(\.cluster) }
     private var moreSites: [(agent: LabNode, cluster: GaleraCluster)] = []
     private let scenario: InstallationScenario?
@@ -154,12 +156,14 @@ public final class BridgeLab: @unchecked Sendable {
     }
 
     /// An empty cluster of one node joins, and follows.
-    public func addSite(_ name: String) throws -> (agent: LabNode, cluster: GaleraCluster) {
+    public func addSite(_ name: String, settings: [String: [String]] = [:]) throws -> (
+        agent: LabNode, cluster: GaleraCluster
+    ) {
         let cluster = try GaleraCluster(name: name, number: clusters.count + 1, folder: folder, nodes: 1)
         let agent = try LabNode(id: "agent-" + name, folder: folder + "/agent-" + name)
         moreSites.append((agent, cluster))
         try cluster.start()
-        try configure(agent, "learner", cluster, [:])
+        try configure(agent, "learner", cluster, settings)
         try agent.start(.join(joinAddress))
         try waitUntil(agent, is: "replica")
         return (agent, cluster)
@@ -223,6 +227,14 @@ public final class BridgeLab: @unchecked Sendable {
         }
     }
 
+    /// The first line of `wolfscale members`, which begins with "Healthy" if all is well.
+    func summary(at agent: LabNode) -> String {
+        do {
+            let arguments: [String] = ["members", "--config", agent.configuration]
+            return String(try Lab.run(agent.agent, arguments, within: .seconds(30)).output.prefix { $0 != "\n" })
+        } catch { return "\(error)" }
+    }
+
     /// The whole of `GET /status`.
     public func status(_ agent: LabNode) throws -> [String: Any] {
         let answer = try agent.http("GET", "/status", timeout: 30)
@@ -245,14 +257,17 @@ public final class BridgeLab: @unchecked Sendable {
     func otherAgent(than agent: LabNode) -> LabNode { agent === agentA ? agentB : agentA }
 
     /// How many resynchronisations the agents have logged as complete.
-    public var resynchronisations: Int { timesLogged("this site is resynchronised") }
+    public var resynchronisations: Int { resynchronisations(at: nil) }
+    func resynchronisations(at agent: LabNode?) -> Int { timesLogged("this site is resynchronised", by: agent) }
     /// How often a primary site has begun to send its rows, for a reload or a resynchronisation.
     var transfersBegun: Int { timesLogged("sending this site's data to") }
     /// How often a resynchronisation has begun to change rows.
     var replacementsBegun: Int { timesLogged("that will be replaced are saved") }
 
-    private func timesLogged(_ text: String) -> Int {
-        let counts: String? = try? Lab.run("grep", ["-achF", text] + agents.map(\.log), expecting: nil).output
+    /// - Parameter agent: Nil for all agents.
+    private func timesLogged(_ text: String, by agent: LabNode? = nil) -> Int {
+        let logs: [String] = agent.map { [$0.log] } ?? agents.map(\.log)
+        let counts: String? = try? Lab.run("grep", ["-achF", text] + logs, expecting: nil).output
         return counts?.split(separator: "\n").compactMap { Int($0) }.reduce(0, +) ?? 0
     }
 

@@ -10,6 +10,8 @@ public final class BridgeWorkload: @unchecked Sendable {
         case proxies
         /// Each client keeps to one proxy or node, whether its site is the primary or not.
         case everywhere
+        /// Two clients use the proxies, and the others the nodes of the primary site.
+        case proxiesAndPrimaryNodes
     }
 
     /// A transaction that a node confirmed. Times are those of ``Workload/now``.
@@ -142,7 +144,7 @@ public final class BridgeWorkload: @unchecked Sendable {
                 }
                 session?.close()
                 session = nil
-                usleep(20_000)
+                usleep(max(20_000, restMicroseconds))
             }
         }
         session?.close()
@@ -163,11 +165,11 @@ public final class BridgeWorkload: @unchecked Sendable {
 
     private func connect(_ client: Int, _ attempt: Int) throws -> SQLSession {
         let isAtA = client.isMultiple(of: 2)
-        if targets == .proxies || targets == .everywhere && client < 2 {
+        if targets == .proxies || targets != .primaryNodes && client < 2 {
             return try (isAtA ? lab.agentA : lab.agentB).proxyClient(readTimeout: .seconds(8))
         }
-        let nodes = try (targets == .primaryNodes ? lab.primary().cluster : isAtA ? lab.a : lab.b).nodes
-        let node = nodes[(targets == .primaryNodes ? attempt : client / 2) % nodes.count]
+        let nodes = try (targets != .everywhere ? lab.primary().cluster : isAtA ? lab.a : lab.b).nodes
+        let node = nodes[(targets != .everywhere ? attempt : client / 2) % nodes.count]
         return try node.client(readTimeout: .seconds(8), connectTimeout: .seconds(1))
     }
 

@@ -41,7 +41,8 @@ public final class DrillLab {
     public let bridge: BridgeLab
     private let workload: BridgeWorkload
 
-    private static let schema = [
+    /// The tables that ``Writes`` change, besides those of ``BridgeWorkload``.
+    static let schema: [String] = [
         "CREATE TABLE customers (id INT AUTO_INCREMENT PRIMARY KEY, name VARCHAR(40))",
         """
         CREATE TABLE orders (id INT PRIMARY KEY, customer INT,

@@ -105,13 +105,7 @@ public final class InstallationLab {
         if scenario.expectsAdoption, try standbyTableID() != originalTableID {
             throw LabError("site B was reloaded, although it could be adopted")
         }
-        let expected: [Substring] = try Self.dump(servers[0])
-        for server in servers.dropFirst() {
-            let found: [Substring] = try Self.dump(server)
-            guard found != expected else { continue }
-            let lines: [Substring] = Set(found).symmetricDifference(expected).sorted()
-            throw LabError("the dumps of \(servers[0].name) and \(server.name) differ: \(lines.prefix(6))")
-        }
+        try GaleraNode.requireEqualDumps(servers)
         for cluster in bridge.clusters {
             for node in cluster.nodes { try cluster.existing?.requireServiceAccounts(on: node, site: cluster.name) }
         }
@@ -151,16 +145,6 @@ public final class InstallationLab {
         try native.target.execute(
             "SELECT TABLE_ID FROM information_schema.INNODB_SYS_TABLES WHERE NAME = 'shop/orders'"
         ).scalar
-    }
-
-    /// The lines of a dump of all user databases. They are sorted, because rows without a key have no order.
-    private static func dump(_ node: GaleraNode) throws -> [Substring] {
-        let system: [String] = ["mysql", "sys", "information_schema", "performance_schema"]
-        let databases: [String] = try node.execute("SHOW DATABASES").rows.compactMap { $0[0] }.filter {
-            !system.contains($0)
-        }
-        let options: [String] = ["--skip-comments", "--single-transaction", "--skip-extended-insert", "--databases"]
-        return try node.runClient("mariadb-dump", options + databases).split(separator: "\n").sorted()
     }
 
     // MARK: The end

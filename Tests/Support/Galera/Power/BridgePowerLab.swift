@@ -185,10 +185,7 @@ public final class BridgePowerLab {
     }
 
     private var isReportedHealthy: Bool {
-        siteAgents.allSatisfy {
-            (try? Lab.run($0.agent, ["members", "--config", $0.configuration], within: .seconds(30)))?.output
-                .hasPrefix("Healthy") == true
-        }
+        siteAgents.allSatisfy { bridge.summary(at: $0).hasPrefix("Healthy") }
     }
 
     /// - Returns: False if status withdrew its "Healthy" before a new write had reached every node.

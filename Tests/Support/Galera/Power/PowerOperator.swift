@@ -6,6 +6,8 @@ public final class PowerOperator {
     private let bridge: BridgeLab
     /// Whether orphans are applied before the rest is discarded.
     var appliesOrphans: Bool = true
+    /// Whether status may advise a full reload, as it does after one was interrupted.
+    var acceptsReload: Bool = false
     /// How often each command or repair was needed.
     public private(set) var interventions: [String: Int] = [:]
     /// Each agent's current advice, and when it first appeared.
@@ -143,7 +145,9 @@ public final class PowerOperator {
         case "orphans": try resolveOrphans(at: agent)
         case "bridge resync":
             let isPrimary: Bool = (try? agent.status().raft.state) == "leader"
-            try intervene("bridge resync --yes", at: isPrimary ? bridge.otherAgent(than: agent) : agent)
+            let sites: [LabNode] = isPrimary ? bridge.siteAgents.filter { $0 !== agent } : [agent]
+            for site in sites { try intervene("bridge resync --yes", at: site) }
+        case "bridge reload" where acceptsReload: try intervene("bridge reload --yes", at: agent)
         case _ where command.hasPrefix("bridge retry"): try intervene(command, at: agent)
         case "bridge conflict": throw LabError("\(agent.id) asks for a manual repair: \(problem ?? "")")
         default: throw LabError("\(agent.id) advises a full reload: \(problem ?? "")")
@@ -241,7 +245,7 @@ public final class PowerOperator {
             agent.agent, command.components(separatedBy: " ") + ["--config", agent.configuration], expecting: nil,
             within: .seconds(120))
         Self.record("exit \(status): " + output.split(separator: "\n").suffix(3).joined(separator: " "))
-        if status != 0, output.contains("`wolfscale bridge reload"),
+        if status != 0, !acceptsReload, output.contains("`wolfscale bridge reload"),
             !output.contains("bridge resync")
         {
             throw LabError("`\(command)` at \(agent.id) advises a full reload: \(output)")
