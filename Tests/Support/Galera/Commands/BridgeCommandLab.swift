@@ -10,6 +10,8 @@ public final class BridgeCommandLab: @unchecked Sendable {
     private let dba: CommandOperator
     private let journal: CommandJournal = CommandJournal()
     private let failures: Mutex<[String]> = Mutex([])
+    /// The agent that was last seen to take the writes.
+    private var primary: LabNode?
     private var probes: Int = 0
     private var exported: Int = 0
     /// The end of the last check point, at which no hold is left.
@@ -90,7 +92,7 @@ public final class BridgeCommandLab: @unchecked Sendable {
     // MARK: Commands
 
     private func issue(_ round: [PlannedCommand]) throws {
-        for (index, command) in round.enumerated() {
+        for command in round {
             if let overlap = command.overlap {
                 awaitCommands(atMost: overlap) { $0.isEmpty }
                 awaitCommands { $0.count < Self.runningMax && !$0.contains { Self.excludes($0.kind, command.kind) } }
@@ -98,8 +100,7 @@ public final class BridgeCommandLab: @unchecked Sendable {
                 try awaitIdle()
             }
             guard failures.withLock({ $0.isEmpty }) else { break }
-            let isAlone: Bool = command.overlap == nil && round.dropFirst(index + 1).first?.overlap == nil
-            start(command, isAlone: isAlone)
+            start(command)
         }
         try awaitIdle()
     }
@@ -109,14 +110,14 @@ public final class BridgeCommandLab: @unchecked Sendable {
         one.stopsAgent && other.stopsAgent || Set([one, other]) == [.restore, .agentReplacement]
     }
 
-    private func start(_ command: PlannedCommand, isAlone: Bool) {
+    private func start(_ command: PlannedCommand) {
         var generator: SplitMix64 = SplitMix64(seed: command.seed)
         let suitable: [Int] = command.isAimed ? suitableSites(for: command.kind) : []
         let site: Int = (suitable.isEmpty ? [0, 1, 2] : suitable).randomElement(using: &generator) ?? 0
         let entry: CommandJournal.Entry = journal.begin(command, at: site)
         Thread { [self, generator] in
             var run: CommandRun = CommandRun(
-                bridge: bridge, journal: journal, entry: entry, isAlone: isAlone, generator: generator)
+                bridge: bridge, journal: journal, entry: entry, generator: generator)
             do { journal.end(entry, hasSucceeded: try run.perform()) } catch {
                 failures.withLock {
                     $0.append("command \(command.number) at site \(bridge.clusters[site].name): \(error)")
@@ -127,9 +128,9 @@ public final class BridgeCommandLab: @unchecked Sendable {
     }
 
     private func suitableSites(for kind: PlannedCommand.Kind) -> [Int] {
-        let all: [Int] = Array(bridge.clusters.indices)
+        let all: [Int] = bridge.clusters.indices.filter { bridge.siteAgents[$0].agentIsRunning }
         func standbySites() -> [Int] {
-            let primary: LabNode? = try? bridge.primary().agent
+            primary = (try? bridge.primary().agent) ?? primary
             return all.filter { bridge.siteAgents[$0] !== primary }
         }
         switch kind {
@@ -168,8 +169,10 @@ public final class BridgeCommandLab: @unchecked Sendable {
         else { return }
         let isEnded: Bool = journal.others(since: hold).contains { other in
             guard other.site == Self.delayedSite else { return false }
-            // A hold cannot stop a copy that has begun.
-            if [.reload, .resync].contains(other.kind) { return other.period.overlaps(hold.period) }
+            // A hold cannot stop a copy or a promotion that has begun.
+            if [.reload, .resync, .switchover, .forcedFailover].contains(other.kind) {
+                return other.period.overlaps(hold.period)
+            }
             return [.delayForward, .delaySuspend, .delayResume, .agentReplacement].contains(other.kind)
         }
         if isEnded { return }

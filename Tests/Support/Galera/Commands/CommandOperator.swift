@@ -7,9 +7,6 @@ final class CommandOperator {
     /// What each agent reported at the last poll.
     private var reported: [String] = []
 
-    /// The lab's servers do not sync, and may start writable.
-    private static let standingWarnings: Set<String> = ["node_setting", "fencing_incomplete"]
-
     init(bridge: BridgeLab) {
         self.bridge = bridge
         repairs = PowerOperator(bridge: bridge)
@@ -23,7 +20,7 @@ final class CommandOperator {
         while true {
             try bridge.requireAgentsRunning()
             let problems: [String] = try followAdvice()
-            for problem in problems where !reported.contains(problem) { PowerOperator.record(problem) }
+            for problem in Set(problems).subtracting(reported).sorted() { PowerOperator.record(problem) }
             reported = problems
             if problems.isEmpty { return }
             guard .now < deadline else { throw LabError("the bridge does not become healthy: \(problems)") }
@@ -39,7 +36,7 @@ final class CommandOperator {
         }
         let areSitesHealthy: Bool = found.isEmpty
         for agent in bridge.siteAgents {
-            for problem in try agent.problems() where !Self.standingWarnings.contains(problem.code) {
+            for problem in try agent.problems() where !Self.isAboutOptionFile(problem) {
                 found.append("\(agent.id): \(problem.code) | \(problem.text)")
                 // A delay that was suspended for a repair stays so until the repair is done.
                 guard areSitesHealthy || problem.code != "delay_off", let command = Self.command(in: problem.text)
@@ -50,6 +47,11 @@ final class CommandOperator {
         if areSitesHealthy, try repairs.resolveOpenExports() { found.append("an export of orphans was open") }
         guard found.isEmpty else { return found }
         return bridge.siteAgents.map { "\($0.id): \(bridge.summary(at: $0))" }.filter { !$0.contains(": Healthy") }
+    }
+
+    /// The lab's servers do not sync, and start writable.
+    private static func isAboutOptionFile(_ problem: (code: String, text: String)) -> Bool {
+        problem.code == "node_setting" || problem.text.contains("started without read_only")
     }
 
     /// The first command in a warning that ends what an administrator began, or repeats what has failed.

@@ -7,8 +7,6 @@ struct CommandRun {
     let bridge: BridgeLab
     let journal: CommandJournal
     let entry: CommandJournal.Entry
-    /// Whether no other command runs until this one has ended.
-    let isAlone: Bool
     var generator: SplitMix64
 
     private static let timeMax: Duration = .seconds(180)
@@ -30,7 +28,7 @@ struct CommandRun {
         switch entry.kind {
         case .switchover:
             let asked: LabNode = bridge.siteAgents[Int(generator.below(3))]
-            return try issue("switchover --to \(agent.id)", at: asked) { _ in try site.requirePrimary() }
+            return try insist { try issue("switchover --to \(agent.id)", at: asked) { _ in try site.requirePrimary() } }
         case .forcedFailover: return try forceFailover()
         case .reload:
             let before: [String?] = site.tableIDs
@@ -40,7 +38,7 @@ struct CommandRun {
         case .disable, .enable: return try changeService()
         case .drillStart:
             let writes: [DrillLab.Writes] = DrillLab.Writes.allCases.filter { _ in generator.below(2) == 0 }
-            return try issue("drill start --yes") { _ in try site.writeInDrill(writes) }
+            return try insist { try issue("drill start --yes") { _ in try site.writeInDrill(writes) } }
         case .drillEnd: return try issue("drill end") { _ in try site.requireNoDrill() }
         case .pause: return try issue("pause --for 1h") { _ in try site.requirePaused(true) }
         case .resume: return try issue("resume") { _ in try site.requirePaused(false) }
@@ -89,7 +87,8 @@ struct CommandRun {
     private func resync() throws -> Bool {
         let site: SiteEffects = site
         let before: Int = bridge.resynchronisations(at: agent)
-        let stray: Int? = try isAlone && issue("bridge resync --dry-run") { _ in } ? entry.command.number : nil
+        let stray: Int? =
+            try entry.command.isAlone && issue("bridge resync --dry-run") { _ in } ? entry.command.number : nil
         if let stray { try site.writeUnlogged("INSERT INTO shop.strays VALUES (\(stray))") }
         let hasSucceeded: Bool = try issue("bridge resync --yes") { _ in
             guard bridge.resynchronisations(at: agent) > before else { throw LabError("the agent has logged none") }
@@ -139,6 +138,15 @@ struct CommandRun {
 
     // MARK: The CLI
 
+    /// Repeats a command that needs a healthy site. Right after another command, it would nearly always be refused.
+    private func insist(_ attempt: () throws -> Bool) rethrows -> Bool {
+        for _ in 0..<(entry.command.isAimed ? 2 : 0) {
+            if try attempt() { return true }
+            usleep(1_000_000)
+        }
+        return try attempt()
+    }
+
     /// - Parameter effect: Gets the output of a command that has succeeded, and throws unless it had its effect.
     private func issue(_ line: String, at asked: LabNode? = nil, effect: (String) throws -> Void) throws -> Bool {
         let agent: LabNode = asked ?? agent
@@ -147,8 +155,9 @@ struct CommandRun {
         let (status, output): (Int32, String) = try Lab.run(
             agent.agent, line.components(separatedBy: " ") + ["--config", agent.configuration],
             environment: ["PATH": Lab.pathWithTemplates], expecting: nil, within: Self.timeMax)
-        let lastLine: Substring = output.split(separator: "\n").last ?? ""
-        record("exit \(status) after \(Int((Workload.now - began) * 1_000)) ms: \(lastLine)")
+        let lines: [Substring] = output.split(separator: "\n")
+        let result: Substring = lines.first { $0.contains(/^(Error:|failure|sites|delay)\s/) } ?? lines.last ?? ""
+        record("exit \(status) after \(Int((Workload.now - began) * 1_000)) ms: \(result)")
         if let fault = fault(status: status, output: output) { throw LabError("`\(line)` \(fault):\n\(output)") }
         guard status == 0 else { return false }
         do { try effect(output) } catch {

@@ -31,6 +31,8 @@ public struct PlannedCommand: Sendable, CustomStringConvertible {
     public let kind: Kind
     /// How long after the start of the previous command this one starts. Nil if it waits for all earlier ones to end.
     let overlap: Duration?
+    /// Whether no other command runs until this one has ended.
+    let isAlone: Bool
     /// Whether the command goes to a site that it suits, such as a standby site for a reload. Otherwise any site gets it.
     let isAimed: Bool
     /// Seeds the command's other choices.
@@ -43,8 +45,10 @@ public struct PlannedCommand: Sendable, CustomStringConvertible {
 
     /// The commands between two check points.
     private static let roundLength: Int = 10
-    /// These come twice as often, because they run long enough to meet others.
-    private static let frequent: [Kind] = [.switchover, .reload, .resync, .drillStart]
+    /// A command meets the previous one's request, its first steps, or any step. A reload takes about six seconds.
+    private static let overlapsMaxMS: [UInt64] = [200, 1_500, 6_000]
+    /// These come more often, because they run long enough to meet others, or are often refused.
+    private static let frequent: [Kind] = [.switchover, .switchover, .reload, .resync, .drillStart, .drillStart]
 
     /// The rounds of a run. A longer run of the same seed begins with the same commands.
     public static func plan(_ count: Int, seed: UInt64) -> [[PlannedCommand]] {
@@ -55,10 +59,12 @@ public struct PlannedCommand: Sendable, CustomStringConvertible {
             if deck.isEmpty { deck = shuffledDeck(using: &generator) }
             let isFirst: Bool = index.isMultiple(of: roundLength)
             if isFirst { rounds.append([]) }
-            // Most operations on so little data take about a second.
-            let overlap: Duration = .milliseconds(generator.below(generator.below(2) == 0 ? 300 : 1_500))
+            let kind: Kind = deck.removeFirst()
+            let isAlone: Bool = kind == .resync && generator.below(3) == 0
+            let waits: Bool = isFirst || isAlone || rounds.last?.last?.isAlone == true || generator.below(4) == 0
+            let overlap: Duration = .milliseconds(generator.below(overlapsMaxMS[Int(generator.below(3))]))
             let command: PlannedCommand = PlannedCommand(
-                number: index + 1, kind: deck.removeFirst(), overlap: isFirst || generator.below(5) < 2 ? nil : overlap,
+                number: index + 1, kind: kind, overlap: waits ? nil : overlap, isAlone: isAlone,
                 isAimed: generator.below(6) > 0, seed: generator.next())
             rounds[rounds.count - 1].append(command)
         }
