@@ -13,7 +13,7 @@ import Testing
         for offset in [0, 1, 50_000, 99_999] {
             #expect(try spool.read(from: UInt64(offset), upTo: 1 << 20) == Array(bytes[offset...]))
         }
-        spool.sent(through: 100_000)
+        try spool.sent(through: 100_000)
         #expect(try spool.read(from: 10, upTo: 5) == Array(bytes[10..<15]), "it may be lost on the way")
         #expect(try spool.read(from: 100_000, upTo: 5) == [], "the end")
         #expect(try spool.read(from: 100_001, upTo: 5) == nil)
@@ -34,9 +34,9 @@ import Testing
         writer.start()
         #expect(try spool.read(from: 0, upTo: 100)?.count == 11)
         #expect(written.withLock { $0 } <= 1)
-        spool.sent(through: 11)
+        try spool.sent(through: 11)
         #expect(try spool.read(from: 11, upTo: 100)?.count == 11)
-        spool.sent(through: 22)
+        try spool.sent(through: 22)
         #expect(try spool.read(from: 22, upTo: 100)?.count == 11)
         #expect(try spool.read(from: 33, upTo: 100) == [])
     }

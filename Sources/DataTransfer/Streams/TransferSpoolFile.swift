@@ -1,26 +1,31 @@
-import CLinux
 import CoreFoundation
 import Foundation
-import Glibc
-import Platform
 
-/// An unlinked file that buffers a copy between one writer and the network, so that a slow link does not hold up the
+/// A temporary ``RowFile`` that buffers a copy between one writer and the network, so that a slow link does not hold up the
 /// database. Disk space is freed as the data is sent.
 package final class TransferSpoolFile: @unchecked Sendable {
-    /// A child process may write to this descriptor directly; see ``follow(chunkBytes:until:_:)``.
-    package let file: BlockingFileDescriptor
+    /// The beginning of a record: its offset in the copy, and its position in the file.
+    private struct Cursor {
+        var offset: UInt64 = 0
+        var position: UInt64 = RowFile.start
+    }
+
+    private let file: RowFile
     private let unsentBytesMax: UInt64
     private let retainedBytes: UInt64
     private let condition = NSCondition()
     // Guarded by `condition`:
     private var writtenBytes: UInt64 = 0
     private var sentBytes: UInt64 = 0
-    private var freedBytes: UInt64 = 0
+    /// The first record whose disk space is not freed.
+    private var oldest: Cursor = Cursor()
+    /// Where the last read has ended.
+    private var reading: Cursor = Cursor()
     private var isComplete = false
     private var isClosed = false
 
     private static let freeStepBytes: UInt64 = 64 << 20
-    private static let pollMicroseconds: UInt32 = 10_000
+    private static let recordBytesMax: Int = 256 << 10
 
     /// - Parameters:
     ///   - unsentBytesMax: The backlog above which ``append(_:)`` blocks.
@@ -28,15 +33,8 @@ package final class TransferSpoolFile: @unchecked Sendable {
     package init(in directory: String, unsentBytesMax: UInt64 = .max, retainedBytes: UInt64 = 0) throws {
         self.unsentBytesMax = unsentBytesMax
         self.retainedBytes = retainedBytes
-        let path = "\(directory)/copy-\(UUID()).spool"
-        let number = open(path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
-        guard number >= 0 else { throw BlockingFileDescriptor.Failure(code: errno) }
-        // An unlinked file disappears with its last descriptor, even after a crash.
-        unlink(path)
-        file = BlockingFileDescriptor(number)
+        file = try RowFile(temporaryIn: directory)
     }
-
-    deinit { file.close() }
 
     /// - Parameter stallLimit: How long the writer may wait for room; nil for any time.
     package func append(_ bytes: [UInt8], stallLimit: Duration? = nil) throws {
@@ -56,14 +54,17 @@ package final class TransferSpoolFile: @unchecked Sendable {
             if isClosed { throw CancellationError() }
         }
         // Writing needs no lock, because readers stay below `writtenBytes`.
-        try file.write(bytes)
-        update { writtenBytes += UInt64(bytes.count) }
+        for start in stride(from: 0, to: bytes.count, by: Self.recordBytesMax) {
+            let record: ArraySlice<UInt8> = bytes[start...].prefix(Self.recordBytesMax)
+            try file.append(record)
+            update { writtenBytes += UInt64(record.count) }
+        }
     }
 
     package var unsentBytes: UInt64 { condition.withLock { writtenBytes - sentBytes } }
 
     /// Whether a receiver can resume at `offset`.
-    package func has(offset: UInt64) -> Bool { condition.withLock { (freedBytes...writtenBytes).contains(offset) } }
+    package func has(offset: UInt64) -> Bool { condition.withLock { (oldest.offset...writtenBytes).contains(offset) } }
 
     /// Marks the end of the data.
     package func complete() { update { isComplete = true } }
@@ -78,56 +79,53 @@ package final class TransferSpoolFile: @unchecked Sendable {
             if chunk.isEmpty { return true }
             try send(chunk)
             offset += UInt64(chunk.count)
-            sent(through: offset)
+            try sent(through: offset)
         }
         return false
-    }
-
-    /// Passes what a child process writes to ``file`` to `send`, until the child has exited and all is sent.
-    package func follow(chunkBytes: Int, until hasExited: () -> Bool, _ send: ([UInt8]) throws -> Void) throws {
-        var (offset, isLastPass) = (UInt64(0), false)
-        while !isLastPass {
-            // Check for the child's exit before reading the file's size, so that its last write is not missed.
-            isLastPass = hasExited()
-            var status = stat()
-            guard fstat(file.number, &status) == 0 else { throw BlockingFileDescriptor.Failure(code: errno) }
-            let end = UInt64(status.st_size)
-            if end == offset { usleep(Self.pollMicroseconds) }
-            update { (writtenBytes, isComplete) = (end, true) }
-            _ = try stream(from: offset, chunkBytes: chunkBytes, send)
-            offset = end
-        }
     }
 
     /// Waits for data at `offset`. Returns no bytes at the end, and nil if the spool does not have that offset.
     func read(from offset: UInt64, upTo count: Int) throws -> [UInt8]? {
         try condition.withLock {
-            guard offset >= freedBytes, offset <= writtenBytes else { return nil }
             while offset == writtenBytes, !isComplete, !isClosed { condition.wait() }
+            guard offset >= oldest.offset, offset <= writtenBytes else { return nil }
             if isClosed { throw CancellationError() }
-            let count = min(count, Int(writtenBytes - offset))
-            return try [UInt8](unsafeUninitializedCapacity: count) { space, filled in
-                var result: Int
-                repeat {
-                    result = pread(file.number, space.baseAddress, count, off_t(offset))
-                } while result < 0 && errno == EINTR
-                guard result > 0 || count == 0 else {
-                    throw BlockingFileDescriptor.Failure(code: result < 0 ? errno : EIO)
-                }
-                filled = max(0, result)
+            reading = try seek(offset, from: (oldest.offset...offset).contains(reading.offset) ? reading : oldest)
+            var chunk: [UInt8] = []
+            // A chunk ends with a record if it can, so that no record is decrypted twice.
+            while reading.offset < writtenBytes,
+                try chunk.isEmpty || chunk.count + file.extent(at: reading.position).count <= count
+            {
+                var next: UInt64 = reading.position
+                let record: [UInt8] = try file.read(at: &next)
+                let part: ArraySlice<UInt8> = record.dropFirst(chunk.isEmpty ? Int(offset - reading.offset) : 0)
+                if part.count > count { return Array(part.prefix(count)) }
+                chunk.append(contentsOf: part)
+                reading = Cursor(offset: reading.offset + UInt64(record.count), position: next)
             }
+            return chunk
         }
     }
 
     /// Records that the data before `offset` has been sent, which frees its disk space and unblocks the writer.
-    func sent(through offset: UInt64) {
-        update {
-            sentBytes = max(sentBytes, offset)
-            guard sentBytes > freedBytes + retainedBytes + Self.freeStepBytes else { return }
-            freedBytes = sentBytes - retainedBytes
-            // If the file system cannot punch holes, the space is freed when the file is closed.
-            _ = wolfscale_free_beginning(file.number, Int64(freedBytes))
+    func sent(through offset: UInt64) throws {
+        update { sentBytes = max(sentBytes, offset) }
+        try condition.withLock {
+            guard sentBytes > oldest.offset + retainedBytes + Self.freeStepBytes else { return }
+            oldest = try seek(sentBytes - retainedBytes, from: oldest)
+            file.free(before: oldest.position)
         }
+    }
+
+    /// Finds the record that contains `offset`, at or after `start`.
+    private func seek(_ offset: UInt64, from start: Cursor) throws -> Cursor {
+        var cursor: Cursor = start
+        while cursor.offset < offset {
+            let (count, next): (Int, UInt64) = try file.extent(at: cursor.position)
+            if cursor.offset + UInt64(count) > offset { break }
+            cursor = Cursor(offset: cursor.offset + UInt64(count), position: next)
+        }
+        return cursor
     }
 
     private func update(_ change: () -> Void) {

@@ -24,11 +24,11 @@ final class RowDifferences {
 
     init(_ scratch: ResyncScratchFile) throws {
         self.scratch = scratch
-        // `own`, `theirs` and `base` are row images, or NULL for a missing row. `content` is the hash of `own`.
+        // `own`, `theirs` and `base` refer to row images, and are NULL for a missing row. `content` is the hash of `own`.
         try scratch.run(
             """
             CREATE TABLE differences (name TEXT, identity INTEGER, content INTEGER DEFAULT 0, explained DEFAULT 0,
-            has_base DEFAULT 0, own BLOB, theirs BLOB, base BLOB)
+            has_base DEFAULT 0, own INTEGER, theirs INTEGER, base INTEGER)
             """)
         try scratch.run("CREATE INDEX difference_names ON differences (name)")
         try scratch.run("CREATE INDEX difference_identities ON differences (identity, content)")
@@ -43,7 +43,7 @@ final class RowDifferences {
         primaryRows += 1
         try scratch.run(
             "INSERT INTO differences (name, identity, theirs) VALUES (?, ?, ?)", table.label, version.identity,
-            .bytes(version.image))
+            scratch.store(version.image))
     }
 
     func add(own row: ResyncRow, of table: ResyncTable) throws {
@@ -51,13 +51,14 @@ final class RowDifferences {
         let (identity, content): (SQLite.Value, SQLite.Value) = (version.identity, version.content)
         tables[table.name] = table
         ownRows += 1
+        let own: SQLite.Value = try scratch.store(version.image)
         let isPaired: Bool = try scratch.change(
-            "UPDATE differences SET own = ?, content = ? WHERE identity = ? AND content = 0", .bytes(version.image),
+            "UPDATE differences SET own = ?, content = ? WHERE identity = ? AND content = 0", own,
             content, identity)
         if isPaired { return }
         try scratch.run(
             "INSERT INTO differences (name, identity, content, own) VALUES (?, ?, ?, ?)", table.label, identity,
-            content, .bytes(version.image))
+            content, own)
     }
 
     // MARK: Explaining
@@ -72,12 +73,16 @@ final class RowDifferences {
             return
         }
         for step in steps {
+            let unexplained: [[SQLite.Value]] = try scratch.run(
+                "SELECT MIN(has_base) FROM differences WHERE identity = ? AND NOT explained", step.identity)
+            guard let hasBase = unexplained[0][0].integer else { continue }
+            let base: SQLite.Value? = hasBase == 1 ? nil : try step.before.map { try scratch.store($0.image) }
             try scratch.run(
                 """
                 UPDATE differences SET explained = content IN (?, ?), base = CASE WHEN has_base THEN base ELSE ? END,
                 has_base = ? WHERE identity = ? AND NOT explained
                 """, step.before?.content ?? Self.absent, step.after?.content ?? Self.absent,
-                step.before.map { .bytes($0.image) } ?? .null, .integer(isOwn ? 0 : 1), step.identity)
+                base ?? .null, .integer(isOwn ? 0 : 1), step.identity)
         }
     }
 
@@ -96,7 +101,9 @@ final class RowDifferences {
     {
         var found: Bool = false
         try scratch.forEach("own, theirs", "FROM differences WHERE name = ? AND NOT explained", table.label) { row in
-            let versions: [RowVersion?] = row.prefix(2).map { $0.bytes.map { RowVersion($0, of: table) } }
+            let versions: [RowVersion?] = try row.prefix(2).map {
+                try scratch.load($0).map { RowVersion($0, of: table) }
+            }
             guard try isExplained(versions[0], versions[1]) else { return }
             found = try scratch.change("UPDATE differences SET explained = 1 WHERE rowid = ?", row[2])
         }
@@ -159,7 +166,8 @@ final class RowDifferences {
         throws
     {
         try scratch.forEach("\(before), own", "FROM differences WHERE name = ? AND \(condition)", table.label) { row in
-            try export.append(RowEventEncoder.Images(before: row[0].bytes, after: row[1].bytes), table.encoder)
+            try export.append(
+                RowEventEncoder.Images(before: scratch.load(row[0]), after: scratch.load(row[1])), table.encoder)
         }
     }
 }

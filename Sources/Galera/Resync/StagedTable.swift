@@ -102,7 +102,7 @@ final class ResyncRowMatcher {
         try own.table.forEachRow(in: next, withValues: false, own.session) { row in
             try scratch.run(
                 "INSERT INTO unmatched VALUES (?, 1) ON CONFLICT (digest) DO UPDATE SET copies = copies + 1",
-                .integer(row.digest))
+                Self.key(of: row))
         }
     }
 
@@ -143,8 +143,11 @@ final class ResyncRowMatcher {
     /// Counts off one of this site's rows with the same content; false if none is left.
     private func takeUnmatched(_ row: ResyncRow) throws -> Bool {
         try scratch.change(
-            "UPDATE unmatched SET copies = copies - 1 WHERE digest = ? AND copies > 0", .integer(row.digest))
+            "UPDATE unmatched SET copies = copies - 1 WHERE digest = ? AND copies > 0", Self.key(of: row))
     }
+
+    /// The digest itself would let a reader of the disk confirm a guess at the row.
+    private static func key(of row: ResyncRow) -> SQLite.Value { .integer(Int64(row.digest.hashValue)) }
 
     private func flush() throws {
         if let statement = try inserts.take() { try staged.insert(statement) }

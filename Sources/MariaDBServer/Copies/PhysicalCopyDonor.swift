@@ -121,6 +121,7 @@ package final class PhysicalCopyDonor: Sendable {
     {
         var status: Int32?
         defer { if let child = state.withLock({ $0.child.take() }), status == nil { ChildProcess.killAndReap(child) } }
+        var spool: TransferSpoolFile?
         if source.isPrimary || source.isSpooled {
             let free = try DiskSpace(of: source.workDirectory).availableBytes
             guard free > dataBytes + dataBytes / 10 else {
@@ -128,26 +129,33 @@ package final class PhysicalCopyDonor: Sendable {
                     "copying a leader needs as much free disk space there as its data takes: \(dataBytes >> 20) MB, and "
                         + "\(source.workDirectory) has \(free >> 20) MB. Start a follower, or make room")
             }
-            let spool = try TransferSpoolFile(in: source.workDirectory)
-            let child = try start(source, log: log, output: spool.file)
-            func hasExited() -> Bool {
-                status = ChildProcess.wait(for: child, within: .zero)
-                return status != nil
-            }
-            try spool.follow(chunkBytes: PhysicalCopyCodec.pieceBytesMax, until: hasExited, send)
-        } else {
-            let (reader, writer) = try BlockingFileDescriptor.pipe()
-            defer { reader.close() }
-            let started = Result { try start(source, log: log, output: writer) }
-            writer.close()
-            let child = try started.get()
-            // Full chunks compress better than the 64 KB that a pipe returns at a time.
-            while case let chunk = try reader.read(exactly: PhysicalCopyCodec.pieceBytesMax), !chunk.isEmpty {
-                try send(chunk)
-            }
-            status = ChildProcess.wait(for: child)
+            spool = try TransferSpoolFile(in: source.workDirectory)
         }
+        let (reader, writer) = try BlockingFileDescriptor.pipe()
+        defer { spool?.close() }
+        let started = Result { try start(source, log: log, output: writer) }
+        writer.close()
+        // If the program has not started, its output is empty.
+        if let spool {
+            let spooling: OneShotThread<Void> = OneShotThread("copy-spool") {
+                defer { spool.complete() }
+                try Self.drain(reader) { try spool.append($0) }
+            }
+            _ = try spool.stream(from: 0, chunkBytes: PhysicalCopyCodec.pieceBytesMax, send)
+            try spooling.join()
+        } else {
+            try Self.drain(reader, into: send)
+        }
+        status = ChildProcess.wait(for: try started.get())
         return status
+    }
+
+    /// Reads a pipe to its end, and closes it. Full chunks compress better than the 64 KB that it returns at a time.
+    private static func drain(_ pipe: BlockingFileDescriptor, into body: ([UInt8]) throws -> Void) throws {
+        defer { pipe.close() }
+        while case let chunk = try pipe.read(exactly: PhysicalCopyCodec.pieceBytesMax), !chunk.isEmpty {
+            try body(chunk)
+        }
     }
 
     private func start(_ source: MariabackupSettings, log: String, output: BlockingFileDescriptor) throws -> pid_t {
