@@ -154,7 +154,12 @@ package struct BinlogDirectory: Sendable {
                     "unconfirmed writes cannot be written as text. The last binary logs are saved in \(destination): read them with mariadb-binlog, or by a server with the same keys if they are encrypted",
                     metadata: ["error": "\(error)"])
             }
-            for file in files.suffix(2) { try DurableFile.copy(path(file), to: "\(destination)/\(file)") }
+            for file in files.suffix(2) {
+                try DurableFile.copy(path(file), to: "\(destination)/\(file)")
+                // The server lets its group read a binlog.
+                try FileManager.default.setAttributes(
+                    [.posixPermissions: 0o600], ofItemAtPath: "\(destination)/\(file)")
+            }
         }
     }
 
