@@ -35,7 +35,8 @@ package struct OrphanExport: Sendable, Codable {
     /// Writes what this node's log holds from `first` on, as binary log files and as text.
     package static func write(_ log: Log, from first: LSN, to directory: String, at date: Date) throws -> OrphanExport {
         try DurableFile.makeDirectory(directory)
-        var writer = BinlogFileWriter(directory: directory)
+        let folder = OrphanExportFolder(directory: directory)
+        var writer = BinlogFileWriter(store: folder)
         var gtids: [GTID] = []
         var next = first
         while next <= log.last {
@@ -52,9 +53,9 @@ package struct OrphanExport: Sendable, Codable {
         }
         try writer.flush()
         // Decoding to SQL may fail, because a witness has no `mariadb-binlog`.
-        if !writer.files.isEmpty {
-            try? describe(writer.files, in: directory)
-            try OrphanExportFolder(directory: directory).seal(shared: GTIDState(), at: date)
+        if writer.fileCount > 0 {
+            try? describe(folder)
+            try folder.seal(shared: GTIDState(), at: date)
         }
         let listed = gtids.prefix(100).map(\.description).joined(separator: ",") + (gtids.count > 100 ? ",…" : "")
         return OrphanExport(
@@ -90,33 +91,30 @@ package final class OrphanBinlogDumper: @unchecked Sendable {  // all state is c
     private let ended: EventLoopPromise<Void>
     private var writer: BinlogFileWriter
 
-    private init(directory: String, skipped: GTIDPosition, ended: EventLoopPromise<Void>) {
+    private init(store: any BinlogFileStore, skipped: GTIDPosition, ended: EventLoopPromise<Void>) {
         self.skipped = skipped
-        writer = BinlogFileWriter(directory: directory)
+        writer = BinlogFileWriter(store: store)
         self.ended = ended
     }
 
     /// - Parameter configuration: Starts the dump at or before the first wanted transaction.
     /// - Parameter skipped: Transactions through this position are not written.
-    /// - Returns: The paths of the files.
     package static func read(
         _ configuration: BinlogClient.Configuration, skipping skipped: GTIDPosition = GTIDPosition(),
-        to directory: String
-    ) async throws -> [String] {
+        to store: any BinlogFileStore
+    ) async throws {
         // The reader gets its own event loop, because it blocks on disk writes.
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
         let loop = group.next()
-        let reader = OrphanBinlogDumper(directory: directory, skipped: skipped, ended: loop.makePromise())
+        let reader = OrphanBinlogDumper(store: store, skipped: skipped, ended: loop.makePromise())
         do {
             let source = try await BinlogClient.connect(configuration, on: loop, delegate: reader).get()
             try await reader.ended.futureResult.get()
-            let files = try await loop.submit {
+            try await loop.submit {
                 source.close()
                 try reader.writer.flush()
-                return reader.writer.files
             }.get()
             try await group.shutdownGracefully()
-            return files
         } catch {
             reader.ended.fail(error)
             try await group.shutdownGracefully()
@@ -153,8 +151,8 @@ extension OrphanBinlogDumper: BinlogClientDelegate {
 struct BinlogFileWriter {
     static let fileBytesMax = 16 << 20
 
-    let directory: String
-    private(set) var files: [String] = []
+    let store: any BinlogFileStore
+    private(set) var fileCount: Int = 0
     private(set) var pending: [ByteBuffer] = []
     private(set) var pendingBytes = 0
 
@@ -166,9 +164,8 @@ struct BinlogFileWriter {
     /// Writes the pending events as the next file. Blocks.
     mutating func flush() throws {
         if pending.isEmpty { return }
-        let file = "\(directory)/binlog." + String(format: "%06ld", files.count + 1)
-        try DurableFile.write(Array(buffer: BinlogFileBuilder.bytes(of: pending)), to: file)
-        files.append(file)
+        try store.write(Array(buffer: BinlogFileBuilder.bytes(of: pending)), number: fileCount + 1)
+        fileCount += 1
         (pending, pendingBytes) = ([], 0)
     }
 }

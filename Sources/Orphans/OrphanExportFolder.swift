@@ -155,18 +155,30 @@ package struct OrphanExportFolder: Sendable {
 }
 
 package final class OrphanBinlogReader: @unchecked Sendable {  // its owner calls it from one thread at a time
-    private var files: ArraySlice<String>
+    /// Returns the next piece of the events; nil at the end.
+    private let read: () throws -> [UInt8]?
     private let shared: [GTID]
-    private var file: FileHandle?
     private var splitter = BinlogTransactionSplitter()
     private var ready: ArraySlice<ByteBuffer> = []
 
-    private static let magic = Data([0xFE, 0x62, 0x69, 0x6E])
-    private static let readBytes = 1 << 20
+    static let magic = Data([0xFE, 0x62, 0x69, 0x6E])
+    static let readBytes = 1 << 20
 
-    package init(_ files: [String], shared: GTIDState) {
-        self.files = files[...]
+    init(shared: GTIDState, read: @escaping () throws -> [UInt8]?) {
         self.shared = shared.gtids
+        self.read = read
+    }
+
+    package convenience init(_ files: [String], shared: GTIDState) {
+        var unread: ArraySlice<String> = files[...]
+        var file: FileHandle?
+        self.init(shared: shared) {
+            if let data = try file?.read(upToCount: Self.readBytes), !data.isEmpty { return [UInt8](data) }
+            // A large transaction may continue in the next file.
+            guard let path = unread.popFirst() else { return nil }
+            file = try Self.open(path)
+            return []
+        }
     }
 
     /// The events of the next orphan; nil at the end.
@@ -183,25 +195,22 @@ package final class OrphanBinlogReader: @unchecked Sendable {  // its owner call
 
     private func nextTransaction() throws -> ByteBuffer? {
         while ready.isEmpty {
-            if let file {
-                let data = try file.read(upToCount: Self.readBytes) ?? Data()
-                if data.isEmpty { self.file = nil }
-                ready = try splitter.append(data.withUnsafeBytes { ByteBuffer(bytes: $0) })[...]
-                continue
-            }
-            // A large transaction may continue in the next file.
-            guard let path = files.popFirst() else { return splitter.finish() }
-            let opened = try FileHandle(forReadingFrom: URL(fileURLWithPath: path))
-            guard try opened.read(upToCount: 4) == Self.magic else {
-                throw BinlogDecodingError(
-                    """
-                    \(path) is not a binary log, so the export is damaged; read its SQL file, and enter what you \
-                    need by hand
-                    """)
-            }
-            file = opened
+            guard let piece = try read() else { return splitter.finish() }
+            ready = try splitter.append(ByteBuffer(bytes: piece))[...]
         }
         return ready.popFirst()
+    }
+
+    private static func open(_ path: String) throws -> FileHandle {
+        let file = try FileHandle(forReadingFrom: URL(fileURLWithPath: path))
+        guard try file.read(upToCount: magic.count) == magic else {
+            throw BinlogDecodingError(
+                """
+                \(path) is not a binary log, so the export is damaged; read its SQL file, and enter what you \
+                need by hand
+                """)
+        }
+        return file
     }
 }
 

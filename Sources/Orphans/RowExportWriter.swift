@@ -39,7 +39,7 @@ package final class RowExportWriter {
         (self.kind, self.parent, self.date) = (kind, parent, date)
         draft = OrphanExportFolder(directory: "\(parent)/.draft\(kind.rawValue)")
         rowsPerTransaction = rows / Self.transactionsMax + 1
-        files = BinlogFileWriter(directory: draft.directory)
+        files = BinlogFileWriter(store: draft)
         // The primary remembers applied orphans by GTID and content, so a later export needs other numbers.
         sequence = UInt64(max(0, date.timeIntervalSince1970) * 1_000)
         if FileManager.default.fileExists(atPath: draft.directory) { try DurableFile.remove(draft.directory) }

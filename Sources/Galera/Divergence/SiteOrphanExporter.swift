@@ -230,16 +230,13 @@ final class SiteOrphanExporter: GaleraSiteComponent {
     /// Writes what the node has logged after `start` to the draft's binlog files.
     func read(
         _ endpoint: MonitoredGaleraNode, _ seen: GaleraObservation, after start: GTIDPosition,
-        to draft: OrphanExportFolder, holdsOrphans: Bool = true
+        to draft: any BinlogFileStore, holdsOrphans: Bool = true
     ) async throws {
         func read(from position: GTIDPosition) async throws {
-            try await threads.runIfActive {
-                try? FileManager.default.removeItem(atPath: draft.directory)
-                try DurableFile.makeDirectory(draft.directory)
-            }
+            try await threads.runIfActive { try draft.reset() }
             let named = GTIDPosition(position.gtids.compactMap(seen.binlogState.name(of:)))
             do {
-                try await endpoint.connection.exportBinlog(after: named, skipping: start, to: draft.directory)
+                try await endpoint.connection.exportBinlog(after: named, skipping: start, to: draft)
             } catch let error as BinlogClientError where error.isDamagedEvent {
                 if holdsOrphans {
                     continuity.raiseDoubt("the binary log of \(endpoint.name) is damaged, and may hide orphans")

@@ -124,12 +124,10 @@ final class StandbyWriteDetector: GaleraSiteComponent {
         guard site.need(after: start).missing(whenLogsBeginAfter: seen.binlogStart) == nil else {
             return (.data, seen.binlogState)
         }
-        let draft = exporter.makeDraft()
-        defer { try? FileManager.default.removeItem(atPath: draft.directory) }
+        let draft: TemporaryBinlog = TemporaryBinlog(in: configuration.node.dataDirectory)
         try await exporter.read(endpoint, seen, after: start, to: draft)
         let effect: Effect = try await threads.runIfActive {
-            try Self.effect(
-                of: OrphanBinlogReader(draft.binlogs(), shared: GTIDState()), in: domain, ignoresOthers: true)
+            try Self.effect(of: draft.reader(), in: domain, ignoresOthers: true)
         }
         // If a power cut undid accepted transactions, a later write would get one of their GTIDs and go unnoticed.
         if case .access = effect { try await site.syncToDisk([endpoint]) }

@@ -17,12 +17,9 @@ struct DrillChanges {
     /// A statement that begins with one of these words can change tables that it does not name.
     private static let indirectVerbs: Set<String> = ["insert", "update", "delete", "replace", "load", "select", "do"]
 
-    /// - Parameters:
-    ///   - directory: Has the binlog files.
-    ///   - existing: The site's tables before the drill.
-    init(binlogsIn directory: String, existing: [TableName]) throws {
-        let reader: OrphanBinlogReader = OrphanBinlogReader(
-            try OrphanExportFolder(directory: directory).binlogs(), shared: GTIDState())
+    /// - Parameter existing: The site's tables before the drill.
+    init(_ binlog: TemporaryBinlog, existing: [TableName]) throws {
+        let reader: OrphanBinlogReader = binlog.reader()
         var (scanner, bytes): (BinlogChangeScanner, Int) = (BinlogChangeScanner(), 0)
         while let events = try reader.next() {
             var (changed, hasOnlyRows): (Set<TableName>, Bool) = ([], true)

@@ -37,12 +37,12 @@ final class DrillRestore: @unchecked Sendable {
         for session in readers + [session] { session.interrupt() }
     }
 
-    /// - Parameter binlogs: A directory with all that the drill has written; nil if that is unknown.
+    /// - Parameter binlog: All that the drill has written; nil if that is unknown.
     /// - Returns: What was done, and messages about what could not be restored.
-    func run(binlogs: String?) throws -> (counts: DrillStatus.Discarded, notes: [String]) {
+    func run(binlog: TemporaryBinlog?) throws -> (counts: DrillStatus.Discarded, notes: [String]) {
         try rollBackPreparedTransactions()
-        let changes: DrillChanges? = try binlogs.map {
-            try DrillChanges(binlogsIn: $0, existing: snapshot.tables.map(\.name))
+        let changes: DrillChanges? = try binlog.map {
+            try DrillChanges($0, existing: snapshot.tables.map(\.name))
         }
         (counts.rowChanges, counts.statements) = (changes?.rowChanges, changes?.statements)
         let local: Set<TableName> = try dropTablesAlteredOnSingleNodes()

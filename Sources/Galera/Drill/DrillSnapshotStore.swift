@@ -3,6 +3,7 @@ import Config
 import DataTransfer
 import Jobs
 import MariaDBClient
+import Orphans
 import Platform
 import Replication
 import WANLink
@@ -16,9 +17,9 @@ package protocol DrillSnapshotStore: AnyObject, Sendable {
     ///
     /// - Parameters:
     ///   - nodes: All nodes of the site. The rows are written through the first.
-    ///   - binlogs: A directory with all that the site has written since the snapshot; nil if that is unknown.
+    ///   - binlog: All that the site has written since the snapshot; nil if that is unknown.
     /// - Returns: What was done, and messages about what could not be restored.
-    func restore(into nodes: [PeerAddress], binlogs: String?) async throws -> (
+    func restore(into nodes: [PeerAddress], binlog: TemporaryBinlog?) async throws -> (
         counts: DrillStatus.Discarded, notes: [String]
     )
     func remove() throws
@@ -54,7 +55,7 @@ final class FileDrillSnapshotStore: DrillSnapshotStore {
         }
     }
 
-    func restore(into nodes: [PeerAddress], binlogs: String?) async throws -> (
+    func restore(into nodes: [PeerAddress], binlog: TemporaryBinlog?) async throws -> (
         counts: DrillStatus.Discarded, notes: [String]
     ) {
         let attempt: DrillRestore = try await BlockingThread.run("drill") {
@@ -65,7 +66,7 @@ final class FileDrillSnapshotStore: DrillSnapshotStore {
         }
         defer { attempt.close() }
         return try await withTaskCancellationHandler {
-            try await BlockingThread.run("drill") { try attempt.run(binlogs: binlogs) }
+            try await BlockingThread.run("drill") { try attempt.run(binlog: binlog) }
         } onCancel: {
             attempt.close()
         }

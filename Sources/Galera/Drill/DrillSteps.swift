@@ -145,11 +145,8 @@ final class DrillSteps: UsesBridgeActionExecutor {
 
         try await disconnectClients()
         try await disownForeignGTIDs()
-        let draft: OrphanExportFolder = bridge.exporter.makeDraft()
-        defer { try? FileManager.default.removeItem(atPath: draft.directory) }
-        let hasBinlog: Bool = try await exportBinlog(of: target.endpoint, to: draft.directory)
-        let (counts, notes) = try await snapshots.restore(
-            into: target.addresses, binlogs: hasBinlog ? draft.directory : nil)
+        let binlog: TemporaryBinlog? = try await copyBinlog(of: target.endpoint)
+        let (counts, notes) = try await snapshots.restore(into: target.addresses, binlog: binlog)
         try await site.syncToDisk(site.usableNodes)
         // This throws if a crash may have taken back a part of the restore.
         _ = try await target.lastWrite()
@@ -178,22 +175,22 @@ final class DrillSteps: UsesBridgeActionExecutor {
         try site.requireNone(await site.failures(at: site.usableNodes) { try await $0.connection.disconnectClients() })
     }
 
-    /// Returns false if the binlog may lack some of the drill's writes.
-    private func exportBinlog(of endpoint: MonitoredGaleraNode, to directory: String) async throws -> Bool {
+    /// Returns nil if the binlog may lack some of the drill's writes.
+    private func copyBinlog(of endpoint: MonitoredGaleraNode) async throws -> TemporaryBinlog? {
         guard let nodes = record.nodes, let start = nodes[endpoint.name]?.position.position,
             Set(nodes.keys) == Set(site.usableNodes.map(\.name))
-        else { return false }
+        else { return nil }
         for node in site.usableNodes {
-            guard try await nodes[node.name]?.hasLoggedAll(node.observe(inSync: true)) == true else { return false }
+            guard try await nodes[node.name]?.hasLoggedAll(node.observe(inSync: true)) == true else { return nil }
         }
-        try DurableFile.makeDirectory(directory)
-        do { try await endpoint.connection.exportBinlog(after: start, skipping: start, to: directory) } catch let error
+        let binlog: TemporaryBinlog = TemporaryBinlog(in: configuration.node.dataDirectory)
+        do { try await endpoint.connection.exportBinlog(after: start, skipping: start, to: binlog) } catch let error
             as BinlogClientError
         {
             logger.notice("cannot read the drill's binlog, so all tables are compared with the snapshot: \(error)")
-            return false
+            return nil
         }
-        return true
+        return binlog
     }
 
     /// Ends the site's GTIDs where the membership expects that, and makes it a standby again.

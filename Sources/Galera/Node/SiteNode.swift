@@ -1,6 +1,7 @@
 import ClusterCore
 import MariaDBClient
 import NIOCore
+import Orphans
 import Platform
 import Probes
 import Replication
@@ -111,9 +112,10 @@ package protocol NodeBinlogReading: AnyObject, Sendable {
     func sample(after start: NodeBinlogOffset, in domain: UInt32) async throws(SQLError) -> NumberedSeqno?
     /// Delivers the transactions after `start`, and each new one, until the stream is closed.
     func streamBinlog(after start: GTIDPosition, to receiver: BinlogDumpReceiver) async throws -> any BinlogStream
-    /// Writes the transactions after `start` to binlog files in `directory`, except those through `skipped`.
+    /// Writes the transactions after `start` to `store`, except those through `skipped`.
     /// If the binlog has a torn event, this writes what precedes it, and throws.
-    func exportBinlog(after start: GTIDPosition, skipping skipped: GTIDPosition, to directory: String) async throws
+    func exportBinlog(after start: GTIDPosition, skipping skipped: GTIDPosition, to store: any BinlogFileStore)
+        async throws
 }
 
 /// Commits the agent's own transactions, which reach the whole cluster. `read_only` does not stop them.

@@ -296,18 +296,18 @@ package final class SQLGaleraNode: SiteNode {
         return try await receiver.connect(binlogSource(after: start))
     }
 
-    package func exportBinlog(after start: GTIDPosition, skipping skipped: GTIDPosition, to directory: String)
+    package func exportBinlog(after start: GTIDPosition, skipping skipped: GTIDPosition, to store: any BinlogFileStore)
         async throws
     {
         var attemptsLeft: Int = 3
         while true {
             do {
-                _ = try await OrphanBinlogDumper.read(binlogSource(after: start), skipping: skipped, to: directory)
+                try await OrphanBinlogDumper.read(binlogSource(after: start), skipping: skipped, to: store)
                 return
             } catch let error as BinlogClientError where error.code == .replaced && attemptsLeft > 1 {
                 // All dumps of this agent have one server id, so one of its background checks can end this one.
                 attemptsLeft -= 1
-                for file in try OrphanExportFolder(directory: directory).binlogs() { try DurableFile.remove(file) }
+                try store.reset()
                 try await site.clock.sleep(for: .milliseconds(500))
             }
         }

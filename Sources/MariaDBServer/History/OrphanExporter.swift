@@ -112,20 +112,19 @@ final class OrphanExporter: UsesLocalDatabase {
         _ = try await requireControl().runner.run(MariaDBAdminSession.makePositionTable)
         var configuration = database.dumpConfiguration(from: common, semiSync: false)
         configuration.gtidStrictMode = false
-        var files: [String]
-        do { files = try await OrphanBinlogDumper.read(configuration, to: directory) } catch let error
+        let folder: OrphanExportFolder = OrphanExportFolder(directory: directory)
+        do { try await OrphanBinlogDumper.read(configuration, to: folder) } catch let error
             as BinlogClientError
         {
             // Read the whole binlog if an orphan took the start GTID's sequence number.
             guard [.positionPurged, .positionUnknown, .positionDiverged].contains(error.code) else { throw error }
             configuration.start = GTIDPosition()
-            files = try await OrphanBinlogDumper.read(configuration, to: directory)
+            try await OrphanBinlogDumper.read(configuration, to: folder)
             logger.error(
                 "the export of unconfirmed writes in \(directory) may be incomplete if older binary logs were deleted. It may also hold writes that the cluster has: compare before you replay any",
                 metadata: ["error": "\(error)"])
         }
-        let written = files
-        try await threads.runIfActive { if !written.isEmpty { try OrphanExport.describe(written, in: directory) } }
+        try await threads.runIfActive { if try !folder.binlogs().isEmpty { try OrphanExport.describe(folder) } }
     }
 
     /// Estimates the number of exported transactions from the sequence numbers after `common` in each GTID domain.

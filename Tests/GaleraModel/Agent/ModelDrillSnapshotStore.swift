@@ -1,6 +1,7 @@
 import APIModel
 import ControlPlaneSupport
 import Galera
+import Orphans
 import Platform
 import Replication
 import WANLink
@@ -17,7 +18,7 @@ final class ModelDrillSnapshotStore: DrillSnapshotStore {
         site.drillSnapshot = try await reach(node).rows
     }
 
-    func restore(into nodes: [PeerAddress], binlogs: String?) async throws -> (
+    func restore(into nodes: [PeerAddress], binlog: TemporaryBinlog?) async throws -> (
         counts: DrillStatus.Discarded, notes: [String]
     ) {
         guard let saved = site.drillSnapshot else { throw AgentError("the snapshot is missing") }

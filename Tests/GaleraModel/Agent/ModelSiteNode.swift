@@ -284,14 +284,14 @@ package final class ModelSiteNode: SiteNode {
         return stream
     }
 
-    package func exportBinlog(after start: GTIDPosition, skipping skipped: GTIDPosition, to directory: String)
+    package func exportBinlog(after start: GTIDPosition, skipping skipped: GTIDPosition, to store: any BinlogFileStore)
         async throws
     {
         let binlog = try await run(in: dumps, deadline: Self.deadline) { _ in self.node.disk.binlog }
         let dump = try binlog.dump(after: start)
         let events = dump.transactions.filter { !skipped.covers($0.gtid) }.map(\.events)
         if !events.isEmpty {
-            try DurableFile.write(Array(buffer: BinlogFileBuilder.bytes(of: events)), to: directory + "/binlog.000001")
+            try store.write(Array(buffer: BinlogFileBuilder.bytes(of: events)), number: 1)
         }
         if dump.endsAtTornEvent { throw BinlogClientError.fatal(ModelDump.tornEvent) }
     }
