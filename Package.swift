@@ -327,7 +327,8 @@ let package = Package(
             name: "ConfigTests", dependencies: ["ClusterCore", "Config", "Cryptography", "LabSupport"],
             swiftSettings: strict),
         .testTarget(
-            name: "DataTransferTests", dependencies: ["ClusterCore", "DataTransfer", "LabSupport", "MariaDBClient"],
+            name: "DataTransferTests",
+            dependencies: ["ClusterCore", "Cryptography", "DataTransfer", "LabSupport", "MariaDBClient"],
             swiftSettings: strict),
         .testTarget(
             name: "ReplicationTests",

@@ -67,15 +67,20 @@ package final class RowFile: @unchecked Sendable {
     @discardableResult
     package func append(_ record: ArraySlice<UInt8>) throws -> UInt64 {
         let position: UInt64 = end
-        var stored: [UInt8] = Self.bytes(of: UInt64(record.count + addedBytes))
-        if let key {
-            stored.append(contentsOf: [UInt8](repeating: 0, count: record.count + addedBytes))
-            stored.withUnsafeMutableBytes { space in
-                let sealed = UnsafeMutableRawBufferPointer(rebasing: space[Self.numberBytes...])
-                record.withUnsafeBytes { key.seal($0, at: Self.bytes(of: position), into: sealed) }
+        let length: [UInt8] = Self.bytes(of: UInt64(record.count + addedBytes))
+        let stored: [UInt8] = [UInt8](unsafeUninitializedCapacity: length.count + record.count + addedBytes) {
+            space, count in
+            let bytes = UnsafeMutableRawBufferPointer(space)
+            let content = UnsafeMutableRawBufferPointer(rebasing: bytes[length.count...])
+            bytes.copyBytes(from: length)
+            record.withUnsafeBytes {
+                if let key {
+                    key.seal($0, at: Self.bytes(of: position), into: content)
+                } else {
+                    content.copyMemory(from: $0)
+                }
             }
-        } else {
-            stored.append(contentsOf: record)
+            count = length.count + record.count + addedBytes
         }
         try write(stored)
         return position
