@@ -81,7 +81,7 @@ package struct CheckedRowChangeApplier {
             return Refusal(result: .unsupported, reason: "the table \(change.table.name) does not exist")
         }
         if let reason = table.obstacle(to: change) { return Refusal(result: .unsupported, reason: reason) }
-        if forcesTriggers, table.hasTriggers {
+        if forcesTriggers, try table.runsTriggersForRowEvents(session) {
             return Refusal(
                 result: .unsupported,
                 reason: "slave_run_triggers_for_rbr = ENFORCE would run the triggers of \(table.name) again")
@@ -206,7 +206,7 @@ package struct CheckedRowChangeApplier {
     ) throws(SQLError) -> DisplayedRowChange {
         var displayed = DisplayedRowChange(change, table: table)
         guard let condition else { return displayed }
-        let columns = table.columns.map(\.selection).joined(separator: ", ")
+        let columns = table.columns.map(\.displaySelection).joined(separator: ", ")
         try session.stream("SELECT \(columns) FROM \(table.name.quoted) WHERE \(condition) LIMIT 1") { row in
             var values: [String] = []
             for index in 0..<row.count {

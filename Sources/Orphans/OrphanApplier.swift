@@ -1,4 +1,5 @@
 import APIModel
+import DataTransfer
 import MariaDBClient
 import MariaDBWire
 import NIOCore

@@ -3,26 +3,14 @@ import DataTransfer
 import MariaDBClient
 import MariaDBWire
 
-/// A table's columns, unique keys and engine, as needed to check and display its row changes.
-package struct TableDefinition {
-    var name: TableName
-    /// The `TABLE_TYPE` in `information_schema`, such as `BASE TABLE`.
-    var type: String
-    var engine: String
-    var columns: [TableColumnDefinition]
-    /// The columns of each unique key, the primary key first.
-    var uniqueKeys: [[Int]]
-    var hasTriggers: Bool
-
-    /// The columns whose values a row image reliably has.
-    var baseColumns: [Int] { columns.indices.filter { !columns[$0].isGenerated } }
-
+/// Checks logged row changes against a table.
+extension TableDefinition {
     func matches(_ logged: BinlogTableDefinition) -> Bool { columns.map(\.loggedKind) == logged.columns.map(\.kind) }
 
     /// Why `change` cannot be checked and written safely; nil when it can.
     func obstacle(to change: RowChange) -> String? {
-        guard type == "BASE TABLE" else { return "\(name) is not a plain table (\(type))" }
-        guard engine == "InnoDB" else { return "\(name) uses \(engine), not InnoDB" }
+        guard isPlain else { return "\(name) is not a plain table (\(type))" }
+        guard isInnoDB else { return "\(name) uses \(engine ?? "an unknown engine"), not InnoDB" }
         if let column = columns.first(where: { $0.loggedKind == nil }) {
             return "\(name).\(column.name) has the unsupported type \(column.dataType)"
         }
@@ -31,11 +19,6 @@ package struct TableDefinition {
         }
         return change.hasValues(for: baseColumns)
             ? nil : "a row of \(name) was logged without binlog_row_image = FULL"
-    }
-
-    /// The unique keys that identify `row`: those without a NULL.
-    func keys(of row: [BinlogColumnValue]) -> [[Int]] {
-        uniqueKeys.filter { $0.allSatisfy { row[$0] != .null && !columns[$0].isGenerated } }
     }
 
     func condition(_ key: [Int], _ row: [BinlogColumnValue]) -> SQL {
@@ -67,7 +50,7 @@ package struct TableDefinitionCache {
     /// The definition of a table, cached after the first call; nil if the table does not exist.
     package mutating func table(_ name: TableName, _ session: SQLSession) throws(SQLError) -> TableDefinition? {
         if let known = tables[name] { return known }
-        let table = try Self.read(name, session)
+        let table = try TableDefinition.read(name, session)
         tables.updateValue(table, forKey: name)
         return table
     }
@@ -78,9 +61,7 @@ package struct TableDefinitionCache {
         _ session: SQLSession
     ) throws(SQLError) -> [(key: CascadingForeignKey, columns: [Int])] {
         try cascadingKeys(of: table.name, session).compactMap { key in
-            let columns = key.parentColumns.compactMap { name in
-                table.columns.firstIndex { $0.name.lowercased().exact == name.lowercased().exact }
-            }
+            let columns = key.parentColumns.compactMap(table.position(of:))
             let cascades = after.map { after in key.onUpdate && columns.contains { before[$0] != after[$0] } }
             return cascades ?? key.onDelete ? (key, columns) : nil
         }
@@ -103,36 +84,6 @@ package struct TableDefinitionCache {
     {
         if cascadingKeys == nil { cascadingKeys = try Self.readCascadingKeys(session) }
         return (cascadingKeys ?? []).filter { $0.parent == parent }
-    }
-
-    private static func read(_ name: TableName, _ session: SQLSession) throws(SQLError) -> TableDefinition? {
-        let (schema, table) = (SQL(value: name.schema), SQL(value: name.name))
-        func rows(_ columns: SQL, _ view: SQL, _ rest: SQL = "") throws(SQLError) -> [[String?]] {
-            try session.query(
-                """
-                SELECT \(columns) FROM information_schema.\(view) \
-                WHERE TABLE_SCHEMA = \(schema) AND TABLE_NAME = \(table) \(rest)
-                """
-            ).rows
-        }
-        guard let head = try rows("TABLE_TYPE, ENGINE", "TABLES").first else { return nil }
-        let columns: [TableColumnDefinition] = try TableColumnDefinition.read(of: name, session)
-        var keys: [[Int]] = []
-        let order: SQL = "AND NON_UNIQUE = 0 ORDER BY INDEX_NAME <> 'PRIMARY', INDEX_NAME, SEQ_IN_INDEX"
-        for row in try rows("SEQ_IN_INDEX, COLUMN_NAME", "STATISTICS", order) {
-            if row[0] == "1" || keys.isEmpty { keys.append([]) }
-            if let column = columns.firstIndex(where: { $0.name.exact == row[1]?.exact }) {
-                keys[keys.count - 1].append(column)
-            }
-        }
-        let triggers = try session.query(
-            """
-            SELECT 1 FROM information_schema.TRIGGERS \
-            WHERE EVENT_OBJECT_SCHEMA = \(schema) AND EVENT_OBJECT_TABLE = \(table) LIMIT 1
-            """)
-        return TableDefinition(
-            name: name, type: head[0] ?? "", engine: head[1] ?? "", columns: columns,
-            uniqueKeys: keys.filter { !$0.isEmpty }, hasTriggers: !triggers.rows.isEmpty)
     }
 
     package static func readCascadingKeys(_ session: SQLSession) throws(SQLError) -> [CascadingForeignKey] {

@@ -5,12 +5,7 @@ import MariaDBWire
 
 /// An InnoDB table's indexes and foreign keys, from which its ``IndexLookup``s follow.
 struct PrefetchTable {
-    struct Index {
-        var name: String
-        var isUnique: Bool
-        /// Positions in ``PrefetchTable/columns``.
-        var columns: [Int] = []
-    }
+    typealias Index = TableDefinition.Index
 
     struct ForeignKey {
         var parent: TableName
@@ -18,53 +13,37 @@ struct PrefetchTable {
         var parentColumns: [String] = []
     }
 
-    let name: TableName
-    let columns: [TableColumnDefinition]
+    private let definition: TableDefinition
     private let loggedKinds: [TableMapColumn.Kind?]
     /// The B-tree indexes that a query may use.
-    private(set) var indexes: [Index] = []
+    private let indexes: [Index]
     /// The primary key, or the unique key that InnoDB uses in its place.
-    private(set) var clustered: Index?
+    private let clustered: Index?
     private(set) var foreignKeys: [ForeignKey] = []
+
+    var name: TableName { definition.name }
+    private var columns: [TableColumnDefinition] { definition.columns }
 
     /// How many child rows of one parent are read.
     private static let childrenMax: Int = 16
 
     /// Reads a definition; nil unless the table exists and uses InnoDB. Blocks.
     init?(_ name: TableName, _ session: SQLSession) throws(SQLError) {
-        func rows(_ columns: SQL, _ view: SQL, _ rest: SQL) throws(SQLError) -> [[String?]] {
-            try session.query(
-                """
-                SELECT \(columns) FROM information_schema.\(view) \
-                WHERE TABLE_SCHEMA = \(value: name.schema) AND TABLE_NAME = \(value: name.name) \(rest)
-                """
-            ).rows
+        guard let definition = try TableDefinition.read(name, session), definition.isInnoDB else { return nil }
+        self.definition = definition
+        loggedKinds = definition.columns.map(\.loggedKind)
+        indexes = try definition.indexes(ofType: "BTREE", session).filter { !$0.isIgnored }
+        clustered = indexes.first.flatMap {
+            $0.isPrimary || $0.isUnique && !$0.hasNullableColumn && !$0.hasPrefix ? $0 : nil
         }
-        guard try !rows("1", "TABLES", "AND ENGINE = 'InnoDB'").isEmpty else { return nil }
-        self.name = name
-        columns = try TableColumnDefinition.read(of: name, session)
-        loggedKinds = columns.map(\.loggedKind)
-        // The server lists the indexes in its own order, which begins with the clustered one.
-        let parts: [[String?]] = try rows(
-            "INDEX_NAME, SEQ_IN_INDEX, COLUMN_NAME, NON_UNIQUE, NULLABLE = 'YES' OR SUB_PART IS NOT NULL", "STATISTICS",
-            "AND INDEX_TYPE = 'BTREE' /*M!100600 AND IGNORED = 'NO' */")
-        for part in parts {
-            if part[1] == "1" { indexes.append(Index(name: part[0] ?? "", isUnique: part[3] == "0")) }
-            // A hidden column, such as the end of a system-versioned row, comes last.
-            if let position = position(of: part[2] ?? ""), !indexes.isEmpty {
-                indexes[indexes.count - 1].columns.append(position)
-            }
-        }
-        indexes.removeAll(where: \.columns.isEmpty)
-        if let first = indexes.first, first.isUnique,
-            first.name == "PRIMARY" || !parts.contains(where: { $0[0] == first.name && $0[4] == "1" })
-        {
-            clustered = first
-        }
-        for part in try rows(
-            "ORDINAL_POSITION, COLUMN_NAME, REFERENCED_TABLE_SCHEMA, REFERENCED_TABLE_NAME, REFERENCED_COLUMN_NAME",
-            "KEY_COLUMN_USAGE", "AND REFERENCED_TABLE_NAME IS NOT NULL ORDER BY CONSTRAINT_NAME, ORDINAL_POSITION")
-        {
+        for part in try session.query(
+            """
+            SELECT ORDINAL_POSITION, COLUMN_NAME, REFERENCED_TABLE_SCHEMA, REFERENCED_TABLE_NAME, REFERENCED_COLUMN_NAME \
+            FROM information_schema.KEY_COLUMN_USAGE WHERE TABLE_SCHEMA = \(value: name.schema) \
+            AND TABLE_NAME = \(value: name.name) AND REFERENCED_TABLE_NAME IS NOT NULL \
+            ORDER BY CONSTRAINT_NAME, ORDINAL_POSITION
+            """
+        ).rows {
             if part[0] == "1" || foreignKeys.isEmpty {
                 foreignKeys.append(ForeignKey(parent: TableName(schema: part[2] ?? "", name: part[3] ?? "")))
             }
@@ -96,8 +75,8 @@ struct PrefetchTable {
     func lookup(
         _ own: [String], for purpose: IndexLookup.Purpose, from other: PrefetchTable, _ theirs: [String]
     ) -> IndexLookup? {
-        let key: [Int] = own.compactMap(position(of:))
-        let positions: [Int] = theirs.compactMap(other.position(of:))
+        let key: [Int] = own.compactMap(definition.position(of:))
+        let positions: [Int] = theirs.compactMap(other.definition.position(of:))
         guard key.count == own.count, positions.count == key.count,
             let index = indexes.first(where: { $0.columns.starts(with: key) })
         else { return nil }
@@ -117,9 +96,5 @@ struct PrefetchTable {
         IndexLookup(
             IndexLookup.Name(table: name, index: index.name, purpose: purpose), columns: key.map { columns[$0] },
             positions: positions ?? key, selected: selected, rowsMax: rowsMax)
-    }
-
-    private func position(of column: String) -> Int? {
-        columns.firstIndex { $0.name.lowercased().exact == column.lowercased().exact }
     }
 }

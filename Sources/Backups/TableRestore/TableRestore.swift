@@ -139,7 +139,7 @@ package final class TableRestore: Sendable {
         // The tables are complete, so an interruption no longer drops them.
         created.withLock { $0 = [] }
         for item in items where item.isVersioned {
-            guard try StoredColumn.all(of: item.tableName, old).hasHistoryByTransaction else { continue }
+            guard try TableDefinition.read(item.tableName, old)?.hasHistoryByTransaction == true else { continue }
             result.notes.append("not restored: the history of \(item.tableName), which is dated by transaction ids")
         }
         let skipped = { (name: String, reason: String) in result.notes.append("not restored: \(name): \(reason)") }

@@ -1,3 +1,4 @@
+import ClusterCore
 import MariaDBClient
 
 /// Builds multi-row INSERT statements from result rows. Strings keep their own character set, so the statements need
@@ -36,6 +37,12 @@ package struct InsertBuilder: RowStatementBuilder {
         head = Array(insert.text.utf8)
         self.kinds = kinds
         begin()
+    }
+
+    /// Takes the ``TableColumnDefinition/exactValue`` of each column.
+    package init(into table: TableName, columns: [TableColumnDefinition]) {
+        self.init(
+            into: table.quoted, columns: columns.map(\.quotedName), kinds: columns.map { .init(dataType: $0.dataType) })
     }
 
     private mutating func begin() {

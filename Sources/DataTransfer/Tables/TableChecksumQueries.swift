@@ -1,7 +1,8 @@
 import ClusterCore
 import MariaDBClient
 
-/// A table's columns and primary key. Builds the statements that checksum ranges of its rows.
+/// Builds the statements that checksum ranges of a table's rows. One agent derives it from a ``TableDefinition``, and
+/// sends it to the others.
 package struct TableChecksumQueries: Codable, Sendable, Equatable {
     struct KeyColumn: Codable, Sendable, Equatable {
         @ExactText var name: String
@@ -9,10 +10,6 @@ package struct TableChecksumQueries: Codable, Sendable, Equatable {
         var isBinary: Bool
 
         fileprivate var quoted: SQL { SQL(identifier: name) }
-        /// An SQL expression that returns the column's value as a literal.
-        fileprivate var literal: SQL {
-            isBinary ? "IF(LENGTH(\(quoted)) = 0, QUOTE(''), CONCAT('0x', HEX(\(quoted))))" : "QUOTE(\(quoted))"
-        }
     }
 
     /// The primary keys above `after`, up to and including `through`. Each bound is a list of SQL literals; nil means
@@ -49,11 +46,24 @@ package struct TableChecksumQueries: Codable, Sendable, Equatable {
     package var hasKey: Bool { !key.isEmpty }
     private var quoted: SQL { tableName.quoted }
 
+    /// An SQL expression for a column's value. As text, a FLOAT has only six digits.
+    private func value(of column: String) -> SQL {
+        floats.contains(column.exact) ? "CAST(\(identifier: column) AS DOUBLE)" : SQL(identifier: column)
+    }
+
+    /// SQL expressions that return the key's values as literals.
+    private var keyLiterals: [SQL] {
+        key.map { column in
+            guard column.isBinary else { return "QUOTE(\(value(of: column.name)))" }
+            return "IF(LENGTH(\(column.quoted)) = 0, QUOTE(''), CONCAT('0x', HEX(\(column.quoted))))"
+        }
+    }
+
     // MARK: Statements
 
     /// A query for the key of the range's row number `rows`. It returns nothing if the range has fewer rows.
     func boundary(of range: Range, rows: Int) -> SQL {
-        "SELECT \(key.map(\.literal).joined(separator: ", ")) \(source(range)) \(keyOrder) LIMIT \(rows - 1), 1"
+        "SELECT \(keyLiterals.joined(separator: ", ")) \(source(range)) \(keyOrder) LIMIT \(rows - 1), 1"
     }
 
     /// The part of `range` that holds its first `rows` rows; all of it if it has fewer.
@@ -102,16 +112,12 @@ package struct TableChecksumQueries: Codable, Sendable, Equatable {
     }
 
     private func rowHash(_ function: SQL) -> SQL {
-        let parts: [SQL] = columns.map { column in
-            let name = SQL(identifier: column)
-            // As text, a FLOAT has only six digits.
-            return "COALESCE(\(function)(\(floats.contains(column.exact) ? "CAST(\(name) AS DOUBLE)" : name)), '-')"
-        }
+        let parts: [SQL] = columns.map { "COALESCE(\(function)(\(value(of: $0))), '-')" }
         return "\(function)(CONCAT_WS(',', \(parts.joined(separator: ", "))))"
     }
 
     private func condition(_ range: Range) -> SQL {
-        // A server has written the literals of the bounds: see ``KeyColumn/literal``.
+        // A server has written the literals of the bounds: see ``keyLiterals``.
         var both: [SQL] = []
         if let after = range.after?.map(SQL.init(unchecked:)) {
             both.append("\(key[0].quoted) >= \(after[0]) AND (\(compare(after[...], 0, ">", isInclusive: false)))")
@@ -150,7 +156,7 @@ extension TableChecksumQueries {
     /// Lists the range's rows in key order.
     package func summaries(of range: Range, _ session: SQLSession) throws(SQLError) -> [RowSummary] {
         let lengths: [SQL] = columns.map { "OCTET_LENGTH(\(identifier: $0))" }
-        let list = ([rowDigest] + key.map(\.literal) + lengths).joined(separator: ", ")
+        let list = ([rowDigest] + keyLiterals + lengths).joined(separator: ", ")
         return try session.query("SELECT \(list) \(source(range)) \(keyOrder)").rows.map { row in
             let sizes = row.suffix(columns.count).compactMap { Int($0 ?? "") }
             return RowSummary(
@@ -186,53 +192,24 @@ extension TableChecksumQueries {
         return try find(in: TableNameRange(only: name), session)
     }
 
-    /// Each statement reads one table of `information_schema`. With joins, the server would compare all of their rows with each other.
-    package static func find(
-        in range: TableNameRange, _ session: SQLSession
-    ) throws(SQLError) -> ComparableTables {
-        let columns = try Dictionary(
-            grouping: session.query(
-                """
-                SELECT TABLE_SCHEMA, TABLE_NAME, COLUMN_NAME, DATA_TYPE, EXTRA LIKE '%VIRTUAL%' \
-                FROM information_schema.COLUMNS WHERE \(range.condition()) \
-                ORDER BY TABLE_SCHEMA, TABLE_NAME, ORDINAL_POSITION
-                """
-            ).rows, by: { TableNameRange.Name($0) })
-        let keys = try Dictionary(
-            grouping: session.query(
-                """
-                SELECT TABLE_SCHEMA, TABLE_NAME, COLUMN_NAME FROM information_schema.STATISTICS \
-                WHERE INDEX_NAME = 'PRIMARY' AND \(range.condition()) ORDER BY TABLE_SCHEMA, TABLE_NAME, SEQ_IN_INDEX
-                """
-            ).rows, by: { TableNameRange.Name($0) })
+    package static func find(in range: TableNameRange, _ session: SQLSession) throws(SQLError) -> ComparableTables {
         var found = ComparableTables()
-        for row in try session.query(
-            """
-            SELECT TABLE_SCHEMA, TABLE_NAME, ENGINE FROM information_schema.TABLES \
-            WHERE TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED') AND \(range.condition()) \
-            ORDER BY TABLE_SCHEMA, TABLE_NAME
-            """
-        ).rows {
-            guard let name = TableNameRange.Name(row) else { continue }
-            if row[2] == nil || columns[name] == nil, let reason = try whyUnreadable(name, session) {
-                found.unreadable.append((name.description, reason))
+        for table in try TableDefinition.all(in: range, session) where table.isPlain || table.isVersioned {
+            if table.engine == nil || table.columns.isEmpty, let reason = try whyUnreadable(table.name, session) {
+                found.unreadable.append((table.name.description, reason))
+            } else if table.columns.isEmpty {
+                // The table was created or dropped between the queries.
                 continue
-            }
-            // A table without columns was dropped between the queries.
-            guard let columns = columns[name] else { continue }
-            let key: [String] = keys[name]?.compactMap { $0[2] } ?? []
-            // An ENUM or SET sorts by its number but compares as text, so it cannot bound a range.
-            let isOrdered: Bool = !columns.contains { key.contains($0[2] ?? "") && ["enum", "set"].contains($0[3]) }
-            if row[2] == "InnoDB" {
-                found.tables.append(TableChecksumQueries(name, columns: columns, key: isOrdered ? key : []))
+            } else if table.isInnoDB {
+                found.tables.append(TableChecksumQueries(table))
             } else {
-                found.skipped.append("\(name.description) is \(row[2] ?? "of an unknown engine"), not InnoDB")
+                found.skipped.append("\(table.name) is \(table.engine ?? "of an unknown engine"), not InnoDB")
             }
         }
         return found
     }
 
-    private static func whyUnreadable(_ name: TableNameRange.Name, _ session: SQLSession) throws(SQLError) -> String? {
+    private static func whyUnreadable(_ name: TableName, _ session: SQLSession) throws(SQLError) -> String? {
         do throws(SQLError) {
             try session.query("SELECT 1 FROM \(name.quoted) LIMIT 0")
             return nil
@@ -242,21 +219,15 @@ extension TableChecksumQueries {
         }
     }
 
-    /// - Parameter columns: Rows with the schema, the table, the column, its type and whether it is virtual.
-    private init(_ name: TableNameRange.Name, columns: [[String?]], key: [String]) {
-        var types: [ExactText: String] = [:]
-        self.init(schema: name.schema, name: name.table, columns: [], key: [])
-        for row in columns {
-            guard let column = row[2], let type = row[3] else { continue }
-            types[column.exact] = type
-            if row[4] != "1" { self.columns.append(column) }
-            if type == "float" { floats.insert(column.exact) }
+    private init(_ table: TableDefinition) {
+        let key: [KeyColumn] = (table.rangeKey?.columns ?? []).map { position in
+            let type: String = table.columns[position].dataType
+            let isBinary: Bool = type.hasSuffix("binary") || type.hasSuffix("blob") || type == "bit"
+            return KeyColumn(name: table.columns[position].name, isBinary: isBinary)
         }
-        self.key = key.map { column in
-            let type = types[column.exact] ?? ""
-            let isBinary = type.hasSuffix("binary") || type.hasSuffix("blob") || type == "bit"
-            return KeyColumn(name: column, isBinary: isBinary)
-        }
+        self.init(
+            schema: table.name.schema, name: table.name.name, columns: table.columns.filter(\.isVerified).map(\.name),
+            key: key, floats: Set(table.columns.filter { $0.dataType == "float" }.map(\.name.exact)))
     }
 }
 

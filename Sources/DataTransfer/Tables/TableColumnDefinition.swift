@@ -1,46 +1,136 @@
 import ClusterCore
 import Cryptography
-import Foundation
 import MariaDBClient
 import MariaDBWire
-import Platform
 
-/// A column as the server defines it. It adds what the binlog lacks: the name, the sign and the character set.
+/// A column of a ``TableDefinition``. It adds what the binlog lacks: the name, the sign and the character set.
 package struct TableColumnDefinition: Sendable {
-    package var name: String
-    /// The column's `DATA_TYPE` in `information_schema`, such as `int`.
-    package var dataType: String
-    /// The column's `COLUMN_TYPE` in `information_schema`, such as `int(10) unsigned`.
-    package var columnType = ""
-    var characterSet: String?
-    package var octets = 0
-    /// MariaDB 11.8 omits generated columns, virtual or stored, from the row images of updates and deletes.
-    package var isGenerated = false
+    /// Where a column's values come from.
+    package enum Origin: Sendable {
+        /// Clients write them.
+        case base
+        /// An expression computes them, when a row is read or when it is written.
+        case virtual, stored
+        /// They are the `ROW START` or `ROW END` of a system-versioned table, as a time.
+        case period
+        /// They are the `ROW START` or `ROW END` as a transaction id, which differs from server to server.
+        case transactionID
+    }
 
-    /// Values longer than this are compared by their SHA-256 digest instead of as SQL literals.
-    private static let literalBytesMax = 3_072
-    private static let displayedCharactersMax = 200
+    /// Data types that are read, compared and sorted in the same way.
+    package enum Family: Sendable {
+        case exactNumber, floatingPoint, temporal, bit
+        /// CHAR, VARCHAR, BINARY and VARBINARY.
+        case shortString
+        /// The BLOB and TEXT types.
+        case blob
+        /// ENUM and SET.
+        case enumeration
+        /// UUID, INET4 and INET6, which are read as text and logged as bytes.
+        case address
+        /// The geometries, and any unknown type.
+        case other
 
-    package init(name: String, dataType: String) { (self.name, self.dataType) = (name, dataType) }
+        /// An ENUM or SET sorts by its number but compares as text. A geometry has no order.
+        var boundsRanges: Bool { self != .enumeration && self != .other }
 
-    /// Reads a table's columns, in the order of its row images. Empty if the table does not exist. Blocks.
-    package static func read(of table: TableName, _ session: SQLSession) throws(SQLError) -> [TableColumnDefinition] {
-        try session.query(
-            """
-            SELECT COLUMN_NAME, DATA_TYPE, COLUMN_TYPE, CHARACTER_SET_NAME, CHARACTER_OCTET_LENGTH, EXTRA \
-            FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = \(value: table.schema) \
-            AND TABLE_NAME = \(value: table.name) ORDER BY ORDINAL_POSITION
-            """
-        ).rows.map { row in
-            var column: TableColumnDefinition = TableColumnDefinition(name: row[0] ?? "", dataType: row[1] ?? "")
-            (column.columnType, column.characterSet) = (row[2] ?? "", row[3])
-            column.octets = row[4].flatMap { Int($0) } ?? 0
-            column.isGenerated = row[5]?.contains(" GENERATED") == true
-            return column
+        fileprivate init(_ dataType: String) {
+            self =
+                switch dataType {
+                case "tinyint", "smallint", "mediumint", "int", "bigint", "decimal", "year": .exactNumber
+                case "float", "double": .floatingPoint
+                case "date", "time", "datetime", "timestamp": .temporal
+                case "bit": .bit
+                case "char", "varchar", "binary", "varbinary": .shortString
+                case "enum", "set": .enumeration
+                case "uuid", "inet4", "inet6": .address
+                default: dataType.hasSuffix("blob") || dataType.hasSuffix("text") ? .blob : .other
+                }
         }
     }
 
+    package var name: String
+    /// The column's `DATA_TYPE` in `information_schema`, such as `int`.
+    package let dataType: String
+    package let family: Family
+    /// The column's `COLUMN_TYPE` in `information_schema`, such as `int(10) unsigned`.
+    package private(set) var columnType: String = ""
+    package private(set) var characterSet: String?
+    package private(set) var octets: Int = 0
+    package private(set) var origin: Origin = .base
+    /// The expression of a virtual or stored generated column.
+    private(set) var expression: String?
+
+    /// Values longer than this are compared by their SHA-256 digest instead of as SQL literals.
+    private static let literalBytesMax = 3_072
+    static let catalogColumns: SQL =
+        "COLUMN_NAME, DATA_TYPE, COLUMN_TYPE, CHARACTER_SET_NAME, CHARACTER_OCTET_LENGTH, GENERATION_EXPRESSION, EXTRA"
+
+    package init(name: String, dataType: String) {
+        self.name = name
+        self.dataType = dataType
+        family = Family(dataType)
+    }
+
+    /// - Parameter row: The values of ``catalogColumns`` in `information_schema.COLUMNS`.
+    init(_ row: [String?]) {
+        self.init(name: row[0] ?? "", dataType: row[1] ?? "")
+        columnType = row[2] ?? ""
+        characterSet = row[3]
+        octets = Int(row[4] ?? "") ?? 0
+        if row[5] == "ROW START" || row[5] == "ROW END" {
+            origin = dataType == "bigint" ? .transactionID : .period
+        } else if let generation = row[5] {
+            origin = row[6]?.hasPrefix("VIRTUAL") == true ? .virtual : .stored
+            expression = generation
+        }
+    }
+
+    init(hiddenPeriod name: String) {
+        self.init(name: name, dataType: "timestamp")
+        columnType = "timestamp(6)"
+        origin = .period
+    }
+
     package var quotedName: SQL { SQL(identifier: name) }
+
+    /// Whether the server sets the values. MariaDB 11.8 omits them from the row images of updates and deletes.
+    package var isGenerated: Bool { origin != .base }
+
+    /// Whether the INSERT of a copy gives the column's value.
+    package var isInserted: Bool {
+        switch origin {
+        case .base, .period: true
+        case .virtual, .stored, .transactionID: false
+        }
+    }
+
+    /// Whether the column stores values that must be equal on all servers.
+    var isVerified: Bool {
+        switch origin {
+        case .base, .stored, .period: true
+        case .virtual, .transactionID: false
+        }
+    }
+
+    /// The expression that reads the value as an INSERT takes it.
+    package var exactValue: SQL {
+        switch family {
+        // The server prints a FLOAT with only six digits.
+        case .floatingPoint: "CAST(\(quotedName) AS DOUBLE)"
+        // As text, an invalid ENUM value looks the same as the member ''.
+        case .enumeration: "CAST(\(quotedName) AS UNSIGNED)"
+        case .exactNumber, .temporal, .bit, .shortString, .blob, .address, .other: quotedName
+        }
+    }
+
+    /// Nil if the server would not accept row events for the column.
+    package var rowImageEncoder: RowImageColumnEncoder? {
+        RowImageColumnEncoder(quotedName: quotedName, columnType: columnType, octets: octets)
+    }
+
+    /// Whether a binlog omits the trailing zeros of a value.
+    package var isZeroPadded: Bool { family == .address || dataType == "binary" }
 
     /// How the binlog records this type; nil for a type that is not known here.
     package var loggedKind: TableMapColumn.Kind? {
@@ -99,7 +189,7 @@ package struct TableColumnDefinition: Sendable {
     }
 
     /// Restores the trailing zeros that the binlog omits.
-    private func padded(_ bytes: [UInt8]) -> [UInt8] {
+    package func padded(_ bytes: [UInt8]) -> [UInt8] {
         let length: Int =
             switch dataType {
             case "binary": octets
@@ -108,94 +198,5 @@ package struct TableColumnDefinition: Sendable {
             default: 0
             }
         return bytes + [UInt8](repeating: 0, count: max(0, length - bytes.count))
-    }
-
-    // MARK: Displaying
-
-    package func display(_ value: BinlogColumnValue) -> String {
-        switch value {
-        case .null: "NULL"
-        case .omitted: "?"
-        case .integer(let signed, let unsigned):
-            if dataType.isEmpty, signed < 0 {
-                "\(signed) (\(unsigned))"
-            } else {
-                columnType.contains("unsigned") ? "\(unsigned)" : "\(signed)"
-            }
-        case .unsigned(let number): display(number)
-        case .decimal(let text): text
-        case .float(let number): "\(number)"
-        case .double(let number): "\(number)"
-        case .temporal(let text): "'\(text)'"
-        case .bytes(let bytes): display(padded(bytes))
-        }
-    }
-
-    /// An expression for the column's value, whose result ``display(selected:)`` takes.
-    package var selection: SQL {
-        guard loggedKind == .string else { return loggedKind == .bit ? "CAST(\(quotedName) AS UNSIGNED)" : quotedName }
-        return "LEFT(CAST(\(quotedName) AS BINARY), \(4 * Self.displayedCharactersMax + 4))"
-    }
-
-    package func display(selected bytes: [UInt8]?) -> String {
-        guard let bytes else { return "NULL" }
-        let text = String(decoding: bytes, as: UTF8.self)
-        switch loggedKind {
-        case .string, nil: return display(bytes)
-        case .integer, .float, .double, .decimal, .bit, .year: return text
-        case .date, .time, .datetime, .timestamp, .enumeration, .set: return Self.display(text: text)
-        }
-    }
-
-    private func display(_ number: UInt64) -> String {
-        guard dataType == "enum" || dataType == "set" else { return "\(number)" }
-        let members = members.enumerated().filter { index, _ in
-            dataType == "set" ? number >> index & 1 == 1 : number == index + 1
-        }
-        return members.isEmpty && number > 0
-            ? "\(number)" : Self.display(text: members.map(\.element).joined(separator: ","))
-    }
-
-    /// The values of an ENUM or SET, parsed from a column type such as `enum('a','it''s')`.
-    private var members: [String] {
-        var members: [String] = []
-        let parts = columnType.fields(separatedBy: "'")
-        for index in stride(from: 1, to: parts.count, by: 2) {
-            let start = parts[index - 1].isEmpty ? members.popLast().map { $0 + "'" } : nil
-            members.append((start ?? "") + parts[index])
-        }
-        return members
-    }
-
-    private func display(_ bytes: [UInt8]) -> String {
-        let head = Array(bytes.prefix(4 * Self.displayedCharactersMax + 4))
-        switch dataType {
-        case "uuid" where bytes.count == 16:
-            return "'" + [0..<4, 4..<6, 6..<8, 8..<10, 10..<16].map { bytes[$0].hex }.joined(separator: "-") + "'"
-        case "inet6" where bytes.count == 16:
-            return "'" + (0..<8).map { bytes[2 * $0..<2 * $0 + 2].hex }.joined(separator: ":") + "'"
-        case "inet4": return "'" + bytes.map { "\($0)" }.joined(separator: ".") + "'"
-        default: break
-        }
-        if let text = text(head) { return Self.display(text: text) }
-        let count = Self.displayedCharactersMax / 2
-        return (characterSet.map { "_\($0) " } ?? "") + "X'\(head.prefix(count).hex)'" + (head.count > count ? "…" : "")
-    }
-
-    private func text(_ bytes: [UInt8]) -> String? {
-        switch characterSet {
-        case "utf8", "utf8mb3", "utf8mb4": String(decoding: bytes, as: UTF8.self)
-        case "latin1": String(bytes: bytes, encoding: .windowsCP1252)
-        case "ucs2", "utf16": String(bytes: bytes, encoding: .utf16BigEndian)
-        case "utf16le": String(bytes: bytes, encoding: .utf16LittleEndian)
-        case "utf32": String(bytes: bytes, encoding: .utf32BigEndian)
-        case nil where dataType.isEmpty: String(validating: bytes, as: UTF8.self)
-        default: bytes.allSatisfy { (0x20..<0x7F).contains($0) } ? String(decoding: bytes, as: UTF8.self) : nil
-        }
-    }
-
-    private static func display(text: String) -> String {
-        let escaped: String = String(SQL(literal: text).text.unicodeScalars.dropFirst().dropLast())
-        return "'\(escaped.shortened(to: displayedCharactersMax))'"
     }
 }

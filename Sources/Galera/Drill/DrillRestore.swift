@@ -231,7 +231,7 @@ final class DrillRestore: @unchecked Sendable {
     /// Fills a table that has just been created again.
     private func load(_ saved: DrillSnapshot.Table) throws {
         let table: ResyncTable = try ResyncTable(saved.name, readers[0])
-        var (builder, positions): (any RowStatementBuilder, [Int]) = try table.makeBuilder(readers[0])
+        var (builder, positions): (any RowStatementBuilder, [Int]) = table.makeBuilder()
         func flush() throws {
             guard let statement = try builder.take() else { return }
             try writer.write(table.isInnoDB ? .rows(statement) : .localRows(statement))

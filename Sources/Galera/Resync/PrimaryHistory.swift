@@ -1,4 +1,5 @@
 import ClusterCore
+import DataTransfer
 import Foundation
 import MariaDBClient
 import MariaDBWire
@@ -37,8 +38,9 @@ final class PrimaryHistory {
             guard let parent = site.copies[key.parent]?.first?.table, let child = site.copies[key.child]?.first?.table
             else { return nil }
             return Cascade(
-                parent: parent, child: child, parentColumns: parent.positions(of: key.parentColumns),
-                childColumns: child.positions(of: key.childColumns))
+                parent: parent, child: child,
+                parentColumns: key.parentColumns.compactMap(parent.definition.position(of:)),
+                childColumns: key.childColumns.compactMap(child.definition.position(of:)))
         }
         // The hashes of the referenced values from which, or to which, a change has cascaded.
         try scratch.run("CREATE TABLE cascaded (reference INTEGER PRIMARY KEY)")
@@ -121,11 +123,5 @@ final class PrimaryHistory {
                 try scratch.run("INSERT OR IGNORE INTO cascaded VALUES (?)", reference)
             }
         }
-    }
-}
-
-extension ResyncTable {
-    fileprivate func positions(of names: [String]) -> [Int] {
-        names.compactMap { name in columns.firstIndex { $0.name.lowercased().exact == name.lowercased().exact } }
     }
 }

@@ -28,16 +28,17 @@ struct ResyncRow: Equatable, Sendable {
 /// Each site builds them from its own catalog, and sends only values. Reading sessions need
 /// ``TableRowDumper/settings``.
 struct ResyncTable {
-    let name: TableName
-    let columns: [ResyncColumn]
+    let definition: TableDefinition
+    let columns: [TableColumnDefinition]
+    /// The positions of the columns that are compared. The server computes the others from them.
+    let storedColumns: [Int]
     /// The positions of the columns that identify a row: the primary key's, or else all stored ones.
     let key: [Int]
-    let isInnoDB: Bool
     /// Whether single rows can be found and replaced. Any other table is compared and copied as a whole.
+    /// Each site decides this for itself, so neighbouring releases must agree on it.
     let isPatchable: Bool
     let encoder: RowEventEncoder
     private let source: SQL
-    private let isVersioned: Bool
     private let selections: [SQL]
     /// For each column, the position in ``selections`` of its value for a row image.
     private let imagePositions: [Int]
@@ -50,40 +51,29 @@ struct ResyncTable {
     /// Throws if the server cannot read the table.
     init(_ name: TableName, _ session: SQLSession) throws(SQLError) {
         try session.query("SELECT 1 FROM \(name.quoted) LIMIT 1")
-        let condition: SQL = "WHERE TABLE_SCHEMA = \(value: name.schema) AND TABLE_NAME = \(value: name.name)"
-        let head: [String?]? = try session.query(
-            "SELECT ENGINE, TABLE_TYPE FROM information_schema.TABLES \(condition)"
-        ).rows.first
-        let isVersioned: Bool = head?[1] == "SYSTEM VERSIONED"
-        let columns: [ResyncColumn] = try ResyncColumn.all(condition, isVersioned: isVersioned, session)
-        let parts: [[String?]] = try session.query(
-            """
-            SELECT COLUMN_NAME, SUB_PART FROM information_schema.STATISTICS \(condition) AND INDEX_NAME = 'PRIMARY' \
-            ORDER BY SEQ_IN_INDEX
-            """
-        ).rows
-        let primary: [Int] =
-            isVersioned ? [] : parts.compactMap { part in columns.firstIndex { $0.name.exact == part[0]?.exact } }
-        self.name = name
+        guard let definition = try TableDefinition.read(name, session) else {
+            throw SQLError(kind: .client, message: "\(name) was dropped while it was being read")
+        }
+        let columns: [TableColumnDefinition] = definition.columnsWithPeriod
+        let primary: TableDefinition.Index? = definition.isVersioned ? nil : definition.primaryKey
+        self.definition = definition
         self.columns = columns
-        key = primary.isEmpty ? columns.indices.filter { columns[$0].isStored } : primary
-        isInnoDB = head?[0] == "InnoDB"
-        isPatchable =
-            head?[0] == "InnoDB" && !primary.isEmpty && parts.allSatisfy { $0[1] == nil }
-            && primary.allSatisfy { columns[$0].isOrdered }
-        encoder = RowEventEncoder(table: name, columns: columns.map(\.encoder), key: key)
-        let history: SQL = isVersioned && !columns.contains(where: \.holdsTransactionID) ? " FOR SYSTEM_TIME ALL" : ""
+        storedColumns = columns.indices.filter { columns[$0].isInserted }
+        key = primary?.columns ?? storedColumns
+        isPatchable = definition.isInnoDB && primary?.hasPrefix == false && key.allSatisfy { columns[$0].isOrdered }
+        encoder = RowEventEncoder(table: name, columns: columns.map(\.losslessEncoder), key: key)
+        let history: SQL = definition.isVersioned && !definition.hasHistoryByTransaction ? " FOR SYSTEM_TIME ALL" : ""
         // A table that is copied whole is read in the order of its rows, and not in that of a covering index.
         source = "\(name.quoted)\(history) \(isPatchable ? "FORCE INDEX (PRIMARY)" as SQL : "USE INDEX ()")"
-        self.isVersioned = isVersioned
         let converted: [Int] = columns.indices.filter { columns[$0].needsConversionForImage }
-        selections = columns.map(\.selection) + converted.map { columns[$0].encoder.selection }
+        selections = columns.map(\.exactValue) + converted.map { columns[$0].losslessEncoder.selection }
         imagePositions = columns.indices.map { converted.firstIndex(of: $0).map { columns.count + $0 } ?? $0 }
     }
 
+    var name: TableName { definition.name }
+    var isInnoDB: Bool { definition.isInnoDB }
     /// Two tables with the same layout have comparable rows, whatever their indexes and options are.
     var layout: [String] { columns.map(\.layout) }
-    var storedColumns: [Int] { columns.indices.filter { columns[$0].isStored } }
 
     // MARK: Comparing
 
@@ -91,7 +81,7 @@ struct ResyncTable {
     func forEachRange(_ session: SQLSession, _ body: (ResyncKeyRange, [Int64]) throws -> Void) throws {
         var range: ResyncKeyRange = ResyncKeyRange()
         guard isPatchable else { return try body(range, checksums(of: range, count: 1, session)) }
-        let order: SQL = key.map { columns[$0].quoted }.joined(separator: ", ")
+        let order: SQL = key.map { columns[$0].quotedName }.joined(separator: ", ")
         let sizes: SQL = storedColumns.compactMap { columns[$0].size }.map { " + \($0)" }.joined(separator: "")
         repeat {
             range = ResyncKeyRange(after: range.through)
@@ -168,7 +158,7 @@ struct ResyncTable {
     /// Compares keys column by column. With `(a, b) > (1, 2)`, the server would not use the index.
     private func keys(_ sign: SQL, _ bound: [[UInt8]], ifEqual: SQL) -> SQL {
         zip(key.map { columns[$0] }, bound).reversed().reduce(ifEqual) { rest, part in
-            let (column, value): (SQL, SQL) = (part.0.quoted, part.0.literal(part.1))
+            let (column, value): (SQL, SQL) = (part.0.quotedName, part.0.literal(exactValue: part.1))
             return "(\(column) \(sign) \(value) OR \(column) = \(value) AND \(rest))"
         }
     }
@@ -187,18 +177,16 @@ struct ResyncTable {
 
     /// A condition that selects the row, in a table that ``isPatchable``.
     func condition(for row: ResyncRow) -> SQL {
-        key.map { "\(columns[$0].quoted) = \(columns[$0].literal(row.values[$0] ?? []))" }.joined(separator: " AND ")
+        key.map { "\(columns[$0].quotedName) = \(columns[$0].literal(exactValue: row.values[$0] ?? []))" }.joined(
+            separator: " AND ")
     }
 
     /// A builder for the statements that write rows, and the positions in ``ResyncRow/values`` of the values that it takes.
-    func makeBuilder(_ session: SQLSession) throws(SQLError) -> (builder: any RowStatementBuilder, positions: [Int]) {
-        if !isVersioned, let exact = try StoredColumn.all(of: name, session).rowEventEncoder(for: name) {
+    func makeBuilder() -> (builder: any RowStatementBuilder, positions: [Int]) {
+        if let exact = definition.generatedValueEncoder(into: name) {
             return (RowEventStatementBuilder(exact), imagePositions)
         }
-        let stored: [ResyncColumn] = columns.filter(\.isStored)
-        let inserts: InsertBuilder = InsertBuilder(
-            into: name.quoted, columns: stored.map(\.quoted), kinds: stored.map { .init(dataType: $0.dataType) })
-        return (inserts, storedColumns)
+        return (InsertBuilder(into: name, columns: columns.filter(\.isInserted)), storedColumns)
     }
 }
 

@@ -1,4 +1,5 @@
 import ClusterCore
+import DataTransfer
 import MariaDBClient
 import MariaDBWire
 import Orphans

@@ -91,7 +91,7 @@ final class ResyncRowMatcher {
 
     init(_ staged: StagedTable, own: FencedSiteSurvey.TableCopy, differences: RowDifferences) throws {
         (self.staged, self.own, self.differences) = (staged, own, differences)
-        (inserts, positions) = try own.table.makeBuilder(own.session)
+        (inserts, positions) = own.table.makeBuilder()
         try scratch.run("CREATE TABLE IF NOT EXISTS unmatched (digest INTEGER PRIMARY KEY, copies INTEGER)")
     }
 

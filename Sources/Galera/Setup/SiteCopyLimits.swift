@@ -19,18 +19,17 @@ enum SiteCopyLimits {
         return limits
     }
 
-    private static func of(_ table: TableName, _ session: SQLSession) throws(SQLError) -> [String] {
-        let columns: [StoredColumn] = try StoredColumn.all(of: table, session)
+    static func of(_ table: TableName, _ session: SQLSession) throws(SQLError) -> [String] {
+        guard let definition = try TableDefinition.read(table, session) else { return [] }
         var limits: [String] = []
-        if columns.hasHistoryByTransaction {
+        if definition.hasHistoryByTransaction {
             limits.append("the history of \(table), which is dated by transaction ids; its current rows are copied")
         }
-        guard columns.dependsOnTimeZone else { return limits }
-        let definition: String = try ShowCreateTableReader.read(table.quoted, isSequence: false, session)
-        // The server computes all generated columns again for a unique hash index.
-        if columns.rowEventEncoder(for: table) == nil
-            || ["WITH SYSTEM VERSIONING", ") USING HASH"].contains(where: definition.contains)
-        {
+        guard definition.dependsOnTimeZone else { return limits }
+        // The server computes all generated columns again for a unique hash index. Those of MEMORY tables are real ones.
+        let hashed: [TableDefinition.Index] =
+            definition.engine == "MEMORY" ? [] : try definition.indexes(ofType: "HASH", session)
+        if definition.generatedValueEncoder(into: table) == nil || !hashed.isEmpty {
             limits.append("the time zone of the stored generated columns of \(table); they are computed again, in UTC")
         } else if try session.query("SELECT 0 /*M!110200 + 1 */").scalar == "1" {
             limits.append(

@@ -29,7 +29,8 @@ struct CrossSiteTableRepair {
 
     func run() async throws {
         guard table.hasKey else {
-            throw AgentError("it has no primary key, or one with an ENUM or SET, so single rows cannot be repaired")
+            throw AgentError(
+                "it has no primary key, or one with an ENUM, SET or geometry, so single rows cannot be repaired")
         }
         var remainder: KeyRange? = KeyRange()
         var differing: [KeyRange] = []

@@ -8,30 +8,25 @@ import NIOCore
 /// Reads a table's rows as row events, which change rows without firing triggers or cascades.
 struct RepairableTable: Sendable {
     let queries: TableChecksumQueries
+    private let definition: TableDefinition
     private let encoder: RowEventEncoder
 
     private static let rowsPerDelete: Int = 1_000
 
     /// Reads the table's definition. Throws if row events cannot reproduce its rows.
     init(_ queries: TableChecksumQueries, _ session: SQLSession) throws(SQLError) {
-        let condition: SQL = "WHERE TABLE_SCHEMA = \(value: queries.schema) AND TABLE_NAME = \(value: queries.name)"
-        let type = try session.query("SELECT TABLE_TYPE FROM information_schema.TABLES \(condition)").scalar
-        guard type == "BASE TABLE" else { throw Self.failure("it is \(type?.lowercased() ?? "missing")") }
-        let rows = try session.query(
-            """
-            SELECT COLUMN_NAME, COLUMN_TYPE, CHARACTER_OCTET_LENGTH, COLUMN_KEY FROM information_schema.COLUMNS \
-            \(condition) ORDER BY ORDINAL_POSITION
-            """
-        ).rows
-        let columns = try rows.map { row throws(SQLError) -> RowImageColumnEncoder in
-            let (name, type, octets) = (SQL(identifier: row[0] ?? ""), row[1] ?? "", Int(row[2] ?? "") ?? 0)
-            if let column = RowImageColumnEncoder(quotedName: name, columnType: type, octets: octets) { return column }
-            throw Self.failure("the column \(name) has the unsupported type \(type)")
+        guard let table = try TableDefinition.read(queries.tableName, session) else {
+            throw Self.failure("it is missing")
         }
+        guard table.isPlain else { throw Self.failure("it is \(table.type.lowercased())") }
+        if let column = table.columns.first(where: { $0.rowImageEncoder == nil }) {
+            throw Self.failure("the column \(column.quotedName) has the unsupported type \(column.columnType)")
+        }
+        guard let key = table.primaryKey else { throw Self.failure("it has no primary key") }
         self.queries = queries
+        definition = table
         encoder = RowEventEncoder(
-            table: queries.tableName, columns: columns,
-            key: rows.indices.filter { rows[$0][3] == "PRI" })
+            table: table.name, columns: table.columns.compactMap(\.rowImageEncoder), key: key.columns)
     }
 
     /// The events that insert the range's rows with these digests; empty if there are none.
@@ -56,12 +51,7 @@ struct RepairableTable: Sendable {
 
     /// Prepares a session for ``apply(_:_:)``.
     func prepareForWriting(_ session: SQLSession) throws(SQLError) {
-        let forcedTriggers = try session.execute(
-            """
-            SELECT 1 FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA = ? AND EVENT_OBJECT_TABLE = ? \
-            AND @@slave_run_triggers_for_rbr = 'ENFORCE'
-            """, [.string(queries.schema), .string(queries.name)])
-        guard forcedTriggers.rows.isEmpty else {
+        if try definition.runsTriggersForRowEvents(session) {
             throw Self.failure("slave_run_triggers_for_rbr = ENFORCE would run its triggers")
         }
         try Self.apply(Data(RowChange.formatDescription.readableBytesView), session)
