@@ -26,79 +26,82 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
     /// - Returns: Why the log cannot bring the site back; nil if the capture can start, or the site is now unproven.
     func run(_ crashed: [SiteContinuity.Reading], of all: [SiteContinuity.Reading]) async throws -> String? {
         let (node, route) = try witness(among: crashed, of: all)
-        let (seen, end) = (route.seen, route.end)
-        guard seen.lastCommitted >= continuity.record.syncedSeqno else { return Self.setBack }
+        let end: LogEnd = route.end
+        guard route.seen.lastCommitted >= continuity.record.syncedSeqno else { return Self.setBack }
         var state = try await readLog { [idle = continuity.record.idle, seqno = route.recoveredSeqno] in
             try RecoveredState(seqno: seqno ?? .max, idle: idle, end, $0)
         }
-        var doubt = route.doubt(about: state)
-        let lostByPosition: Int = state.lostCount
-        if !route.isAsRecovered, try await findTransferred(&state, at: node) {
-            doubt = doubt ?? Self.bootstrappedNodeMissing
-        } else if route.needsRowCheck, try await !confirm(&state, at: node, route) {
-            if isSetBack(state, route) {
-                continuity.record.mayLack(after: end.floor, in: end.domain)
+        let replicated: GTIDPosition = try await site.requiredPosition(through: cluster.last).excluding(end.domain)
+        var facts: CrashRecoveryFacts = CrashRecoveryFacts(
+            hasNewWrites: !route.isAsRecovered, hasWritableNode: all.contains { !$0.route.seen.isReadOnly },
+            lacksOwnTransactions: state.firstLost != nil,
+            lacksReplicatedTransactions: !route.seen.position.covers(replicated), needsRowCheck: route.needsRowCheck,
+            unprovenReason: route.doubt(about: state))
+        while true {
+            switch facts.nextStep {
+            case .searchForIST:
+                let isFound: Bool = try await findTransferred(&state, at: node)
+                facts.ist = isFound ? .found(lacksOwnTransactions: state.firstLost != nil) : .notFound
+            case .checkRows: facts.rowCheck = try await checkRows(&state, at: node, route, of: all)
+            case .checkLastWrite: facts.lacksLastWrite = try await hasUnplacedLoss(state, at: node)
+            case .prepareRepair(let distrustsRecentWrites, let fences):
+                if distrustsRecentWrites, let oldest = state.kept.suffix(Self.searchedMax).first {
+                    notePossibleLoss(after: oldest.gtid.sequence - 1, in: end.domain)
+                }
+                if fences { try await site.fenceUsableNodes() }
+                facts.isPrepared = true
+            case .checkReplay: facts.isReplaySafe = try await canReplay(state, at: node, route)
+            case .requireAllMembers:
+                try site.requireAllMembers(in: all)
+                facts.hasAllMembers = true
+            case .resumeCapture:
+                continuity.markAcrossCrash(node, route)
+                return nil
+            case .refuse(let isLossUnbounded):
+                if isLossUnbounded { notePossibleLoss(after: end.floor, in: end.domain) }
                 return Self.setBack
+            case .repair(let repair):
+                try await perform(repair, of: state, at: node, route, replicated: replicated)
+                return nil
             }
-            doubt =
-                doubt ?? "after a crash of all its nodes, its rows do not confirm the position that InnoDB recovered"
         }
-        // An application may have removed those rows since, as the consumer of a queue does.
-        let isLossUncertain: Bool =
-            !route.isAsRecovered && state.lostCount > lostByPosition && !all.allSatisfy(\.node.hasStayedFenced)
-        let others = try await site.requiredPosition(through: cluster.last).excluding(end.domain)
-        if !seen.position.covers(others), try await hasUnplacedLoss(state, at: node) {
-            continuity.record.mayLack(after: end.floor, in: end.domain)
-            return Self.setBack
-        }
-        var isComplete = state.firstLost == nil && seen.position.covers(others)
-        if doubt == nil, isComplete, !route.isAsRecovered || all.contains(where: { !$0.route.seen.isReadOnly }) {
-            continuity.markAcrossCrash(node, route)
-            return nil
-        }
-        if doubt != nil, let oldest = state.kept.suffix(Self.searchedMax).first {
-            continuity.record.mayLack(after: oldest.gtid.sequence - 1, in: end.domain)
-        }
-        if doubt == nil || !isComplete { try await site.fenceUsableNodes() }
-        var mayReplay = isLossUncertain ? false : try await canReplay(state, at: node, route)
-        // An IST leaves no trace in the GTID state if it repeats the GTIDs with which the binlog already ended.
-        if !mayReplay, route.isAsRecovered, try await findTransferred(&state, at: node) {
-            (mayReplay, doubt) = (true, doubt ?? Self.bootstrappedNodeMissing)
-            isComplete = state.firstLost == nil && seen.position.covers(others)
-        }
-        let held = position(before: state.firstLost, end)
-        // A member that has not answered yet may be the bootstrapped node, whose position allows a replay.
-        if !isComplete, !mayReplay { try site.requireAllMembers(in: all) }
-        if !route.isAsRecovered {
-            doubt = doubt ?? "after a crash of all its nodes, somebody wrote before it was recovered"
-        }
-        if isComplete || !mayReplay, !seen.position.covers(others) { return Self.setBack }
-        if !isComplete, mayReplay { continuity.record.replayStart = GTIDState(held.gtids) }
+    }
+
+    private func perform(
+        _ repair: CrashRecoveryStep.Repair, of state: RecoveredState, at node: MonitoredGaleraNode,
+        _ route: BinlogRoute, replicated: GTIDPosition
+    ) async throws {
+        let held: GTIDPosition = position(before: state.firstLost, route.end)
+        if case .replay = repair { continuity.record.replayStart = GTIDState(held.gtids) }
         try await continuity.renumber(.accepted) {
-            if !isComplete, !mayReplay {
-                logger.warning(
-                    """
-                    a crash took this site's last transactions, and a replay could overwrite other rows on \(node.name), \
-                    so they are exported instead; run `wolfscale orphans show` here
-                    """)
-                return try await exportRest(after: GTIDPosition(held.gtids + others.gtids))
-            }
-            if !isComplete {
+            let unprovenReason: String?
+            switch repair {
+            case .renumber(let reason): unprovenReason = reason
+            case .replay(let reason):
                 let lost: String =
                     state.lostCount > 0 ? "the last \(state.lostCount) transactions" : "replicated transactions"
                 let text: String = "a crash took \(lost) from this site; replaying them from the log"
                 logger.warning("\(text). Nothing needs to be done; the site takes writes afterwards")
                 history.record("site.recovery", text)
-                doubt = try await replay(at: node) ?? doubt
+                unprovenReason = try await replay(at: node) ?? reason
+            case .export:
+                logger.warning(
+                    """
+                    a crash took this site's last transactions, and a replay could overwrite other rows on \(node.name), \
+                    so they are exported instead; run `wolfscale orphans show` here
+                    """)
+                return try await exportRest(after: GTIDPosition(held.gtids + replicated.gtids))
             }
-            let isUntouched = try await site.observe(node, inSync: true).counter == seen.counter
-            return doubt ?? (isUntouched ? nil : "somebody wrote while it was recovering from a crash")
+            let isUntouched: Bool = try await site.observe(node, inSync: true).counter == route.seen.counter
+            return unprovenReason ?? (isUntouched ? nil : "somebody wrote while it was recovering from a crash")
         }
-        return nil
     }
 
-    private static let bootstrappedNodeMissing: String =
-        "after a crash of all its nodes, the bootstrapped node left before the agent could check it"
+    /// Records that the site may lack the log's transactions after `sequence`.
+    private func notePossibleLoss(after sequence: UInt64, in domain: UInt32) {
+        continuity.record.mayLack(after: sequence, in: domain)
+    }
+
     private static let setBack: String =
         "this cluster is older than a crash can explain: \(SiteGTIDHistoryCheck.setBackAdvice)"
 
@@ -136,6 +139,17 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
     }
 
     // MARK: Asking the rows
+
+    private func checkRows(
+        _ state: inout RecoveredState, at node: MonitoredGaleraNode, _ route: BinlogRoute,
+        of all: [SiteContinuity.Reading]
+    ) async throws -> CrashRecoveryFacts.RowCheck {
+        let lostByPosition: Int = state.lostCount
+        if try await confirm(&state, at: node, route) { return .confirmed }
+        if isSetBack(state, route) { return .noReplayStart }
+        guard state.lostCount > lostByPosition else { return .unconfirmed }
+        return .moreLost(hasStayedFenced: all.allSatisfy(\.node.hasStayedFenced))
+    }
 
     /// Whether the node has the rows that `state` says it has. If it turns out to have lost more, `state` is corrected.
     ///
@@ -276,7 +290,7 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
 
     /// Exports what the site has lost and cannot get back by a replay. Returns why that leaves it unproven.
     private func exportRest(after held: GTIDPosition) async throws -> String {
-        for domain in site.domains { continuity.record.mayLack(after: held.sequence(in: domain), in: domain) }
+        for domain in site.domains { notePossibleLoss(after: held.sequence(in: domain), in: domain) }
         try consensus.exportAbandoned(from: try await readLog { try $0.start(for: held) })
         return "a crash took its last transactions, and they cannot be replayed; see `wolfscale orphans show` there"
     }
