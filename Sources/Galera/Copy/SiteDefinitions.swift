@@ -19,6 +19,8 @@ struct SiteDefinitions: Equatable {
     let grantTables: GrantTables
     /// The objects that could not be read, each with the error.
     var notes: [String]
+    /// The events whose status on some node ``events`` does not show, as ``StoredProgramName/label``.
+    private(set) var eventsWithLocalStatus: Set<ExactText> = []
 
     /// The rows of these engines belong to other tables or servers. Inserting them would duplicate them there.
     private static let enginesWithoutRows: Set<String> = ["MRG_MyISAM", "FEDERATED", "SPIDER"]
@@ -53,6 +55,21 @@ struct SiteDefinitions: Equatable {
         accounts = try reader.accounts().filter { $0.user != session.configuration.user }
         grantTables = try GrantTables(readFrom: session, except: session.configuration.user)
         notes = found
+    }
+
+    /// Finds the events that this site's own statements have enabled or disabled. Only the node that ran such a
+    /// statement shows it, and would keep that status after a promotion.
+    ///
+    /// - Parameter nodes: A session at each node. These definitions were read at the first.
+    mutating func readEventStatuses(at nodes: [SQLSession]) throws(SQLError) {
+        for (index, node) in nodes.enumerated() {
+            let statuses: SQL = index == 0 ? "'ENABLED'" : "'ENABLED', 'DISABLED'"
+            let query: SQL =
+                "SELECT EVENT_SCHEMA, EVENT_NAME FROM information_schema.EVENTS WHERE STATUS IN (\(statuses))"
+            for row in try node.query(query).rows {
+                eventsWithLocalStatus.insert("event \(row[0] ?? "").\(row[1] ?? "")")
+            }
+        }
     }
 
     /// The server's estimate of the size of all rows.

@@ -48,7 +48,8 @@ final class DrillRestore: @unchecked Sendable {
         let local: Set<TableName> = try dropTablesAlteredOnSingleNodes()
         var suspects: Set<TableName>? = changes?.tables
         if let (transactions, rest) = changes?.reversible(without: local), try undo(transactions) { suspects = rest }
-        let own: SiteDefinitions = try SiteDefinitions(session, toleratesDamage: true)
+        var own: SiteDefinitions = try SiteDefinitions(session, toleratesDamage: true)
+        try own.readEventStatuses(at: readers)
         var methods: [TableName: ResyncTableHeader.Method] = try changedSequences(own)
         let patches: [(staged: StagedTable, own: FencedSiteSurvey.TableCopy)] = try compare(own, suspects, &methods)
         let schema: SchemaDifference = SchemaDifference(

@@ -103,6 +103,7 @@ struct SchemaDifference {
         replaced += changed.sorted().filter {
             present[$0]?.map(Self.withoutSlaveStatus) != wanted[$0]?.map(Self.withoutSlaveStatus)
         }.flatMap { present[$0] ?? [] }
+        changed.formUnion(own.eventsWithLocalStatus.intersection(names.map(\.label)))
         // Dropping a package drops its body too.
         let packages: [ExactText] = names.filter(\.isPackage).map(\.label)
         if !changed.isDisjoint(with: packages) { changed.formUnion(packages) }

@@ -68,7 +68,8 @@ final class SiteResync: @unchecked Sendable {
     func close() { for session in readers + [session] { session.interrupt() } }
 
     func survey() throws {
-        let definitions: SiteDefinitions = try SiteDefinitions(session, toleratesDamage: true)
+        var definitions: SiteDefinitions = try SiteDefinitions(session, toleratesDamage: true)
+        try definitions.readEventStatuses(at: readers)
         state.withLock { $0.totalBytes = definitions.bytes }
         site = try FencedSiteSurvey(definitions, at: readers, distrusted: distrusted, scratch: scratch) { bytes in
             state.withLock { $0.comparedBytes += bytes }
