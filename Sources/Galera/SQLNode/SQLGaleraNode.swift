@@ -185,11 +185,21 @@ package final class SQLGaleraNode: SiteNode {
     }
 
     package func scheduledEvents() async throws(SQLError) -> SiteEventSchedulerState.Node? {
-        let rows = try await control.query("SELECT CONCAT(RTRIM(db), '.', RTRIM(name)), status FROM mysql.event").rows
-        let state = try await control.query("SELECT @@GLOBAL.event_scheduler, \(SQLSession.isReadOnly)").rows.first
-        guard let state, state[1] == "0" else { return nil }
-        let pairs = rows.compactMap { row in row[0].flatMap { name in row[1].map { (name.exact, $0) } } }
-        return SiteEventSchedulerState.Node(runs: state[0] == "ON", statuses: Dictionary(pairs) { first, _ in first })
+        try await control.run { session throws(SQLError) in
+            let start: String? = try session.query("SELECT @@gtid_binlog_pos").scalar
+            let rows = try session.query("SELECT CONCAT(RTRIM(db), '.', RTRIM(name)), status FROM mysql.event").rows
+            let state = try session.query(
+                "SELECT @@GLOBAL.event_scheduler, \(SQLSession.isReadOnly), @@gtid_binlog_pos, @@lower_case_table_names"
+            ).rows.first
+            guard let state, state[1] == "0" else { return nil }
+            let pairs = rows.compactMap { row in row[0].flatMap { name in row[1].map { (name.exact, $0) } } }
+            var node = SiteEventSchedulerState.Node(
+                runs: state[0] == "ON", statuses: Dictionary(pairs) { first, _ in first })
+            node.readAfter = start.flatMap { GTIDPosition($0) } ?? GTIDPosition()
+            node.readBefore = state[2].flatMap { GTIDPosition($0) } ?? GTIDPosition()
+            node.ignoresSchemaCase = state[3] != "0"
+            return node
+        }
     }
 
     package func clientCount() async throws(SQLError) -> Int {
