@@ -172,7 +172,7 @@ package final class GaleraBackend: DatabaseBackend, UsesBridgeActionExecutor {
         guard peer == cluster.leader else { return }
         bridge.channel.primarySiteCommitted(through: report.applied)
         verification.adopt(report.verification)
-        if let events = report.siteEvents { site.events = events }
+        if let events = report.siteEvents { bridge.events.receive(events) }
     }
 
     package func fill(_ report: inout PeerStatusReport) {
