@@ -34,16 +34,23 @@ import Testing
                 try b[0].execute("SELECT COUNT(*) > 6 FROM s.ticks").scalar == "1"
             }
 
-            try wolfscale(["drill", "start", "--no-compare"], at: lab.agentB)
-            try b[0].execute("ALTER EVENT s.cleanup ENABLE")
-            try b[1].execute("ALTER EVENT s.old ENABLE", "ALTER EVENT s.tick DISABLE")
-            try Lab.run(Lab.agent, ["drill", "end", "--config", lab.agentB.configuration], within: .seconds(120))
-            try #require(try events("ENABLED", at: lab.b) + events("DISABLED", at: lab.b) == [])
-
             try Lab.eventually("the bridge is healthy") { try BridgeMoveTests.words(lab.agentA).hasPrefix("Healthy") }
+            // This leaves the event enabled on no node until the next poll. So the switchover falls between two polls.
+            try a[1].execute("ALTER EVENT s.report COMMENT 'daily'")
+            try a[0].execute("SET wsrep_sync_wait = 1", "SELECT 1 FROM s.ticks")
+            try Lab.eventually("the agent has polled") { try events("ENABLED", at: lab.a).contains("report") }
             try a[1].execute("ALTER EVENT s.MAIL ENABLE", "ALTER EVENT s.report DISABLE")
             try lab.switchOver(to: lab.agentB, at: lab.agentA)
             #expect(try enabledEvents(afterPromotionOf: lab.b) == ["MAIL", "tick"])
+
+            try Lab.eventually("the standby site has no enabled event") { try events("ENABLED", at: lab.a).isEmpty }
+            try Lab.eventually("the bridge is healthy") { try BridgeMoveTests.words(lab.agentA).hasPrefix("Healthy") }
+            try wolfscale(["drill", "start", "--no-compare"], at: lab.agentA)
+            try a[0].execute("ALTER EVENT s.MAIL ENABLE")
+            try a[1].execute("ALTER EVENT s.old ENABLE", "ALTER EVENT s.tick DISABLE")
+            try Lab.run(Lab.agent, ["drill", "end", "--config", lab.agentA.configuration], within: .seconds(120))
+            #expect(try events("ENABLED", at: lab.a) == [])
+            try #require(try !events("DISABLED", at: lab.a).contains("tick"))
 
             // These statements reach the log compressed.
             for node in b { try node.execute("SET GLOBAL log_bin_compress = ON, GLOBAL log_bin_compress_min_len = 10") }
