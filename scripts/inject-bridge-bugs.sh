@@ -43,7 +43,7 @@ inject "a site follows although it has orphans" bridges Shipping/SiteGTIDHistory
 inject "a site that was set back takes writes" bridges Recovery/CaptureStarter.swift \
     'return .needsCopy(reason: reason)' 'return reason.isEmpty ? .needsCopy(reason: reason) : nil'
 inject "a crashed site does not get its last commits back" blackouts Recovery/PrimaryCrashRecovery.swift \
-    'state.firstLost == nil && ' ''
+    'lacksOwnTransactions: state.firstLost != nil,' 'lacksOwnTransactions: false,'
 inject "a standby site resumes at gtid_slave_pos" blackouts Shipping/SitePositionRows.swift \
     'if seen.isOrdinaryServer { return nil }' 'if seen.domain != 0 { return nil }'
 inject "a lease timer outlasts the lease" leases Site/GaleraFencingWatchdog.swift \
