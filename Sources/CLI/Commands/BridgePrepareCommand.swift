@@ -109,11 +109,16 @@ struct BridgePrepareCommand: ParsableCommand {
                 "this site's agent is running, and needs these settings. First follow \"Remove a bridge\" in "
                     + "/usr/share/doc/wolfscale/docs/bridge/maintain.md")
         }
-        try preparation(configuration).undo { if !yes { try ConfirmationPrompt.ask($0) } }
+        let accounts: [String] = try preparation(configuration).undo { if !yes { try ConfirmationPrompt.ask($0) } }
+        if dryRun { return printError("nothing was changed") }
+        let removal: String = "Remove \(LinuxFamily.current.optionFile) from all nodes"
+        guard !accounts.isEmpty else { return printError("the changes are undone. \(removal)") }
         printError(
-            dryRun
-                ? "nothing was changed"
-                : "the changes are undone. Remove \(LinuxFamily.current.optionFile) from all nodes")
+            """
+            only the changes that this host has recorded are undone. The agent's account was made earlier or on another \
+            host, so it remains, as do any settings that were changed there. Unless you need the account, run: \
+            DROP USER \(accounts.joined(separator: ", ")). \(removal)
+            """)
     }
 
     /// The password of the agent's account. If its file does not exist, a random one is written there.

@@ -85,7 +85,8 @@ package struct GaleraSitePreparation {
     /// Reverses the recorded changes, newest first. After a failure, the next call continues where this one stopped.
     ///
     /// - Parameter confirm: Called with the effect on replicas, if there is one. It throws to cancel.
-    package func undo(confirm: (String) throws -> Void) throws {
+    /// - Returns: The agent's accounts that remain, because the record does not have their creation.
+    package func undo(confirm: (String) throws -> Void) throws -> [String] {
         let path = PreparationRecord.path(configuration)
         guard var record = try PreparationRecord.load(configuration) else {
             throw CLIError("there is nothing to undo: `wolfscale bridge prepare` has recorded no changes in \(path)")
@@ -121,6 +122,10 @@ package struct GaleraSitePreparation {
             say("\(node) is not in the cluster. If it returns, run this command again")
         }
         if !isDryRun, record.changes.isEmpty { try DurableFile.remove(path) }
+        let user: String = configuration.database.user
+        return try survey.sessions.nodes[0].session
+            .query("SELECT Host FROM mysql.global_priv WHERE User = \(value: user)").rows
+            .map { GaleraAccountName(user: user, host: $0[0] ?? "").quoted.text }
     }
 
     /// Surveys the cluster. Throws unless all of its nodes, and no others, can be read.

@@ -137,8 +137,15 @@ import Testing
             #expect(!FileManager.default.fileExists(atPath: lab.bridge.agentA.dataDirectory))
             try lab.dba.prepare(.a)
             #expect(try state() != before)
-            _ = try output("bridge prepare --undo \(login)", at: .a, in: lab)
+            #expect(try output("bridge prepare --undo \(login)", at: .a, in: lab).contains("the changes are undone"))
             #expect(try state() == before)
+
+            // The record on an agent's new host lacks the creation of the account.
+            try lab.dba.prepare(.a)
+            let record: URL = URL(filePath: lab.bridge.agentA.dataDirectory + "/prepared.json")
+            try String(contentsOf: record, encoding: .utf8).replacing("DROP USER IF EXISTS", with: "SHOW GRANTS FOR")
+                .write(to: record, atomically: true, encoding: .utf8)
+            #expect(try output("bridge prepare --undo \(login)", at: .a, in: lab).contains("run: DROP USER"))
 
             try startAgents(lab)
             #expect(
