@@ -63,6 +63,8 @@ public struct DataVerificationStatus: Sendable, Hashable, Codable {
         }
     }
 
+    /// Differs for each verification. Nil from earlier releases.
+    public var id: String?
     /// The table being compared; nil if no verification is running.
     @ExplicitJSONNull public var table: String?
     /// When the last comparison ended; RFC 3339, UTC.
@@ -85,7 +87,7 @@ public struct DataVerificationStatus: Sendable, Hashable, Codable {
     public var nodesLeft: [String]?
 
     enum CodingKeys: String, CodingKey {
-        case table, tables, skipped, differences, definitions, failure, repaired
+        case id, table, tables, skipped, differences, definitions, failure, repaired
         case nodesLeft = "nodes_left"
         case finishedAt = "finished_at"
         case completeAt = "complete_at"

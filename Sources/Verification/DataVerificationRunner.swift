@@ -31,6 +31,7 @@ package final class DataVerificationRunner {
     package private(set) var isRunning = false
     /// Whether a run, even a cancelled one, may still hold snapshots or record findings.
     private var isBusy = false
+    private var startCount: Int = 0
     private let clock: any NodeClock
     private let createdAt: Date
 
@@ -70,11 +71,13 @@ package final class DataVerificationRunner {
         definitions: [DataVerificationStatus.SchemaDifference]? = nil, _ work: @escaping Job.Work,
         onFailure: @escaping Job.FailureHandler
     ) {
-        let fresh = DataVerificationStatus(
+        var fresh = DataVerificationStatus(
             table: "", finishedAt: status.finishedAt, completeAt: status.completeAt, differedAt: status.differedAt,
             definitions: definitions)
+        startCount += 1
+        fresh.id = "\(Int64(clock.date.timeIntervalSince1970 * 1_000))-\(startCount)"
         (status, isRunning) = (fresh, true)
-        job.start { [self] in
+        job.start { [self, fresh] in
             while isBusy { try await clock.sleep(for: Self.pollInterval) }
             try Task.checkCancellation()
             (status, isBusy) = (fresh, true)

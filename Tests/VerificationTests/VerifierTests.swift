@@ -20,14 +20,29 @@ import Testing
 
     private func start(_ work: @escaping Job.Work) { verifier.start(work) { _ in } }
 
+    private var findings: DataVerificationStatus {
+        var status: DataVerificationStatus = verifier.status
+        status.id = nil
+        return status
+    }
+
+    @Test func eachRunHasItsOwnID() async {
+        start {}
+        let first: String? = verifier.status.id
+        start {}
+        let second: String? = verifier.status.id
+        await clock.run(for: .seconds(1))
+        #expect(first != nil && second != first && verifier.status.id == second)
+    }
+
     @Test func aFailurePausesScheduledRunsUntilOneSucceeds() async {
         start { throw AgentError("no server") }
         #expect(verifier.status.table == "")
         await clock.run(for: .seconds(60))
-        #expect(verifier.status == DataVerificationStatus(failure: "no server") && !verifier.job.isDue)
+        #expect(findings == DataVerificationStatus(failure: "no server") && !verifier.job.isDue)
         start {}
         await clock.run(for: .seconds(1))
-        #expect(verifier.status == DataVerificationStatus() && verifier.job.isDue)
+        #expect(findings == DataVerificationStatus() && verifier.job.isDue)
     }
 
     @Test(arguments: [false, true]) func cancellingEndsTheRunAtOnce(hasStarted: Bool) async {
@@ -48,7 +63,7 @@ import Testing
         await clock.run(for: .seconds(1))
         start { verifier.skip("new") }
         await clock.run(for: .seconds(2))
-        #expect(verifier.status == DataVerificationStatus(skipped: ["new"]))
+        #expect(findings == DataVerificationStatus(skipped: ["new"]))
     }
 
     /// A table with the keys 1 to 1,000, of which the `wrong` ones differ; nil if the other server is offline.
