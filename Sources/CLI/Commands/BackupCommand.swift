@@ -23,21 +23,32 @@ struct BackupCommand: AsyncParsableCommand {
             var before: BackupStatus = try await api.call(.post, "/backup")
             let askedAt = Date()
             if !json { print("\(before.member) makes the backup; it continues if you interrupt this command") }
-            let asked = ContinuousClock.now
-            var hasBegun = false
-            while true {
-                try await Task.sleep(for: .milliseconds(500))
-                let status = try await api.status().backup
-                if let status, let copy = status.lastCopy, copy != before.lastCopy {
-                    if Self.predatesRequest(copy, before: before, askedAt: askedAt) {
-                        before = try await api.call(.post, "/backup")
-                        before.lastCopy = copy
-                        continue
-                    }
-                    if json { return try status.printAsJSON() }
-                    for note in status.notes ?? [] { print("about this backup: \(note)") }
-                    return print("\(copy) is complete")
+            var status: BackupStatus = try await follow(api, after: before)
+            if let copy = status.lastCopy, Self.predatesRequest(copy, before: before, askedAt: askedAt) {
+                before = try await api.call(.post, "/backup")
+                before.lastCopy = copy
+                status = try await follow(api, after: before)
+            }
+            if json { return try status.printAsJSON() }
+            for note in status.notes ?? [] { print("about this backup: \(note)") }
+            print("\(status.lastCopy ?? "the backup") is complete")
+        }
+
+        /// Waits for a backup that is newer than the last one of `before`.
+        private func follow(_ api: LocalAgentClient, after before: BackupStatus) async throws -> BackupStatus {
+            var asked: ContinuousClock.Instant = .now
+            var hasBegun: Bool = false
+            return try await JobFollower(isQuiet: json).follow {
+                do { return try await api.status() } catch {
+                    // An agent that restarts forgets the request, so the backup has to show again that it runs.
+                    hasBegun = false
+                    asked = .now
+                    throw error
                 }
+            } assess: { (node: NodeStatus) in
+                let status: BackupStatus? = node.backup
+                // The names are times. Deleting the newest backup makes an older one the last.
+                if let status, let copy = status.lastCopy, copy > before.lastCopy ?? "" { return .ended(status) }
                 if status?.copyingMB != nil { hasBegun = true }
                 // Failures are ignored while the backup is still copying data.
                 if status?.copyingMB == nil, let failure = status?.failure,
@@ -45,13 +56,14 @@ struct BackupCommand: AsyncParsableCommand {
                 {
                     throw CLIError(failure.addingRemedy("Fix the cause, and run `wolfscale backup now` again"))
                 }
-                if !hasBegun, ContinuousClock.now - asked > .seconds(60) {
+                if !hasBegun, .now - asked > .seconds(60) {
                     throw CLIError(
                         """
                         no member has begun the backup within a minute; see the log of \(before.member) \
                         (`journalctl -u wolfscale` there)
                         """)
                 }
+                return .running(nil)
             }
         }
 

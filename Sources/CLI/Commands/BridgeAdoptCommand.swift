@@ -62,37 +62,38 @@ struct BridgeAdoptCommand: AsyncParsableCommand {
     }
 
     private func follow(_ api: LocalAgentClient) async throws {
-        var progress = ProgressPrinter(isQuiet: json)
-        var status: SiteAdoptionStatus = try await api.call(.get, Self.path)
-        while status.state == .running {
-            progress.show(status.step)
-            try await Task.sleep(for: .milliseconds(200))
-            status = try await api.call(.get, Self.path)
+        let follower: JobFollower = JobFollower(isQuiet: json, interval: .milliseconds(200))
+        let status: SiteAdoptionStatus = try await follower.follow {
+            try await api.call(.get, Self.path) as SiteAdoptionStatus
+        } assess: {
+            $0.state == .running ? .running($0.step) : .ended($0)
         }
         if json { try status.printAsJSON() }
-        for channel in status.channels { progress.show("removed \(channel)") }
+        for channel in status.channels { follower.show("removed \(channel)") }
         guard status.state == .finished else {
             let failure: String? = status.failure?.addingRemedy("Fix the cause, and run this command again")
             throw CLIError(failure ?? "the agent was restarted; run this command again")
         }
-        progress.show("the bridge feeds this site now")
+        follower.show("the bridge feeds this site now")
     }
 
     /// A comparison needs a standby site that is at most a few seconds behind.
     private func compare(_ api: LocalAgentClient) async throws {
-        var progress = ProgressPrinter(isQuiet: json)
-        if try await api.status().delay?.state.isInForce == true {
-            return progress.show("the sites are not compared, because this one is delayed")
+        let follower: JobFollower = JobFollower(isQuiet: json)
+        let adopted: NodeStatus = try await api.status()
+        if adopted.delay?.state.isInForce == true {
+            return follower.show("the sites are not compared, because this one is delayed")
         }
-        let goal = try await api.status().log.committed
-        while case let status = try await api.status(), status.log.applied < goal {
+        try await follower.follow {
+            try await api.status()
+        } assess: { status -> JobFollower.Progress<Void> in
+            if status.log.applied >= adopted.log.committed { return .ended(()) }
             guard ["replica", "recovering"].contains(status.database.state) else {
                 throw CLIError(
                     "the sites were not compared, because this site is \(status.database.state). Fix what "
                         + "`wolfscale status` reports, then run `wolfscale verify`")
             }
-            progress.show("applying the backlog")
-            try await Task.sleep(for: .milliseconds(500))
+            return .running("applying the backlog")
         }
         do { try await VerifyCommand.parse(["--config", options.path()] + (json ? ["--json"] : [])).run() } catch let
             code as ExitCode

@@ -74,7 +74,7 @@ struct BridgeCommand: AsyncParsableCommand {
             }
             let status: SiteDataReloadStatus = try await api.call(
                 .post, "/bridge/resync", body: SiteReloadRequest(dryRun: dryRun), timeout: surveyTimeout)
-            guard dryRun || noWait else { return try await followTransfer(api, json: json) }
+            guard dryRun || noWait else { return try await follow(status, api, json: json) }
             if json { return try status.printAsJSON() }
             print(dryRun ? "this site can be resynchronised" : "the comparison has begun; see `wolfscale status`")
         }
@@ -113,37 +113,52 @@ struct BridgeCommand: AsyncParsableCommand {
             let body = try await api.send(
                 .post, "/bridge/reload", body: SiteReloadRequest(replace: replace), timeout: surveyTimeout)
             if noWait { return json ? body.printAsIs() : print("the copy has begun; see `wolfscale status`") }
-            try await followTransfer(api, json: json)
+            try await follow(api.decode(SiteDataReloadStatus.self, from: body), api, json: json)
         }
     }
 
-    private static func followTransfer(_ api: LocalAgentClient, json: Bool) async throws {
-        var progress = ProgressPrinter(isQuiet: json)
-        while true {
-            let body = try await api.send(.get, "/bridge/reload")
-            let status = try api.decode(SiteDataReloadStatus.self, from: body)
-            switch status.state {
-            case .none:
-                throw CLIError(
-                    "the agent was restarted during the copy; see `wolfscale status` for whether it continues")
-            case .failed:
-                let failure: String = status.failure ?? "the copy failed"
-                throw CLIError(
-                    failure.addingRemedy(
-                        "See the agent's log (`journalctl -u wolfscale`), fix the cause, and run this command again"))
-            case .finished:
-                if json { return body.printAsIs() }
-                for item in status.leftOut { print("not taken over: \(item)") }
-                for account in status.serviceAccounts ?? [] {
-                    print("kept with this site's password and privileges: account \(account)")
-                }
-                if let resync = status.resync { print(resync.text(receivedBytes: status.receivedBytes)) }
-                if let orphans = status.orphans { print("the writes that only this site had are in \(orphans)") }
-                return print("this site has the other site's data, and follows it")
-            case .running:
-                progress.show(status.description + (status.failure.map { " (tried again: \($0))" } ?? ""))
-            }
-            try await Task.sleep(for: .seconds(1))
+    private static func follow(_ started: SiteDataReloadStatus, _ api: LocalAgentClient, json: Bool) async throws {
+        var body: Data = Data()
+        let status: SiteDataReloadStatus = try await JobFollower(isQuiet: json, interval: .seconds(1)).follow {
+            body = try await api.send(.get, "/bridge/reload")
+            return try api.decode(SiteDataReloadStatus.self, from: body)
+        } assess: {
+            try progress(of: started, in: $0)
+        }
+        if json { return body.printAsIs() }
+        for item in status.leftOut { print("not taken over: \(item)") }
+        for account in status.serviceAccounts ?? [] {
+            print("kept with this site's password and privileges: account \(account)")
+        }
+        if let resync = status.resync { print(resync.text(receivedBytes: status.receivedBytes)) }
+        if let orphans = status.orphans { print("the writes that only this site had are in \(orphans)") }
+        print("this site has the other site's data, and follows it")
+    }
+
+    static func progress(of started: SiteDataReloadStatus, in status: SiteDataReloadStatus) throws(CLIError)
+        -> JobFollower.Progress<SiteDataReloadStatus>
+    {
+        switch status.state {
+        case .none:
+            let restart: CLIError = CLIError(
+                "the agent was restarted during the copy; see `wolfscale status` for whether it continues")
+            // Without an id, a job that resumes cannot be told from another one.
+            guard started.id != nil else { throw restart }
+            return .missing(restart)
+        case _ where status.id != started.id:
+            throw CLIError(
+                "another reload or resynchronisation has begun, so the result of this one is unknown; see `wolfscale status`"
+            )
+        case .failed where status.abandoned == true:
+            throw CLIError(
+                "the copy was abandoned: \(status.failure ?? "the agent gave no reason")".addingRemedy(
+                    "`wolfscale status` shows what this site needs now"))
+        case .failed:
+            throw CLIError(
+                (status.failure ?? "the copy failed").addingRemedy(
+                    "See the agent's log (`journalctl -u wolfscale`), fix the cause, and run this command again"))
+        case .finished: return .ended(status)
+        case .running: return .running(status.description + (status.failure.map { " (tried again: \($0))" } ?? ""))
         }
     }
 }

@@ -81,7 +81,6 @@ struct DelayCommand: AsyncParsableCommand {
                 valueName: "gtid-or-time"))
         var before: String
 
-        private static let pollInterval: Duration = .milliseconds(500)
         /// The problems that keep a database from applying the log until a person acts.
         private static let stops: Set<ProblemCode> = [
             .applierStopped, .diverged, .needsCopy, .databaseDown, .noUsableNode,
@@ -102,27 +101,7 @@ struct DelayCommand: AsyncParsableCommand {
             let request: DelayForwardRequest = try Self.request(before: before)
             let api: LocalAgentClient = try LocalAgentClient(options.file.load())
             var status: ApplyDelayStatus = try await api.call(.post, "/delay/forward", body: request)
-            let goal: LSN = status.releasedLSN
-            var progress: ProgressPrinter = ProgressPrinter(isQuiet: options.json)
-            while status.appliedLSN < goal {
-                try await Task.sleep(for: Self.pollInterval)
-                status = try await api.call(.get, "/delay")
-                guard status.state == .held, status.releasedLSN == goal else {
-                    throw CLIError(
-                        "another command has moved or ended the hold at \(before); see `wolfscale delay status`")
-                }
-                guard status.appliedLSN < goal else { break }
-                let node: NodeStatus = try await api.status()
-                let problem: Problem? = node.problems?.first { Self.stops.contains($0.code) }
-                if let problem {
-                    throw CLIError("the database cannot roll forward: \(problem.sentence). This member stays held")
-                }
-                let state: String = node.database.state
-                progress.show(
-                    state == "replica"
-                        ? "entries to apply: \(goal - status.appliedLSN)"
-                        : "waiting, because the database is \(state); see `wolfscale status`")
-            }
+            if status.appliedLSN < status.releasedLSN { status = try await follow(api, to: status.releasedLSN) }
             // An agent that has just started may not have known how far its database was.
             if let gtid = request.beforeGTID, status.next?.gtid != gtid {
                 throw CLIError(
@@ -131,6 +110,26 @@ struct DelayCommand: AsyncParsableCommand {
             }
             if options.json { return try status.printAsJSON() }
             print(ApplyDelayFormatter.render(status))
+        }
+
+        private func follow(_ api: LocalAgentClient, to goal: LSN) async throws -> ApplyDelayStatus {
+            try await JobFollower(isQuiet: options.json).follow {
+                (try await api.call(.get, "/delay") as ApplyDelayStatus, try await api.status())
+            } assess: { status, node in
+                guard status.state == .held, status.releasedLSN == goal else {
+                    throw CLIError(
+                        "another command has moved or ended the hold at \(before); see `wolfscale delay status`")
+                }
+                guard status.appliedLSN < goal else { return .ended(status) }
+                if let problem = node.problems?.first(where: { Self.stops.contains($0.code) }) {
+                    throw CLIError("the database cannot roll forward: \(problem.sentence). This member stays held")
+                }
+                let state: String = node.database.state
+                return .running(
+                    state == "replica"
+                        ? "entries to apply: \(goal - status.appliedLSN)"
+                        : "waiting, because the database is \(state); see `wolfscale status`")
+            }
         }
     }
 

@@ -40,8 +40,8 @@ struct DrillCommand: AsyncParsableCommand {
                 if dryRun { return options.json ? try preview.printAsJSON() : print(notes + "a drill can begin here") }
                 if preview.state == .none { try ConfirmationPrompt.ask(notes + Self.warning) }
             }
-            _ = try await ask(isDryRun: false)
-            let status: DrillStatus = try await follow(api, isQuiet: options.json) {
+            let started: DrillStatus = try await ask(isDryRun: false)
+            let status: DrillStatus = try await follow(started, api, isQuiet: options.json) {
                 $0.state == .finished || $0.state == .open && !$0.endpoints.isEmpty
             }
             try show(status, asJSON: options.json)
@@ -70,7 +70,7 @@ struct DrillCommand: AsyncParsableCommand {
             let api: LocalAgentClient = try LocalAgentClient(options.file.load())
             var status: DrillStatus = try await api.call(
                 .post, "/drill/end", body: DrillEndRequest(compare: noCompare ? false : nil))
-            if !noWait { status = try await follow(api, isQuiet: options.json) { $0.state == .finished } }
+            if !noWait { status = try await follow(status, api, isQuiet: options.json) { $0.state == .finished } }
             try show(status, asJSON: options.json)
             if status.sitesEqual == false || status.failure != nil { throw ExitCode.failure }
         }
@@ -85,16 +85,26 @@ struct DrillCommand: AsyncParsableCommand {
         func run() async throws { try await options.show(.get, "/drill") { ($0 as DrillStatus).text } }
     }
 
-    private static func follow(_ api: LocalAgentClient, isQuiet: Bool, until isDone: (DrillStatus) -> Bool) async throws
-        -> DrillStatus
-    {
-        var progress: ProgressPrinter = ProgressPrinter(isQuiet: isQuiet)
-        while true {
-            let status: DrillStatus = try await api.call(.get, "/drill")
-            if isDone(status) { return status }
-            if status.state != .open { progress.show(status.step + (status.failure.map { " (\($0))" } ?? "")) }
-            try await Task.sleep(for: .milliseconds(100))
+    private static func follow(
+        _ started: DrillStatus, _ api: LocalAgentClient, isQuiet: Bool, until isDone: (DrillStatus) -> Bool
+    ) async throws -> DrillStatus {
+        try await JobFollower(isQuiet: isQuiet, interval: .milliseconds(100)).follow {
+            try await api.call(.get, "/drill") as DrillStatus
+        } assess: {
+            try progress(of: started, in: $0, until: isDone)
         }
+    }
+
+    static func progress(of started: DrillStatus, in status: DrillStatus, until isDone: (DrillStatus) -> Bool)
+        throws(CLIError) -> JobFollower.Progress<DrillStatus>
+    {
+        guard status.startedAt == started.startedAt else {
+            throw CLIError(
+                "the agent no longer reports the drill that began at \(started.startedAt ?? "?"), so its result is "
+                    + "unknown; see `wolfscale drill status`")
+        }
+        if isDone(status) { return .ended(status) }
+        return .running(status.state == .open ? nil : status.step + (status.failure.map { " (\($0))" } ?? ""))
     }
 
     private static func show(_ status: DrillStatus, asJSON: Bool) throws {

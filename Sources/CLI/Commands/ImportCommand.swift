@@ -45,9 +45,10 @@ struct ImportCommand: AsyncParsableCommand {
             let request = ImportRequest(
                 .start, from: from, user: user, password: password?.trimmingCharacters(in: .newlines), usesTLS: tls,
                 databases: names)
-            try await api.send(.post, ImportCommand.path, body: request, timeout: .seconds(60))
+            let started: ImportStatus = try await api.call(
+                .post, ImportCommand.path, body: request, timeout: .seconds(60))
             if !json { print("the import has begun; it continues if you interrupt this command") }
-            let status = try await ImportCommand.follow(api, silently: json) {
+            let status = try await ImportCommand.follow(started, api, silently: json) {
                 $0.phase == .following && $0.behindSeconds == nil
             }
             if json { return try status.printAsJSON() }
@@ -95,7 +96,9 @@ struct ImportCommand: AsyncParsableCommand {
             if !yes { try ConfirmationPrompt.ask("\(status.from ?? "The source") will take no more writes.") }
             let request = ImportRequest(.finish, skipComparison: skipComparison)
             try await api.send(.post, ImportCommand.path, body: request, timeout: .seconds(20))
-            let end = try await ImportCommand.follow(api, failing: true, silently: json) { $0.phase == .finished }
+            let end = try await ImportCommand.follow(status, api, failing: true, silently: json) {
+                $0.phase == .finished
+            }
             if json { return try end.printAsJSON() }
             for note in end.notes { print(note) }
             print(
@@ -139,23 +142,24 @@ struct ImportCommand: AsyncParsableCommand {
 
     /// Polls the import's status and prints its progress until `isDone`.
     private static func follow(
-        _ api: LocalAgentClient, failing: Bool = false, silently: Bool, until isDone: (ImportStatus) -> Bool
+        _ started: ImportStatus, _ api: LocalAgentClient, failing: Bool = false, silently: Bool,
+        until isDone: (ImportStatus) -> Bool
     ) async throws -> ImportStatus {
-        var progress = ProgressPrinter(isQuiet: silently)
-        while true {
-            try await Task.sleep(for: .milliseconds(500))
-            let status: ImportStatus
-            do { status = try await self.status(api) } catch {
-                // Keep polling after an error, because the leader may be changing.
-                progress.show("waiting: \(error)")
-                continue
-            }
-            if isDone(status) { return status }
-            if status.phase == .none {
+        var follower: JobFollower = JobFollower(isQuiet: silently, skipsStaleReport: true)
+        // The import is recorded in the log, so the next leader continues it after any outage.
+        follower.outageMax = nil
+        return try await follower.follow {
+            try await status(api)
+        } assess: { status in
+            if status.phase == .none || started.from != nil && status.from != started.from {
                 throw CLIError("somebody has aborted the import; `wolfscale import start` begins a new one")
             }
+            if isDone(status) { return .ended(status) }
+            if status.phase == .finished {
+                throw CLIError("somebody has finished the import meanwhile; see `wolfscale import status`")
+            }
             if failing, status.isFinishing != true, let failure = status.failure { throw CLIError(failure) }
-            progress.show(status.failure.map { "problem: \($0)" } ?? status.description)
+            return .running(status.failure.map { "problem: \($0)" } ?? status.description)
         }
     }
 }

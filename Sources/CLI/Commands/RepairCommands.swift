@@ -33,13 +33,27 @@ struct RebuildCommand: AsyncParsableCommand {
 
     /// Prints the rebuild's progress until it ends. `previous` is the time of the member's previous rebuild.
     private func follow(_ api: LocalAgentClient, since previous: String?) async throws {
-        var progress = ProgressPrinter(isQuiet: json)
-        var hasBegun = false
-        let asked = ContinuousClock.now
-        while true {
-            try await Task.sleep(for: .milliseconds(500))
-            let cluster = try await api.cluster()
-            guard let member = cluster.members.first(where: { $0.id == node }) else {
+        var run: Run = Run(node: node, previous: previous)
+        let asked: ContinuousClock.Instant = .now
+        let member: MemberStatus = try await JobFollower(isQuiet: json, skipsStaleReport: true).follow {
+            try await api.cluster()
+        } assess: { cluster in
+            try run.progress(of: cluster.members.first { $0.id == node }, after: .now - asked)
+        }
+        if json { return try member.printAsJSON() }
+        print("\(node) has a new database and follows the log")
+    }
+
+    /// Recognises the end of the rebuild that this command has asked for.
+    struct Run {
+        let node: String
+        let previous: String?
+        var hasBegun: Bool = false
+
+        mutating func progress(of member: MemberStatus?, after waited: Duration) throws(CLIError)
+            -> JobFollower.Progress<MemberStatus>
+        {
+            guard let member else {
                 throw CLIError(
                     "\(node) is not a member any more, so its rebuild cannot be followed; see `wolfscale members`")
             }
@@ -49,22 +63,26 @@ struct RebuildCommand: AsyncParsableCommand {
                         "Fix the cause, and run `wolfscale rebuild \(node)` again"))
             }
             // A small database may be rebuilt entirely between two polls.
-            hasBegun = hasBegun || member.state == .rebuilding || member.copiedAt != previous
+            let isCopied: Bool = member.copiedAt != nil && member.copiedAt != previous
+            hasBegun = hasBegun || member.state == .rebuilding || isCopied
             if hasBegun, member.state == .active, member.condition == nil {
-                if json { return try member.printAsJSON() }
-                return print("\(node) has a new database and follows the log")
+                if isCopied { return .ended(member) }
+                return .missing(
+                    CLIError(
+                        "\(node) follows the log, but reports no new database, as after a restart of its agent. Run "
+                            + "`wolfscale rebuild \(node)` again"))
             }
-            if !hasBegun, member.state == .active, ContinuousClock.now - asked > .seconds(30) {
+            if !hasBegun, member.state == .active, waited > .seconds(30) {
                 throw CLIError(
                     """
                     \(node) has not begun the rebuild within 30 seconds; see its log (`journalctl -u wolfscale` \
                     there)
                     """)
             }
-            let text =
+            let text: String =
                 member.rebuild?.description ?? member.condition?.action ?? member.condition?.reason
                 ?? member.state.rawValue
-            progress.show("\(node): \(text)")
+            return .running("\(node): \(text)")
         }
     }
 }

@@ -65,21 +65,20 @@ struct SwitchoverCommand: AsyncParsableCommand {
             return try await api.send(.post, "/cluster/switchover", body: request, timeout: .seconds(90))
         } catch {
             guard error.isOutcomeUnknown, site != nil, !dryRun else { throw error }
-            guard var now = try? await api.cluster() else {
+            guard let now = try? await api.cluster() else {
                 throw CLIError("\(error). The move may still complete: run `wolfscale status` on another host")
             }
             guard now.bridge != true else { throw error }
-            let deadline = ContinuousClock.now + .seconds(60)
-            while .now < deadline {
-                if let leader = now.members.first(where: { $0.id == now.leaderID }), leader.site == site,
+            return try await JobFollower(isQuiet: true, interval: .milliseconds(200)).follow {
+                try await api.cluster()
+            } assess: { cluster in
+                if let leader = cluster.members.first(where: { $0.id == cluster.leaderID }), leader.site == site,
                     leader.state == .active
                 {
-                    return try JSONEncoder().encode(SwitchoverResult(leaderID: leader.id, term: now.term))
+                    return .ended(try JSONEncoder().encode(SwitchoverResult(leaderID: leader.id, term: cluster.term)))
                 }
-                try await Task.sleep(for: .milliseconds(200))
-                now = try await api.cluster()
+                return .missing(error)
             }
-            throw error
         }
     }
 }

@@ -50,22 +50,41 @@ struct VerifyCommand: AsyncParsableCommand {
         throw CLIError("the comparison was stopped before it was complete; run `wolfscale verify` to begin again")
     }
 
-    private func follow(_ api: LocalAgentClient, from before: DataVerificationStatus) async throws
+    private func follow(_ api: LocalAgentClient, from started: DataVerificationStatus) async throws
         -> DataVerificationStatus
     {
-        var progress = ProgressPrinter(isQuiet: json)
-        var hasBegun = false
-        while true {
-            try await Task.sleep(for: .milliseconds(500))
-            guard let status = try await api.status().verification else { continue }
+        var run: Run = Run(started: started)
+        return try await JobFollower(isQuiet: json, skipsStaleReport: true).follow {
+            try await api.status()
+        } assess: {
+            try run.progress(in: $0.verification)
+        }
+    }
+
+    /// Tells the verification that this command has started from earlier and later ones. A follower's status lags
+    /// behind the leader's.
+    struct Run {
+        let started: DataVerificationStatus
+        var hasBegun: Bool = false
+
+        mutating func progress(in status: DataVerificationStatus?) throws(CLIError)
+            -> JobFollower.Progress<DataVerificationStatus>
+        {
+            let lost: CLIError = CLIError(
+                "the agent has no result of this comparison, because it was restarted or another one has begun; run "
+                    + "`wolfscale verify` again")
+            guard let status else { return .missing(lost) }
+            if let id = status.id, let own = started.id, id != own {
+                guard hasBegun else { return .missing(lost) }
+                throw CLIError(
+                    "another comparison has replaced this one; run `wolfscale verify` again when it has ended")
+            }
             if let table = status.table {
                 hasBegun = true
-                if !table.isEmpty { progress.show("comparing \(table)") }
-                continue
+                return .running(table.isEmpty ? nil : "comparing \(table)")
             }
-            // The status may still be that of the previous verification.
-            guard hasBegun || status.finishedAt != before.finishedAt || status.failure != nil else { continue }
-            return status
+            let hasFinished: Bool = status.finishedAt != nil && status.finishedAt != started.finishedAt
+            return hasFinished || status.failure != nil ? .ended(status) : .missing(lost)
         }
     }
 

@@ -36,20 +36,6 @@ enum PasswordPrompt {
     }
 }
 
-/// Prints the progress of a polled operation, skipping a line that repeats the previous one.
-struct ProgressPrinter {
-    let isQuiet: Bool
-    var previous = ""
-
-    mutating func show(_ line: String) {
-        if !isQuiet, line != previous {
-            print(line.escapingControlCharacters())
-            fflush(nil)
-        }
-        previous = line
-    }
-}
-
 /// Replaces the standard library's function in this module, so that no command sends control characters to a terminal.
 func print(_ text: String = "", terminator: String = "\n") {
     Swift.print(text.escapingControlCharacters(keepsLayout: true), terminator: terminator)

@@ -55,8 +55,11 @@ struct HostUpgradeRunner {
     /// How long an agent may take to detect a newly installed package.
     private static let packageDetectionDelay = Duration.seconds(3)
 
-    func plan() async throws -> UpgradePlan {
-        let cluster = try await api.cluster()
+    private var follower: JobFollower { JobFollower(isQuiet: isQuiet, interval: .milliseconds(250)) }
+
+    func plan() async throws -> UpgradePlan { try Self.plan(for: await api.cluster()) }
+
+    private static func plan(for cluster: ClusterStatus) throws(CLIError) -> UpgradePlan {
         if cluster.bridge == true {
             throw CLIError(
                 "the agent does not run the Galera nodes. Upgrade them as usual, and the agents one after another"
@@ -79,11 +82,11 @@ struct HostUpgradeRunner {
         try await api.send(.post, "/cluster/restart-database")
         let committed = try await api.status().log.committed
         try await awaitDatabase(own, through: committed)
-        var after = try await self.plan()
         let deadline = ContinuousClock.now + Self.packageDetectionDelay
-        while after.needsRestart(own), ContinuousClock.now < deadline {
-            try await Task.sleep(for: .milliseconds(250))
-            after = try await self.plan()
+        let after: UpgradePlan = try await follower.follow {
+            try await self.plan()
+        } assess: {
+            $0.needsRestart(own) && .now < deadline ? .running(nil) : .ended($0)
         }
         guard let now = after.hosts.first(where: { $0.id == own }), !after.needsRestart(own) else {
             throw CLIError(
@@ -105,22 +108,20 @@ struct HostUpgradeRunner {
     /// Waits until no member is recovering, and returns the plan. Throws if a member needs intervention.
     private func settledPlan(_ own: String) async throws -> UpgradePlan {
         let (begun, deadline) = (ContinuousClock.now, ContinuousClock.now + Self.databaseTimeout)
-        var progress = ProgressPrinter(isQuiet: isQuiet)
-        while true {
-            let plan = try await plan()
+        return try await follower.follow {
+            try await api.cluster()
+        } assess: { cluster in
+            let plan: UpgradePlan = try Self.plan(for: cluster)
             if let obstacle = plan.obstacles.first(where: { !$0.isTransient }) ?? plan.obstacles.first {
                 guard obstacle.isTransient, ContinuousClock.now < deadline else {
                     throw CLIError(
                         "no host may be interrupted now. \(obstacle.member): \(obstacle.reason)".addingRemedy(
                             "Run this command again when that is resolved"))
                 }
-                progress.show("waiting for \(obstacle.member): \(obstacle.reason)")
-            } else if plan.next?.id == own && plan.needsRestart(own)
-                || ContinuousClock.now - begun > Self.packageDetectionDelay
-            {
-                return plan
+                return .running("waiting for \(obstacle.member): \(obstacle.reason)")
             }
-            try await Task.sleep(for: .milliseconds(250))
+            let isNext: Bool = plan.next?.id == own && plan.needsRestart(own)
+            return isNext || .now - begun > Self.packageDetectionDelay ? .ended(plan) : .running(nil)
         }
     }
 
@@ -151,17 +152,20 @@ struct HostUpgradeRunner {
     /// Waits until the local database serves in its role and has applied the log through `lsn`.
     private func awaitDatabase(_ own: String, through lsn: LSN) async throws {
         let deadline = ContinuousClock.now + Self.databaseTimeout
-        var progress = ProgressPrinter(isQuiet: isQuiet)
-        while ContinuousClock.now < deadline {
-            let (status, cluster) = (try await api.status(), try await api.cluster())
+        try await follower.follow {
+            (try await api.status(), try await api.cluster())
+        } assess: { status, cluster -> JobFollower.Progress<Void> in
             let member = cluster.members.first { $0.id == own }
             let serves = status.database.state == (status.raft.state == "leader" ? "primary" : "replica")
             let due: LSN = min(lsn, status.delay?.releasedLSN ?? lsn)
-            if serves, member?.state == .active, member?.software?.mariadb != nil, status.log.applied >= due { return }
-            if let reason = member?.condition?.sentence { progress.show("\(own): \(reason)") }
-            try await Task.sleep(for: .milliseconds(200))
+            if serves, member?.state == .active, member?.software?.mariadb != nil, status.log.applied >= due {
+                return .ended(())
+            }
+            guard .now < deadline else {
+                throw CLIError("the database of \(own) is not back yet; see `wolfscale status`, then run this again")
+            }
+            return .running(member?.condition.map { "\(own): \($0.sentence)" })
         }
-        throw CLIError("the database of \(own) is not back yet; see `wolfscale status`, then run this again")
     }
 
     private func report(_ text: String) { if !isQuiet { print(text) } }
