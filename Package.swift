@@ -324,7 +324,7 @@ let package = Package(
             name: "PlatformTests", dependencies: ["ClusterCore", "Platform"],
             swiftSettings: strict),
         .testTarget(
-            name: "ConfigTests", dependencies: ["ClusterCore", "Config", "Cryptography", "LabSupport"],
+            name: "ConfigTests", dependencies: ["APIModel", "ClusterCore", "Config", "Cryptography", "LabSupport"],
             swiftSettings: strict),
         .testTarget(
             name: "DataTransferTests", dependencies: ["ClusterCore", "DataTransfer", "LabSupport", "MariaDBClient"],

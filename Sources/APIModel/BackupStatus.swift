@@ -50,17 +50,42 @@ public struct BackupStatus: Sendable, Hashable, Codable {
 public struct RestoreAccountRequest: Sendable, Hashable, Codable {
     /// The hash as MariaDB's `PASSWORD()` computes it. The password itself never leaves the client.
     public var passwordHash: String
+    /// The schemas that the account may change. If omitted, it gets nearly all privileges.
+    public var schemas: [String]?
+    /// The leader drops the account unless the client renews it within this time. If omitted, it lasts a week.
+    public var leaseSeconds: Int?
 
-    enum CodingKeys: String, CodingKey { case passwordHash = "password_hash" }
+    public static let leaseSecondsRange: ClosedRange<Int> = 1...3_600
 
-    public init(passwordHash: String) { self.passwordHash = passwordHash }
+    enum CodingKeys: String, CodingKey {
+        case schemas
+        case passwordHash = "password_hash"
+        case leaseSeconds = "lease_seconds"
+    }
+
+    public init(passwordHash: String, schemas: [String]? = nil, leaseSeconds: Int? = nil) {
+        self.passwordHash = passwordHash
+        self.schemas = schemas
+        self.leaseSeconds = leaseSeconds
+    }
 
     /// Whether the hash is `*` and 40 hexadecimal digits, which makes it safe in a SQL string literal.
     public var isValid: Bool { passwordHash.wholeMatch(of: /\*[0-9A-F]{40}/) != nil }
 }
 
-/// A temporary database account for one restore. The restoring client drops it afterwards.
+/// A temporary database account for one restore.
 public struct TemporaryRestoreAccount: Sendable, Hashable, Codable {
     public var user: String
-    public init(user: String) { self.user = user }
+    /// Nil if the account has no lease, as with a leader of an earlier release. The client must then drop it by SQL.
+    public var leaseSeconds: Int?
+
+    enum CodingKeys: String, CodingKey {
+        case user
+        case leaseSeconds = "lease_seconds"
+    }
+
+    public init(user: String, leaseSeconds: Int? = nil) {
+        self.user = user
+        self.leaseSeconds = leaseSeconds
+    }
 }

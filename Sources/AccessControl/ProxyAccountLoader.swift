@@ -12,17 +12,17 @@ package final class ProxyAccountLoader: ProxyAccountSource {
     /// The database to ask now: the local one, or the best node of a Galera cluster. Nil if there is none.
     private let database: @Sendable () async -> SQLConfiguration?
     private let lastRunner = Mutex<(database: SQLConfiguration, runner: SQLRunner)?>(nil)
-    private let isOutdated: @Sendable () async -> Bool
+    private let isOutdated: @Sendable (_ user: String) async -> Bool
     private let waitUntilApplied: @Sendable () async -> Void
     private let elsewhere: (@Sendable (_ user: String) async throws -> [GlobalPrivRow])?
 
     /// - Parameter database: Returns a login that may read `mysql.global_priv`.
-    /// - Parameter isOutdated: Whether the database is delayed, so that it may still have revoked accounts.
+    /// - Parameter isOutdated: Whether the database may lack the user's account, or still have a revoked one.
     /// - Parameter waitUntilApplied: Waits for a replica to apply new accounts.
     /// - Parameter elsewhere: Reads the accounts from another member.
     package init(
         database: @escaping @Sendable () async -> SQLConfiguration?,
-        isOutdated: @escaping @Sendable () async -> Bool = { false },
+        isOutdated: @escaping @Sendable (_ user: String) async -> Bool = { _ in false },
         waitUntilApplied: @escaping @Sendable () async -> Void = {},
         elsewhere: (@Sendable (_ user: String) async throws -> [GlobalPrivRow])? = nil
     ) {
@@ -49,7 +49,7 @@ package final class ProxyAccountLoader: ProxyAccountSource {
     package func accounts(named user: String) async throws -> [ProxyAccount] {
         let rows: [GlobalPrivRow]
         do {
-            guard await !isOutdated(), let runner = await runner else {
+            guard await !isOutdated(user), let runner = await runner else {
                 throw AgentError("this node has no current database at the moment; `wolfscale status` says why")
             }
             rows = try await GlobalPrivRow.read(named: user, runner)

@@ -30,8 +30,6 @@ import Testing
         #expect(throws: CLIError.self) { try new([orders], String(repeating: "x", count: 65)) }
         #expect(throws: CLIError.self) { try TableRestoreRequest(.schema("shop"), as: "") }
         #expect(try TableRestoreRequest(.schema("shop"), as: "shop_1405").newName(of: orders).schema == "shop_1405")
-        let long = TableName(schema: "shop", name: String(repeating: "x", count: 64))
-        #expect(TableRestoreRequest.unfinishedName(of: long).name.count == 64)
     }
 
     private func copy(_ id: String, _ position: UInt64, _ end: UInt64, era: UInt64 = 0) -> BaseBackupMetadata {

@@ -145,6 +145,9 @@ public enum AdminAPIOperation: Sendable {
     case importData(ImportRequest)
     /// Creates a temporary database account for a command that restores tables.
     case makeRestoreAccount(RestoreAccountRequest)
+    case renewRestoreAccount(user: String)
+    /// Drops a restore's account and its unfinished tables.
+    case releaseRestoreAccount(user: String)
 
     // MARK: Commands that are never forwarded to the leader
 

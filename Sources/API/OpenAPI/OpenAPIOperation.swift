@@ -65,6 +65,7 @@ extension OpenAPIOperation.Parameter {
             + "answer is 504 of the type `committed-locally`. Without a standby Galera site it is refused with 400.",
         schema: #"{"type":"string","enum":["local","remote"],"default":"local"}"#)
     static let memberID = Self(name: "id", location: .path, description: "The member's `node.id`.")
+    static let restoreUser: Self = Self(name: "user", location: .path, description: "The account's `user`.")
     static let export = Self(name: "name", location: .path, description: "An export's name in `GET /orphans`.")
     static let bigIntegers = Self(
         name: "big_integers", location: .query,
@@ -272,6 +273,14 @@ extension OpenAPIOperation {
             method: "POST", path: "/cluster/restore-account", access: .administer,
             summary: "Create a temporary database account for a restore", body: "RestoreAccountRequest",
             response: "RestoreAccount", errorCodes: [409, 413, 415, 503]),
+        OpenAPIOperation(
+            method: "POST", path: "/cluster/restore-account/{user}", access: .write,
+            summary: "Renew the lease of a restore's account", parameters: [.restoreUser], response: "RestoreAccount",
+            errorCodes: [404, 409, 503]),
+        OpenAPIOperation(
+            method: "DELETE", path: "/cluster/restore-account/{user}", access: .administer,
+            summary: "Drop a restore's account and its unfinished tables", parameters: [.restoreUser],
+            response: "RestoreAccount", errorCodes: [404, 409, 503]),
         OpenAPIOperation(
             method: "POST", path: "/cluster/switchover", access: .administer, summary: "Transfer leadership",
             body: "Switchover", needsBody: false, response: "SwitchoverResult",

@@ -23,10 +23,9 @@ struct JSONRequestFields {
     }
 
     /// Rejects any field not in `names`, because an unknown field is usually a typo.
-    func allow(_ names: [String]) throws(HTTPProblem) {
+    func allow(_ names: [String], prefix: String = "") throws(HTTPProblem) {
         for member in members where !names.contains(member.name) {
-            throw .badRequest(
-                "The field '\(member.name)' is not known here; the valid fields are \(names.joined(separator: ", ")).")
+            throw .unknown("field", member.name, known: names, prefix: prefix)
         }
     }
 

@@ -11,27 +11,31 @@ struct AdministrationRoutes {
     private let timeout = Duration.seconds(60)
 
     func add(to router: RouterGroup<APIRequestContext>) {
-        router.post("/cluster/members", use: handler(needsBody: true) { .addMember($0) })
+        router.post("/cluster/members", use: handler { .addMember($0) })
         router.delete("/cluster/members/{id}") { request, context in
             let id = try context.parameters.require("id")
-            return try await respond(to: request) { (_: EmptyBody) in .removeMember(id: id) }
+            return try await respond(to: request, context) { (_: EmptyBody) in .removeMember(id: id) }
         }
         router.post("/cluster/members/{id}/role") { request, context in
             let id = try context.parameters.require("id")
-            return try await respond(to: request, needsBody: true) { .changeRole(id: id, $0) }
+            return try await respond(to: request, context) { .changeRole(id: id, $0) }
         }
         router.post("/cluster/members/{id}/rebuild") { request, context in
             let id = try context.parameters.require("id")
-            return try await respond(to: request) { .rebuild(id: id, $0) }
+            return try await respond(to: request, context) { .rebuild(id: id, $0) }
         }
         router.post("/cluster/restart-database", use: handler(for: .restartDatabase))
         router.post("/cluster/trust-database", use: handler(for: .trustDatabase))
-        router.post("/cluster/pause", use: handler(needsBody: true) { .pause($0) })
+        router.post("/cluster/pause", use: handler { .pause($0) })
         router.post("/cluster/recover", use: handler { .recover($0) })
         router.post("/cluster/verify", use: handler { .verify($0) })
         router.delete("/cluster/verify", use: handler(for: .stopVerification))
-        router.post("/cluster/import", use: handler(needsBody: true) { .importData($0) })
-        router.post("/cluster/restore-account", use: handler(needsBody: true) { .makeRestoreAccount($0) })
+        router.post("/cluster/import", use: handler { .importData($0) })
+        router.post("/cluster/restore-account", use: handler { .makeRestoreAccount($0) })
+        router.delete("/cluster/restore-account/{user}") { request, context in
+            let user: String = try context.parameters.require("user")
+            return try await respond(to: request, context) { (_: EmptyBody) in .releaseRestoreAccount(user: user) }
+        }
         router.post("/cluster/switchover", use: handler { .switchover($0) })
         router.post("/certificate/renew", use: handler { .renewCertificate($0) })
         router.post("/backup", use: handler(for: .backUp))
@@ -39,12 +43,12 @@ struct AdministrationRoutes {
         router.post("/bridge/adopt", use: handler { .adoptSite($0) })
         router.post("/bridge/reload", use: handler { .reloadSite($0) })
         router.post("/bridge/resync", use: handler { .resyncSite($0) })
-        router.post("/bridge/nodes", use: handler(needsBody: true) { .setNodeService($0) })
+        router.post("/bridge/nodes", use: handler { .setNodeService($0) })
         router.post("/bridge/retry", use: handler { .retryBridge($0) })
         router.post("/drill/start", use: handler { .startDrill($0) })
         router.post("/drill/end", use: handler { .endDrill($0) })
         router.post("/delay/hold", use: handler(for: .delay(.hold)))
-        router.post("/delay/forward", use: handler(needsBody: true) { .delay(.forward($0)) })
+        router.post("/delay/forward", use: handler { .delay(.forward($0)) })
         router.post("/delay/resume", use: handler(for: .delay(.resume)))
         router.post("/delay/suspend", use: handler(for: .delay(.suspend)))
         addOrphans(to: router)
@@ -59,6 +63,14 @@ struct AdministrationRoutes {
         router.get("/cluster/import", use: handler(for: .importData(ImportRequest(.status))))
     }
 
+    /// Registers the renewal of a restore's lease. As an administrative request, it would fill the node's history.
+    func addRenewal(to router: RouterGroup<APIRequestContext>) {
+        router.post("/cluster/restore-account/{user}") { request, context in
+            let user: String = try context.parameters.require("user")
+            return try await respond(to: request, context) { (_: EmptyBody) in .renewRestoreAccount(user: user) }
+        }
+    }
+
     /// Registers `/orphans`. The responses contain row data, so even reading them needs the admin role.
     private func addOrphans(to router: RouterGroup<APIRequestContext>) {
         @Sendable func export(_ context: APIRequestContext) throws -> String {
@@ -71,13 +83,13 @@ struct AdministrationRoutes {
                 throw HTTPProblem.badRequest("The parameter 'from' must be a whole number, 0 or more.")
             }
             let name = try export(context)
-            return try await respond(to: request) { (_: EmptyBody) in .showOrphans(export: name, from: first) }
+            return try await respond(to: request, context) { (_: EmptyBody) in .showOrphans(export: name, from: first) }
         }
         router.post("/orphans/{name}/apply") { request, context in
-            try await respond(to: request) { .applyOrphans(export: try export(context), $0) }
+            try await respond(to: request, context) { .applyOrphans(export: try export(context), $0) }
         }
         router.post("/orphans/{name}/discard") { request, context in
-            try await respond(to: request) { .discardOrphans(export: try export(context), $0) }
+            try await respond(to: request, context) { .discardOrphans(export: try export(context), $0) }
         }
     }
 
@@ -99,19 +111,20 @@ struct AdministrationRoutes {
     private typealias RouteHandler = @Sendable (Request, APIRequestContext) async throws -> Response
 
     private func handler<Body: Decodable & Sendable>(
-        needsBody: Bool = false, _ makeCommand: @escaping @Sendable (Body) -> AdminAPIOperation
+        _ makeCommand: @escaping @Sendable (Body) -> AdminAPIOperation
     ) -> RouteHandler {
-        { request, _ in try await respond(to: request, needsBody: needsBody, makeCommand) }
+        { request, context in try await respond(to: request, context, makeCommand) }
     }
 
     private func handler(for command: AdminAPIOperation) -> RouteHandler { handler { (_: EmptyBody) in command } }
 
-    /// Runs the request's command, or forwards the request if it needs the leader. An empty body counts as `{}`.
+    /// Runs the request's command, or forwards the request if it needs the leader.
     private func respond<Body: Decodable>(
-        to request: Request, needsBody: Bool = false, _ makeCommand: (Body) throws -> AdminAPIOperation
+        to request: Request, _ context: APIRequestContext, _ makeCommand: (Body) throws -> AdminAPIOperation
     ) async throws -> Response {
-        try await intake.receive(request, needsBody: needsBody) { body in
-            let command = try makeCommand(decode(Body.self, body))
+        let route: OpenAPIOperation = OpenAPIOperation(serving: request, context)
+        return try await intake.receive(request, needsBody: route.body != nil && route.needsBody) { body in
+            let command = try makeCommand(route.decode(Body.self, from: body))
             try validate(command)
             do throws(AdministrationError) {
                 let result = try await administration.perform(command)
@@ -133,28 +146,6 @@ struct AdministrationRoutes {
             // The forwarder's message advises checking a row, which does not apply to administration.
             throw HTTPProblem(
                 AdministrationError.timedOut(reason: "The request was sent to the leader, which did not answer."))
-        }
-    }
-
-    private func decode<Body: Decodable>(_ type: Body.Type, _ body: ByteBuffer) throws(HTTPProblem) -> Body {
-        let data = body.readableBytes == 0 ? Data("{}".utf8) : Data(body.readableBytesView)
-        do {
-            return try JSONDecoder().decode(type, from: data)
-        } catch let error as DecodingError {
-            throw .badRequest(AdministrationRoutes.text(error))
-        } catch {
-            throw .badRequest("The body is not JSON: \(error).")
-        }
-    }
-
-    private static func text(_ error: DecodingError) -> String {
-        switch error {
-        case .keyNotFound(let key, _): "The field '\(key.stringValue)' is missing."
-        case .typeMismatch(_, let context), .valueNotFound(_, let context), .dataCorrupted(let context):
-            context.codingPath.isEmpty
-                ? "The body is invalid: \(context.debugDescription)"
-                : "The field '\(context.codingPath.map(\.stringValue).joined(separator: "."))': \(context.debugDescription)"
-        @unknown default: "The body is invalid."
         }
     }
 }

@@ -14,6 +14,7 @@ struct HealthRoutes {
             role: cluster.health(for:))
         // Checks all Galera nodes, or the one in `?endpoint=host:port`. Responds 200 if any checked node is healthy.
         router.get("/health/galera") { request, context in
+            try OpenAPIOperation(serving: request, context).checkParameters(of: request)
             let wanted = request.uri.queryParameters["endpoint"].map { String($0) }
             var endpoints = await cluster.galeraEndpoints()
             if let wanted { endpoints.removeAll { $0.endpoint != wanted } }
@@ -45,7 +46,7 @@ struct HealthRoutes {
         }
         for role in RoleHealthQuery.Role.allCases {
             router.get(RouterPath("/health/\(role.rawValue)")) { request, context in
-                let query: RoleHealthQuery = try query(for: role, in: request)
+                let query: RoleHealthQuery = try query(for: role, in: request, context)
                 guard let health = await roleHealth(query) else {
                     throw HTTPProblem(
                         .notFound, status: 404,
@@ -65,22 +66,17 @@ struct HealthRoutes {
     }
 
     /// An unknown parameter is refused, because a misspelt limit would send reads to any replica, however late.
-    private static func query(for role: RoleHealthQuery.Role, in request: Request) throws(HTTPProblem)
-        -> RoleHealthQuery
+    private static func query(for role: RoleHealthQuery.Role, in request: Request, _ context: APIRequestContext)
+        throws(HTTPProblem) -> RoleHealthQuery
     {
+        try OpenAPIOperation(serving: request, context).checkParameters(of: request, isStrict: true)
         var query: RoleHealthQuery = RoleHealthQuery(role: role)
-        for (name, value) in request.uri.queryParameters {
-            switch name {
-            case "endpoint": query.endpoint = String(value)
-            case "max_lag" where role != .writable:
-                guard let seconds = Double(value), seconds >= 0, seconds.isFinite else {
-                    throw .badRequest("max_lag must be a number of seconds, 0 or more, not '\(value)'.")
-                }
-                query.maxLagSeconds = seconds
-            default:
-                let known: String = role == .writable ? "endpoint" : "endpoint and max_lag"
-                throw .badRequest("The parameter '\(name)' is unknown; this route takes \(known).")
+        query.endpoint = request.uri.queryParameters["endpoint"].map { String($0) }
+        if let value = request.uri.queryParameters["max_lag"] {
+            guard let seconds = Double(value), seconds >= 0, seconds.isFinite else {
+                throw .badRequest("max_lag must be a number of seconds, 0 or more, not '\(value)'.")
             }
+            query.maxLagSeconds = seconds
         }
         return query
     }

@@ -87,25 +87,33 @@ struct SnowflakeIDRoutes {
     static let countMax = 10_000
 
     let cluster: any APIClusterStateProvider
+    let intake: HTTPRequestBodyReader
 
     func add(to router: RouterGroup<APIRequestContext>) {
-        router.post("/ids") { request, _ in
-            let text = request.uri.queryParameters["count"].map { String($0) } ?? "1"
-            guard let count = Int(text), (1...SnowflakeIDRoutes.countMax).contains(count) else {
-                throw HTTPProblem.badRequest(
-                    "count must be a whole number from 1 to \(SnowflakeIDRoutes.countMax), not '\(text.prefix(40))'.")
+        router.post("/ids") { request, context in
+            try await intake.receive(request, needsBody: false) { body in
+                try OpenAPIOperation(serving: request, context).checkBody(body)
+                return try await respond(to: request)
             }
-            let integers = try JSONBigIntEncoding(request) ?? .number
-            var ids: [UInt64] = []
-            do {
-                while ids.count < count { ids.append(try await cluster.nextID()) }
-            } catch {
-                throw HTTPProblem.unavailable("No identifiers could be made: \(error)", retryAfterSeconds: 1)
-            }
-            switch integers {
-            case .number: return JSONResponseBuilder.json(["ids": ids])
-            case .string: return JSONResponseBuilder.json(["ids": ids.map { String($0) }])
-            }
+        }
+    }
+
+    private func respond(to request: Request) async throws -> Response {
+        let text = request.uri.queryParameters["count"].map { String($0) } ?? "1"
+        guard let count = Int(text), (1...SnowflakeIDRoutes.countMax).contains(count) else {
+            throw HTTPProblem.badRequest(
+                "count must be a whole number from 1 to \(SnowflakeIDRoutes.countMax), not '\(text.prefix(40))'.")
+        }
+        let integers = try JSONBigIntEncoding(request) ?? .number
+        var ids: [UInt64] = []
+        do {
+            while ids.count < count { ids.append(try await cluster.nextID()) }
+        } catch {
+            throw HTTPProblem.unavailable("No identifiers could be made: \(error)", retryAfterSeconds: 1)
+        }
+        switch integers {
+        case .number: return JSONResponseBuilder.json(["ids": ids])
+        case .string: return JSONResponseBuilder.json(["ids": ids.map { String($0) }])
         }
     }
 }

@@ -54,7 +54,8 @@ public struct HTTPAPI: Service, CustomStringConvertible {
             configuration.requestsPerSecond > 0 ? APIRateLimiter(perSecond: configuration.requestsPerSecond) : nil
         func group(_ permission: APIAccessPolicy.Permission) -> RouterGroup<APIRequestContext> {
             router.group("").add(
-                middleware: AccessMiddleware(policy: policy, permission: permission, audit: audit, limiter: limiter))
+                middleware: AccessMiddleware(policy: policy, permission: permission, audit: audit, limiter: limiter)
+            ).add(middleware: QueryParameterMiddleware())
         }
         let reading = group(.read)
         StatusRoutes(cluster: cluster).add(to: reading)
@@ -67,7 +68,7 @@ public struct HTTPAPI: Service, CustomStringConvertible {
             executor: APIWriteExecutor(
                 cluster: cluster, metadata: PrimaryKeyMetadataCache(), timeout: configuration.writeTimeout)
         ).add(to: writing)
-        SnowflakeIDRoutes(cluster: cluster).add(to: writing)
+        SnowflakeIDRoutes(cluster: cluster, intake: intake).add(to: writing)
         QueryAPIRoutes(service: APIQueryDispatcher(cluster: cluster, settings: configuration.data), intake: intake)
             .add(to: group(.query))
         let adminIntake: HTTPRequestBodyReader = HTTPRequestBodyReader(
@@ -77,6 +78,7 @@ public struct HTTPAPI: Service, CustomStringConvertible {
             forwarder: intake.forwarder)
         AdministrationRoutes(administration: administration, intake: adminIntake).add(to: group(.administer))
         AdministrationRoutes(administration: administration, intake: intake).addStatus(to: reading)
+        AdministrationRoutes(administration: administration, intake: adminIntake).addRenewal(to: writing)
         OpenAPIRoutes.add(to: reading, describing: router)
     }
 }

@@ -121,6 +121,7 @@ struct APITransactionStep: Sendable, Hashable {
     }
 
     private init(_ fields: JSONRequestFields) throws(HTTPProblem) {
+        try fields.allow(["insert", "update", "delete", "sql", "params", "expect_rows"])
         let kinds = ["insert", "update", "delete", "sql"].filter { fields[$0] != nil }
         guard kinds.count == 1, let kind = kinds.first else {
             throw .badRequest("It must have one of the fields 'insert', 'update', 'delete' and 'sql'.")

@@ -1,5 +1,6 @@
 import API
 import AccessControl
+import Backups
 import ClusterCore
 import Config
 import Foundation
@@ -171,7 +172,7 @@ extension AgentBuilder {
         let ownDatabase = configuration.hasDatabase(that: \.controlsServer) ? try administration() : nil
         let accounts = ProxyAccountLoader(
             database: { [weak node] in if let ownDatabase { ownDatabase } else { await node?.backend.administration } },
-            isOutdated: { [weak node] in await node?.applyDelay.isInForce == true },
+            isOutdated: { [weak node] user in await node?.lacksCurrentAccount(of: user) == true },
             waitUntilApplied: { [weak node] in await node?.backend.learnAccounts() },
             elsewhere: { [weak node] user in try await node?.backend.leadersAccounts(named: user) ?? [] })
         var settings = try ProxyConfigurationFactory.make(
@@ -208,6 +209,14 @@ extension AgentBuilder {
         var login = try isManaged ? AgentAccount.load(paths).login(paths) : configuration.attachedAdministration()
         (login.connectTimeout, login.readTimeout) = (.seconds(2), .seconds(5))
         return login
+    }
+}
+
+extension Node {
+    /// A restore's account is only seconds old, so it does not reach a site that applies nothing, as in a drill.
+    fileprivate func lacksCurrentAccount(of user: String) -> Bool {
+        applyDelay.isInForce
+            || !cluster.isLeader && backend.readableAddress == nil && RestoreAccount(user: user) != nil
     }
 }
 

@@ -45,9 +45,9 @@ struct AdminAPIHandler: ClusterAdministration {
         case .verify(let request): return try require(requireLeader().features.comparison).begin(request)
         case .stopVerification: return try require(requireLeader().features.comparison).cancel()
         case .importData(let request): return try await importer().answer(request)
-        case .makeRestoreAccount(let request):
-            let database = try require(requireLeader().features.backupSource)
-            return try await database.makeRestoreAccount(request, at: node.clock.date)
+        case .makeRestoreAccount(let request): return try await restoreAccounts().create(request)
+        case .renewRestoreAccount(let user): return try restoreAccounts().renew(user: user)
+        case .releaseRestoreAccount(let user): return try await restoreAccounts().release(user: user)
         case .pause(let request):
             let result = node.peers.setPause(seconds: request.seconds)
             await node.history.drain()
@@ -153,6 +153,10 @@ struct AdminAPIHandler: ClusterAdministration {
             throw .refused(reason: "the agent cannot import into a Galera cluster: load a dump at the primary site")
         }
         return try require(requireLeader().node.importer)
+    }
+
+    private func restoreAccounts() throws(AdministrationError) -> RestoreAccountKeeper {
+        try require(requireLeader().node.restoreAccounts)
     }
 
     private func site() throws(AdministrationError) -> any SiteRepairOperations {

@@ -38,6 +38,8 @@ final class Node: NodeComponent {
     let backupCoordinator: BackupCoordinator
     /// Nil without a backup destination.
     private let backups: BackupService?
+    /// Nil without a database.
+    let restoreAccounts: RestoreAccountKeeper?
     let importer: DataImportService?
     let orphanService: OrphanTransactionService
     private let settings: SettingsDriftDetector
@@ -115,6 +117,9 @@ final class Node: NodeComponent {
         backups = backend.backupSource.flatMap { [backupCoordinator] in
             BackupService(environment, $0, backupCoordinator)
         }
+        restoreAccounts = backend.backupSource.map { [leadership] in
+            RestoreAccountKeeper(environment, $0, drain: leadership.drain)
+        }
         importer = backend.importTarget.map { DataImportService(environment, $0) }
         orphanService = OrphanTransactionService(environment, backend: backend)
         settings = SettingsDriftDetector(environment, backend: backend)
@@ -168,6 +173,7 @@ final class Node: NodeComponent {
         prefetch.reconcile(servers: backend.applyingServers, applied: backend.appliedLSN)
         if configuration.node.role.hasDatabase { timeline.checkMembers() }
         importer?.run()
+        restoreAccounts?.reconcile()
         orphanService.runPeriodicTasks()
         backupCoordinator.runPeriodicTasks(verification: backend.comparison?.status)
         permits.resendRequests()

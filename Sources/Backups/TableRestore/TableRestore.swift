@@ -41,14 +41,17 @@ package final class TableRestore: Sendable {
     }
 
     private let request: TableRestoreRequest
+    private let account: RestoreAccount
     private let cluster: SQLConfiguration
     /// The objects that an interrupted restore drops, in reverse order.
     private let created = Mutex<[CreatedObject]>([])
     private let writers = Mutex<ParallelRowWriter?>(nil)
     private let undoing = NSLock()
 
-    package init(_ request: TableRestoreRequest, cluster: SQLConfiguration) {
+    /// - Parameter cluster: The login of `account`.
+    package init(_ request: TableRestoreRequest, as account: RestoreAccount, cluster: SQLConfiguration) {
         self.request = request
+        self.account = account
         self.cluster = cluster
     }
 
@@ -65,15 +68,9 @@ package final class TableRestore: Sendable {
     }
 
     private func requireFree(_ table: TableName, _ session: SQLSession) throws {
-        let unfinished = TableRestoreRequest.unfinishedName(of: table)
         if try Self.exists(table, session) {
             throw DataTransferError(
                 "the table \(table) exists, and nothing is overwritten. Add --as with a new name, as --as \(table)_old")
-        }
-        if try Self.exists(unfinished, session) {
-            throw DataTransferError(
-                "\(unfinished) is there: another restore is filling it, or was killed. In the second case, run: DROP TABLE \(unfinished.quoted)"
-            )
         }
     }
 
@@ -103,6 +100,32 @@ package final class TableRestore: Sendable {
     }
 
     // MARK: Restoring
+
+    /// The schemas that the restore writes to: those of the new tables, and those with sequences that the tables use.
+    package static func writtenSchemas(of request: TableRestoreRequest, in source: SQLConfiguration) throws -> [String]
+    {
+        var login: SQLConfiguration = source
+        login.initStatements += [DataCopySessionSettings.statement]
+        let old: SQLSession = try SQLSession(login)
+        defer { old.close() }
+        let items: [TableCatalogEntry] = try TableRestoreDDLBuilder(session: old, request: request).find()
+        var schemas: Set<ExactText> = Set(items.map { (request.newSchema ?? $0.schema).exact })
+        let tables: Set<TableName> = Set(items.map(\.tableName))
+        for schema in Set(items.map(\.schema.exact)) {
+            let defaults = try old.execute(
+                """
+                SELECT TABLE_NAME, COLUMN_DEFAULT FROM information_schema.COLUMNS \
+                WHERE TABLE_SCHEMA = ? AND COLUMN_DEFAULT LIKE '%val(%'
+                """, [.string(schema.description)]
+            ).rows
+            for row in defaults where tables.contains(TableName(schema: schema.description, name: row[0] ?? "")) {
+                for use in (row[1] ?? "").matches(of: /val\(`((?:[^`]|``){1,64})`\./) {
+                    schemas.insert(use.1.replacing("``", with: "`").description.exact)
+                }
+            }
+        }
+        return schemas.sorted().map(\.description)
+    }
 
     /// - Parameter source: The scratch server with the restored backup. It may be modified.
     /// - Parameter freeBytes: The free space for the new tables on the smallest known disk.
@@ -188,9 +211,11 @@ package final class TableRestore: Sendable {
         var sent: UInt64 = 0
         var reportedAt = ContinuousClock.now
         var tables: [TableResult] = []
+        var names: [Renaming] = []
         for item in items {
             let new = request.newName(of: item.tableName)
-            let unfinished = TableRestoreRequest.unfinishedName(of: new)
+            let unfinished: TableName = account.unfinishedTable(names.count, in: new.schema)
+            names.append((unfinished, new))
             let definition: String = try backup.definition(of: item, as: unfinished)
             try create(.table(unfinished), by: PortableDDL.make(definition, for: session).text, session)
             let inOrder: Bool = !definition.contains("\n  PRIMARY KEY (") || item.engine != "InnoDB"
@@ -207,29 +232,33 @@ package final class TableRestore: Sendable {
             tables.append(
                 TableResult(table: "\(item.tableName)", restoredAs: "\(new)", rows: count, engine: item.engine))
         }
-        try giveFinalNames(items.map { request.newName(of: $0.tableName) }, session)
+        try giveFinalNames(names, session)
         return tables
     }
 
+    private typealias Renaming = (unfinished: TableName, final: TableName)
+
     /// One statement renames the tables atomically. On Galera, a table with a foreign key to a live table gets its own
     /// `ALTER TABLE`, because `RENAME TABLE` can deadlock a node with the writes to that parent. (decision 64)
-    private func giveFinalNames(_ names: [TableName], _ session: SQLSession) throws(SQLError) {
-        func unfinished(_ name: TableName) -> TableName { TableRestoreRequest.unfinishedName(of: name) }
+    private func giveFinalNames(_ names: [Renaming], _ session: SQLSession) throws(SQLError) {
         let isGalera: Bool = try session.query("SHOW VARIABLES LIKE 'wsrep_on'").rows.first?.last == "ON"
-        let own: Set<TableName> = Set(names + names.map(unfinished))
-        var children: [TableName] = []
+        let own: Set<TableName> = Set(names.map(\.final) + names.map(\.unfinished))
+        var children: [Renaming] = []
         for name in names where isGalera {
             let parents: [TableName] = try session.execute(
                 """
                 SELECT UNIQUE_CONSTRAINT_SCHEMA, REFERENCED_TABLE_NAME FROM information_schema.REFERENTIAL_CONSTRAINTS \
                 WHERE CONSTRAINT_SCHEMA = ? AND TABLE_NAME = ?
-                """, [.string(name.schema), .string(unfinished(name).name)]
+                """, [.string(name.unfinished.schema), .string(name.unfinished.name)]
             ).rows.map { TableName(schema: $0[0] ?? "", name: $0[1] ?? "") }
             if !own.isSuperset(of: parents) { children.append(name) }
         }
-        let renames: [SQL] = names.filter { !children.contains($0) }.map { "\(unfinished($0).quoted) TO \($0.quoted)" }
+        let renames: [SQL] = names.filter { name in !children.contains { $0 == name } }
+            .map { "\($0.unfinished.quoted) TO \($0.final.quoted)" }
         if !renames.isEmpty { try session.query("RENAME TABLE \(renames.joined(separator: ", "))") }
-        for name in children { try session.query("ALTER TABLE \(unfinished(name).quoted) RENAME TO \(name.quoted)") }
+        for name in children {
+            try session.query("ALTER TABLE \(name.unfinished.quoted) RENAME TO \(name.final.quoted)")
+        }
     }
 
     // MARK: Rolling back
@@ -250,8 +279,8 @@ package final class TableRestore: Sendable {
             let names = created.map { "\($0)" }.joined(separator: ", ")
             FileHandle.standardError.writeLine(
                 """
-                the restore is incomplete, and cannot clean up; remove what was restored so far by hand: \(names) \
-                (\(error))
+                the restore is incomplete, and cannot clean up (\(error)). The leader drops the unfinished tables. \
+                Remove whatever is left of these by hand: \(names)
                 """)
         }
     }

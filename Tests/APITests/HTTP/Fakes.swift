@@ -117,12 +117,14 @@ final class FakeAdministration: ClusterAdministration {
         var removals: [String] = []
         var switchovers: [SwitchoverRequest] = []
         var restarts = 0
+        var received: [AdminAPIOperation] = []
     }
     let state = Mutex(State())
 
     init(failure: AdministrationError? = nil) { state.withLock { $0.failure = failure } }
 
     func perform(_ command: AdminAPIOperation) async throws(AdministrationError) -> any Encodable & Sendable {
+        state.withLock { $0.received.append(command) }
         if let failure = state.withLock({ $0.failure }) { throw failure }
         switch command {
         case .addMember(let request):

@@ -190,6 +190,9 @@ private struct FeatureTour {
         try column.command("restore", "--data-dir \(node.folder)/restored", at: primary, unless: "Use an empty cluster")
         try column.route(
             "POST /cluster/restore-account", #"{"password_hash": "*\#(String(repeating: "A", count: 40))"}"#)
+        let account: String = "wolfscale_restore_1_leased1"
+        try column.route("POST /cluster/restore-account/{user}", parameter: account, unless: "has no current lease")
+        try column.route("DELETE /cluster/restore-account/{user}", parameter: account)
         let backup = try #require(list.firstMatch(of: /"id":"([^"]+)"/))
         try column.command("backup delete", "\(backup.1) --yes")
         try column.route("POST /backup")
