@@ -52,7 +52,7 @@ import Testing
             try await bridge.insertWhenWritable(2, at: b)
             let status = b.backend.reloadStatus
             #expect(status.id == started.id && status.state == .failed && status.abandoned == true)
-            #expect(status.failure == "it was abandoned, because this site has taken over")
+            #expect(status.failure == "a resynchronisation was abandoned, because this site has taken over")
             try a.start()
             try await bridge.expectRows([1, 2])
         }
@@ -103,6 +103,31 @@ import Testing
             #expect(throws: (any Error).self) { try reference.requireReference() }
             let next = try await SiteDataReloadTarget.find(b.backend.channel)
             #expect(next.addresses.count == 3 && next.addresses.last == reference.endpoint.address)
+        }
+    }
+
+    @Test func aSiteThatHasStoppedAtAGapCanStillTakeOver() async throws {
+        try await ModelBridge.with(ModelBridge.Layout(sizes: [1, 1, 1])) { bridge, a, b in
+            let c = bridge.sites[2]
+            try await bridge.commit(1, at: a)
+            try await bridge.sync(a, binlog: false, engine: true)
+            _ = a.node.peers.setPause(seconds: 3_600)
+            a.kill()
+            try a.insert(2)
+            a.nodes[0].syncEngine()
+            try await bridge.cyclePower(of: a)
+            try await bridge.wait("the primary site is unproven") { a.backend.problem?.code == .needsResync }
+            try await bridge.clock.sleep(for: .seconds(2))
+            _ = try await c.backend.resyncSite(SiteReloadRequest())
+            try await bridge.wait("c is resynchronised") { c.backend.reloadStatus.state == .finished }
+            try await bridge.commit(3, at: a)
+            try await bridge.clock.sleep(for: .seconds(2))
+            #expect(b.galera.rows[3] == nil)
+            a.kill()
+            c.kill()
+            try await bridge.clock.sleep(for: .seconds(10))
+            try await bridge.switchOver(SwitchoverRequest(force: true), at: b)
+            try await bridge.wait("b takes writes") { b.isWritable && b.galera.rows[3] != nil }
         }
     }
 

@@ -174,6 +174,8 @@ public enum AdminAPIOperation: Sendable {
     /// Starts replacing only what differs from the other site.
     case resyncSite(SiteReloadRequest)
     case showSiteReload
+    /// Stops the operation that has this node's bridge site.
+    case cancelSiteOperation
     case startDrill(DrillStartRequest)
     case endDrill(DrillEndRequest)
     case showDrill

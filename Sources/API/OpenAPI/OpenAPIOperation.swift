@@ -347,6 +347,10 @@ extension OpenAPIOperation {
             summary: "Compare this node's site of a bridge with the other site, and replace what differs",
             body: "SiteReloadRequest", needsBody: false, response: "SiteReload", errorCodes: [409, 413, 415, 503]),
         OpenAPIOperation(
+            method: "POST", path: "/bridge/cancel", access: .administer,
+            summary: "Stop the reload, resynchronisation or adoption of this node's site, if that is safe",
+            response: "SiteCancellation", errorCodes: [409, 503]),
+        OpenAPIOperation(
             method: "GET", path: "/bridge/conflict", access: .administer,
             summary: "The row at which the applier of this node's site stopped", response: "BridgeConflict",
             errorCodes: [404, 409, 503]),

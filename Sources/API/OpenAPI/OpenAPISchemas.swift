@@ -220,6 +220,7 @@ enum OpenAPISchemas {
             "received_bytes":{"type":"integer"},"failure":{"type":["string","null"]},
             "orphans":{"type":["string","null"]},"left_out":{"type":"array","items":{"type":"string"}},
             "service_accounts":{"type":"array","items":{"type":"string"}}}},
+        "SiteCancellation": {"type":"object","properties":{"operation":{"type":"string"}}},
         "BridgeRetryResult": {"type":"object","properties":{"before":{"type":"string"}}}
         """
 

@@ -43,6 +43,7 @@ struct AdministrationRoutes {
         router.post("/bridge/adopt", use: handler { .adoptSite($0) })
         router.post("/bridge/reload", use: handler { .reloadSite($0) })
         router.post("/bridge/resync", use: handler { .resyncSite($0) })
+        router.post("/bridge/cancel", use: handler(for: .cancelSiteOperation))
         router.post("/bridge/nodes", use: handler { .setNodeService($0) })
         router.post("/bridge/retry", use: handler { .retryBridge($0) })
         router.post("/drill/start", use: handler { .startDrill($0) })

@@ -76,6 +76,7 @@ struct AdminAPIHandler: ClusterAdministration {
         case .adoptSite(let request): return try await site().adoptSite(request)
         case .startDrill(let request): return try await site().startDrill(request)
         case .endDrill(let request): return try site().endDrill(request)
+        case .cancelSiteOperation: return try await site().cancelOperation()
         case .showDrill: return try site().drillStatus
         case .showSiteAdoption: return try site().adoptionStatus
         case .showSiteReload: return try site().reloadStatus

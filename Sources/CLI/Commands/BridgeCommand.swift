@@ -8,9 +8,8 @@ struct BridgeCommand: AsyncParsableCommand {
         commandName: "bridge", abstract: "Administer this site of a bridge between Galera clusters.",
         subcommands: [
             BridgeCheckCommand.self, BridgePrepareCommand.self, BridgeAdoptCommand.self, BridgeSeedCommand.self,
-            Resync.self, Reload.self,
-            Retry.self,
-            Conflict.self, BridgeDisableCommand.self, BridgeEnableCommand.self,
+            Resync.self, Reload.self, Cancel.self, Retry.self, Conflict.self,
+            BridgeDisableCommand.self, BridgeEnableCommand.self,
         ])
 
     /// The limit for a request that surveys both sites.
@@ -26,6 +25,21 @@ struct BridgeCommand: AsyncParsableCommand {
         func run() async throws {
             try await options.show(.get, "/bridge/conflict", timeout: .seconds(60)) {
                 OrphanTransactionFormatter.render($0 as BridgeApplyConflict)
+            }
+        }
+    }
+
+    struct Cancel: AsyncParsableCommand {
+        static let configuration: CommandConfiguration = CommandConfiguration(
+            commandName: "cancel", abstract: "Stop this site's reload, resynchronisation or adoption.",
+            discussion:
+                "It is refused once rows are being replaced, or if the site cannot follow without the operation.")
+
+        @OptionGroup var options: CLIRequestOptions
+
+        func run() async throws {
+            try await options.show(.post, "/bridge/cancel", timeout: .seconds(60)) { (result: SiteCancellation) in
+                "\(result.operation) is cancelled"
             }
         }
     }
@@ -151,7 +165,7 @@ struct BridgeCommand: AsyncParsableCommand {
             )
         case .failed where status.abandoned == true:
             throw CLIError(
-                "the copy was abandoned: \(status.failure ?? "the agent gave no reason")".addingRemedy(
+                (status.failure ?? "the copy was abandoned").addingRemedy(
                     "`wolfscale status` shows what this site needs now"))
         case .failed:
             throw CLIError(

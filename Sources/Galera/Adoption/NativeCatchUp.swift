@@ -25,7 +25,7 @@ struct NativeCatchUp {
 
     /// Uses an existing channel. One that was stopped is stopped again if it fails.
     func run(_ channel: NativeChannel) async throws {
-        let node = try site.node(with: channel)
+        let node = try site.native.node(with: channel)
         do { try await awaitMarker(channel.name, at: node) } catch {
             if !channel.isRunning { try await node.connection.stopChannel(channel.name, deadline: Self.stopDeadline) }
             throw AgentError(

@@ -59,7 +59,7 @@ final class SiteAdoption: SiteOperationSteps, GaleraSiteComponent {
         if let offline = plan.outbound.first(where: { isOffline($0.node) }) {
             throw AgentError("\(offline.node) has a native channel from this site, but does not answer; start it")
         }
-        for channel in plan.inbound { _ = try site.node(with: channel) }
+        for channel in plan.inbound { _ = try site.native.node(with: channel) }
         if request.source != nil, let running = plan.inbound.first(where: \.isRunning) {
             throw AgentError("--from would apply the same transactions as \(running). Stop that, or leave out --from")
         }
@@ -117,7 +117,7 @@ final class SiteAdoption: SiteOperationSteps, GaleraSiteComponent {
         if request?.source != nil {
             for channel in try await site.summary().topology.channels
             where channel.name == SiteAdoptionPlan.temporaryChannel {
-                try await site.retire(channel)
+                try await site.native.retire(channel)
             }
         }
         history.record("site.adoption", "abandoned, because \(reason)")
@@ -163,7 +163,7 @@ final class SiteAdoption: SiteOperationSteps, GaleraSiteComponent {
     private func retire(_ channel: NativeChannel) async throws {
         try Task.checkCancellation()
         progress.step = "removing the native channel"
-        try await site.retire(channel)
+        try await site.native.retire(channel)
         if channel.name != SiteAdoptionPlan.temporaryChannel { removed.append(channel) }
     }
 

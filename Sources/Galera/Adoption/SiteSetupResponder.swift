@@ -45,7 +45,7 @@ struct SiteSetupResponder {
             case .mark(let floor): try await mark(above: floor)
             case .retireChannels(let other):
                 for channel in try await site.summary().topology.channels(from: other, by: [.direct]) {
-                    try await site.retire(channel)
+                    try await site.native.retire(channel)
                 }
             case .verify: verification.scheduleNow()
             case .verifyNow: _ = try verification.begin(DataVerificationRequest())

@@ -35,7 +35,7 @@ extension GaleraBackend: SiteRepairOperations {
     /// Returns when the node's verdict shows the change, or after a few seconds.
     package func setService(_ request: NodeServiceRequest) async throws(AdministrationError) -> GaleraNodeStatus {
         try operations.runner.admit(.changeNodeService)
-        let node: MonitoredGaleraNode = try site.setService(request)
+        let node: MonitoredGaleraNode = try site.service.set(request)
         try await administer {
             _ = try await clock.wait(upTo: Self.serviceChangeTimeout) {
                 guard node.isReachable else { return true }
@@ -58,8 +58,8 @@ extension GaleraBackend: SiteRepairOperations {
             try await refusing {
                 try await NewClusterAdoption(channel, exporter).run(acceptingOrphans: acceptingOrphans)
             }
-        } else if acceptingOrphans, let node = site.soleInconsistentNode {
-            try await administer { try await site.accept(inconsistent: node) }
+        } else if acceptingOrphans, let node = site.quarantine.soleInconsistentNode {
+            try await administer { try await site.quarantine.accept(inconsistent: node) }
         } else if acceptingOrphans, case .following(.faulted) = site.state {
             try await acceptCorrection()
         } else if acceptingOrphans {
@@ -67,7 +67,7 @@ extension GaleraBackend: SiteRepairOperations {
         }
         history.record(
             "bridge.retry", "asked for, while the site was \(before)\(acceptingOrphans ? "; orphans accepted" : "")")
-        site.releaseQuarantine()
+        site.quarantine.release()
         site.retry()
         operations.runner.hurry()
         return BridgeRetryResult(before: before)

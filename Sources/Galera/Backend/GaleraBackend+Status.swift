@@ -35,14 +35,14 @@ extension GaleraBackend {
 
     package var warnings: [Problem] {
         var warnings: [Problem] = [operations.drill.warning].compactMap(\.self)
-        warnings += site.unreachableMembers.map {
+        warnings += site.discovery.unreachableMembers.map {
             Problem(
                 .nodeUnreachable, reason: $0,
                 advice:
                     "check that node's disk and load if it answers slowly, and else its address, the network and the agent's account"
             )
         }
-        warnings += site.serviceWarnings
+        warnings += site.service.warnings
         warnings.add(.fencingIncomplete, monitor.fencingWarnings)
         warnings.add(.nodeLocalWrites, monitor.errantWarnings)
         warnings.add(.gtidsShifted, auditor.warnings)

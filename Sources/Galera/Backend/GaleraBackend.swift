@@ -191,19 +191,19 @@ package final class GaleraBackend: DatabaseBackend, GaleraSiteComponent {
         guard case .report(let peer) = event, let report = cluster.reports[peer]?.content else { return }
         monitor.readReports()
         if let topology = report.topology, let member = cluster.knownMembership[peer] {
-            site.rememberTopology(topology, of: member.id)
+            site.native.rememberTopology(topology, of: member.id)
         }
         guard peer == cluster.leader else { return }
         channel.primarySiteCommitted(through: report.applied)
         verification.adopt(report.verification)
-        if let events = report.siteEvents { bridge.events.receive(events) }
+        if let events = report.siteEvents { self.events.receive(events) }
     }
 
     package func fill(_ report: inout PeerStatusReport) {
         report.sql = writableNode?.description
         report.site = siteStatus
         report.delay = applyDelay.status
-        report.topology = site.topology
+        report.topology = site.native.topology
         report.atRiskSeconds = unshipped.atRiskSeconds
         report.captureWatermark = capture.watermark
         report.replicated =

@@ -35,8 +35,8 @@ extension SiteOrphanExporter {
 
     /// A native channel would repeat the undo at the other site. (I22)
     private func requireNoChannelToOtherSites() throws(AdministrationError) {
-        guard let own = site.topology,
-            let channel = site.otherTopologies.flatMap({ $0.channels(from: own, by: [.direct, .relayed]) }).first
+        guard let own = site.native.topology,
+            let channel = site.native.otherTopologies.flatMap({ $0.channels(from: own, by: [.direct, .relayed]) }).first
         else { return }
         throw .refused(
             reason: "\(channel) would repeat this change at the other site. First, \(channel.removalAdvice)")

@@ -118,7 +118,8 @@ final class SiteOrphanExporter: GaleraSiteComponent {
     private func node(withBinlogs need: BinlogRangeNeededByReader) async -> MonitoredGaleraNode? {
         guard let best = site.best(for: need).id.map({ site[$0] }) else { return nil }
         if best.candidate(for: need).missing == nil { return best }
-        for node in site.managedNodes where !node.isReachable && !site.isOutside(node) && !site.isQuarantined(node) {
+        for node in site.managedNodes
+        where !node.isReachable && !site.discovery.isOutside(node) && !site.quarantine.contains(node) {
             // A node that does not answer is skipped, and the export is then marked as incomplete.
             guard let seen = try? await site.observe(node, inSync: false) else { continue }
             if seen.binlog == .open, need.missing(whenLogsBeginAfter: seen.binlogStart) == nil { return node }

@@ -174,10 +174,7 @@ final class DrillSteps: GaleraSiteComponent {
                 .filter { !record.held.position.covers($0) }
         }
         if foreign.isEmpty { return }
-        let earlier: [GTID] = (continuity.record.testGTIDs?.gtids ?? []).filter { old in
-            !foreign.contains { ($0.domain, $0.server) == (old.domain, old.server) }
-        }
-        continuity.record.testGTIDs = GTIDState(earlier + foreign)
+        continuity.disown(foreign)
         try await continuity.save()
     }
 

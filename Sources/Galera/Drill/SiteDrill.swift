@@ -149,7 +149,7 @@ final class SiteDrill: SiteOperationSteps, GaleraSiteComponent {
         try await site.require(.receive)
         let own: SiteTopology = try await site.summary().topology
         let others: [SiteTopology] =
-            try await [site.askPrimary(.survey(withSizes: false)).topology] + site.otherTopologies
+            try await [site.askPrimary(.survey(withSizes: false)).topology] + site.native.otherTopologies
         for other in others {
             if let reason = SiteSafetyRules.obstacle(toWritingAt: own, protecting: other) { throw AgentError(reason) }
         }

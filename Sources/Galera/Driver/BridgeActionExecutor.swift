@@ -125,12 +125,12 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
                 capture.resumePosition = nil
                 if !site.reconciler.machine.leadership.isLeader { capture.detach() }
             }
-            try await site.fence()
+            try await site.fencing.fence()
         case .open:
             site.memory.promotedInEra = cluster.term.era
             try await handover.takeBackVote()
             try await site.lease.acquire()
-            try await site.makeWritable()
+            try await site.fencing.makeWritable()
         case .compare(let id, let lsn): return .compared(try await channel.comparator.compare(site[id], through: lsn))
         case .exportOrphans(let id):
             exporter.latest = nil
@@ -205,7 +205,7 @@ extension BridgeActionExecutor: GaleraSiteDelegate {
                 // Test clients can put any GTID into the binlog.
                 updateApplied(
                     GTIDPosition(seen.slavePosition.gtids + seen.position.restricted(to: [seen.domain]).gtids))
-            } else if !site.overstatesPosition(seen) {
+            } else if !site.filterGuard.overstatesPosition(seen) {
                 updateApplied(seen.position)
             }
             if let start = endpoint.probedAt, seen.isPrimaryComponent { capture.didProbe(at: start) }

@@ -95,7 +95,7 @@ final class LeadershipHandover: GaleraSiteComponent {
 
     /// Makes this agent the only voter again after a handover, whether that succeeded or not, so that its site may open.
     func takeBackVote() async throws {
-        while site.sharesVotesWithoutLease {
+        while site.fencing.sharesVotesWithoutLease {
             // The change may be in flight already, or may have to wait for another one.
             if cluster.membershipLSN <= cluster.committed, let next = nextVotes(isPrimary: true) {
                 consensus.members.proposeVotes(next)

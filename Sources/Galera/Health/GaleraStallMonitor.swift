@@ -87,11 +87,11 @@ final class GaleraStallMonitor: GaleraSiteComponent {
             return nil
         }
         // Flow control shows before the node that has caused it, so a report without a name waits for one.
-        if stalled.isEmpty, site.unreachedMembers.isEmpty, duration < Self.stallMax * 3 { return nil }
+        if stalled.isEmpty, site.discovery.unreachedMembers.isEmpty, duration < Self.stallMax * 3 { return nil }
         let explained: (node: MonitoredGaleraNode, state: NodeProgress)? = stalled.first { $0.state.cause != nil }
         return GaleraStall(
             nodes: (explained.map { [$0] } ?? stalled).map(\.node.label),
-            silentNodes: site.unreachedMembers.map(\.name),
+            silentNodes: site.discovery.unreachedMembers.map(\.name),
             cause: explained?.state.cause?.kind,
             blocksWrites: paused != nil || stalled.contains { $0.node === site.chosen }, duration: duration,
             isOrdinaryServer: site.galeraIdentity?.isOrdinaryServer == true)

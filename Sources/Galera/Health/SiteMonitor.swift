@@ -84,14 +84,15 @@ final class SiteMonitor: GaleraSiteComponent {
             bootstrapCandidate: bootstrap.candidate,
             isWritable: isWritable, mayTakeUnseenWrites: site.mayTakeUnseenWrites, stall: stall(now),
             clusterStall: stalls.stall,
-            outOfService: site.endpoints.filter { $0.isReachable && site.isOutOfService($0) }.map(\.name),
-            isLeftReadOnly: site.endpoints.contains(where: site.isLeftReadOnly),
+            outOfService: site.endpoints.filter { $0.isReachable && site.service.isOutOfService($0) }.map(\.name),
+            isLeftReadOnly: site.endpoints.contains(where: site.service.isLeftReadOnly),
             other: other?.id ?? "the other site",
             canOtherTakeOver: other.flatMap { cluster.recentReport(of: $0.number) }.map { $0.database != .provisioning }
                 == true,
             hasWitness: membership.members.contains { $0.role == .witness },
             awaitedLease: site.lease.awaited, lastFailure: lastFailure, otherCluster: otherCluster.map(\.name),
-            quarantined: site.nodesWithLostBinlog.map(\.name), inconsistent: site.inconsistentNodes.map(\.name),
+            quarantined: site.quarantine.nodesWithLostBinlog.map(\.name),
+            inconsistent: site.quarantine.inconsistentNodes.map(\.name),
             filters: filters, unshipped: unshipped,
             strayWrite: strayWrite, hasCorrections: site.memory.isApplierStopped == true,
             hasLostRows: channel.hasLostRows,
@@ -173,7 +174,8 @@ final class SiteMonitor: GaleraSiteComponent {
     private var written: GTIDPosition {
         guard let domain = site.ownDomain else { return GTIDPosition() }
         return GTIDPosition(
-            site.managedNodes.filter { $0.isReachable && $0.defect == nil && !site.isQuarantined($0) }.compactMap {
+            site.managedNodes.filter { $0.isReachable && $0.defect == nil && !site.quarantine.contains($0) }.compactMap
+            {
                 $0.observation?.binlogPosition[domain]
             })
     }
@@ -191,7 +193,7 @@ final class SiteMonitor: GaleraSiteComponent {
     /// Warns of native channels between the sites, and of endpoints with another cluster's identity.
     var topologyWarnings: [String] {
         let foreign = site.endpoints.filter { $0.origin == .configured && $0.observation.map(site.isForeign) == true }
-        let channels = site.state.isRunning ? site.channelsFromOtherSites : []
+        let channels = site.state.isRunning ? site.native.channelsFromOtherSites : []
         return unprepared.filter { $0.verdict == .mismatched }.map {
             "\($0.name) has lost its GTID settings; run `wolfscale bridge prepare`, and copy the option file to all nodes"
         }

@@ -167,7 +167,7 @@ final class SiteOperationRunner: NodeComponent {
         case .finished: steps.progress.failure = nil
         case .abandoned(let reason):
             steps.progress.step = "abandoned, because \(reason)"
-            steps.progress.failure = "it was abandoned, because \(reason)"
+            steps.progress.failure = "\(steps.operation.name) was abandoned, because \(reason)"
         case .running, .failed: break
         }
         switch steps.operation {

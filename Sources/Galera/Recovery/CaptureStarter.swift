@@ -90,10 +90,10 @@ final class CaptureStarter: GaleraSiteComponent {
         let seen = try readings.route(of: node).seen
         if let lack = try await lack(of: seen.position, end) { return .behind(lack) }
         try await continuity.correctReplicaPositions(readings)
-        continuity.record.marks = [:]
+        continuity.forgetMarks()
         for (node, route) in readings { continuity.mark(node, route.seen, at: end.sequence) }
         if readings.allSatisfy({ $0.route.seen.lastLogged <= end.sequence }) {
-            continuity.record.idle = NumberedSeqno(seqno: readings[0].route.seen.lastCommitted, sequence: end.sequence)
+            continuity.noteIdle(at: NumberedSeqno(seqno: readings[0].route.seen.lastCommitted, sequence: end.sequence))
         }
         try await continuity.beginLeading(at: end)
         renumberingFloor = readings.haveAlignedCounters ? nil : end.sequence
@@ -129,7 +129,7 @@ final class CaptureStarter: GaleraSiteComponent {
                 && (route.crashAhead != nil || [.crash, .otherHistory].contains(node.defect?.cause.kind))
         }
         if crashed.isEmpty, readings.mayHideCrash {
-            try site.requireAllMembers(in: readings)
+            try site.discovery.requireAllMembers(in: readings)
             for (node, route) in readings where node.defect == nil {
                 node.defect = (BinlogDefect(.behind, "its binary log is new, and may hide a crash"), route.end.sequence)
             }
@@ -165,7 +165,7 @@ final class CaptureStarter: GaleraSiteComponent {
             return try await capture.attach(to: node, along: route) ? .ready : .again
         }
         logger.notice("fencing this site for a moment, to make its nodes agree on the next GTID")
-        try await site.fenceUsableNodes()
+        try await site.fencing.fenceUsableNodes()
         let fenced = try await site.observe(node, inSync: true)
         let isShipped = try await capture.ship(from: node, along: route, through: fenced.lastLogged)
         if node.defect != nil { return .again }
@@ -198,14 +198,14 @@ final class CaptureStarter: GaleraSiteComponent {
             node.defect?.cause.kind == .misnumbered || node.defect?.cause.kind != .purged && route.isInMarkedRun
         }
         if let node = misnumbered?.node, let defect = node.defect {
-            try site.requireAllMembers(in: readings)
+            try site.discovery.requireAllMembers(in: readings)
             continuity.raiseDoubt("no node's binary log continues the agent's log; \(node.name): \(defect.cause)")
         } else if let lack = try await lack(of: GTIDPosition(readings.flatMap(\.route.seen.position.gtids)), route.end)
         {
             try await site.confirmSetBack(by: readings)
             return .behind(lack)
         } else if readings.allSatisfy({ $0.node.defect?.cause.kind == .behind }) {
-            try site.requireAllMembers(in: readings)
+            try site.discovery.requireAllMembers(in: readings)
             continuity.raiseDoubt("its nodes have lost the GTIDs of the agent's own last writes")
         }
         if continuity.doubt != nil { return try await openUnproven(route) }
@@ -247,7 +247,7 @@ final class CaptureStarter: GaleraSiteComponent {
             let readings = try await continuity.survey(to: continuity.logEnd())
             if !isOpen {
                 // A node that does not answer may still have the binlogs.
-                try site.requireAllMembers(in: readings)
+                try site.discovery.requireAllMembers(in: readings)
                 try await recovery.runBeforeGap(readings)
             }
             defer { site.reconciler.handle(.captureLost(reason: "it restarts for a resynchronisation")) }

@@ -67,7 +67,7 @@ final class GTIDAuditor: GaleraSiteComponent {
             reference.counter.sequence == logged || reference.counter.sequence > logged && !capture.hasRestartAhead
         else { return }
         // A counter that is ahead of the binlog belongs to DDL that has failed, or that is still running.
-        continuity.record.idle = NumberedSeqno(seqno: reference.lastCommitted, sequence: logged)
+        continuity.noteIdle(at: NumberedSeqno(seqno: reference.lastCommitted, sequence: logged))
         for node in site.usableNodes where node.isIdle {
             guard let seen = node.observationSinceMark, seen.lastCommitted == reference.lastCommitted else { continue }
             if seen.counter.sequence == reference.counter.sequence, seen.lastLogged <= logged {

@@ -48,11 +48,11 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
                 if distrustsRecentWrites, let oldest = state.kept.suffix(Self.searchedMax).first {
                     notePossibleLoss(after: oldest.gtid.sequence - 1, in: end.domain)
                 }
-                if fences { try await site.fenceUsableNodes() }
+                if fences { try await site.fencing.fenceUsableNodes() }
                 facts.isPrepared = true
             case .checkReplay: facts.isReplaySafe = try await canReplay(state, at: node, route)
             case .requireAllMembers:
-                try site.requireAllMembers(in: all)
+                try site.discovery.requireAllMembers(in: all)
                 facts.hasAllMembers = true
             case .resumeCapture:
                 continuity.markAcrossCrash(node, route)
@@ -72,7 +72,7 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
         _ route: BinlogRoute, replicated: GTIDPosition
     ) async throws {
         let held: GTIDPosition = position(before: state.firstLost, route.end)
-        if case .replay = repair { continuity.record.replayStart = GTIDState(held.gtids) }
+        if case .replay = repair { continuity.noteReplay(after: held) }
         try await continuity.renumber(.accepted) {
             let unprovenReason: String?
             switch repair {
@@ -99,7 +99,7 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
 
     /// Records that the site may lack the log's transactions after `sequence`.
     private func notePossibleLoss(after sequence: UInt64, in domain: UInt32) {
-        continuity.record.mayLack(after: sequence, in: domain)
+        continuity.noteThatSiteMayLack(after: sequence, in: domain)
     }
 
     private static let setBack: String =
@@ -116,7 +116,7 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
 
     /// Completes a replay that was interrupted.
     func resume(at node: MonitoredGaleraNode) async throws {
-        try await site.fenceUsableNodes()
+        try await site.fencing.fenceUsableNodes()
         try await channel.clear()
         try await continuity.renumber(.accepted) { try await replay(at: node) }
     }
@@ -127,7 +127,7 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
     {
         let ordered = crashed.sorted { $0.route.recoveredSeqno ?? 0 < $1.route.recoveredSeqno ?? 0 }
         if let unchanged = ordered.last(where: \.route.isAsRecovered) { return unchanged }
-        try site.requireAllMembers(in: all)
+        try site.discovery.requireAllMembers(in: all)
         return ordered[ordered.count - 1]
     }
 

@@ -151,7 +151,9 @@ final class SiteDataReload: SiteOperationSteps, GaleraSiteComponent {
                 if case .success(let start) = try log.retainedStart(for: held) { start } else { log.first }
             }
             try consensus.exportAbandoned(from: first)
-            for domain in site.otherDomains { continuity.record.mayLack(after: held.sequence(in: domain), in: domain) }
+            for domain in site.otherDomains {
+                continuity.noteThatSiteMayLack(after: held.sequence(in: domain), in: domain)
+            }
             held.advance(to: try await site.position(through: cluster.last))
         }
         try await target.begin(above: site.position(through: cluster.last).sequence(in: target.domain))
@@ -228,7 +230,7 @@ final class SiteDataReload: SiteOperationSteps, GaleraSiteComponent {
         try await awaitLog(position)
         progress.step = "finishing"
         try await finish(target, at: position)
-        (continuity.record.doubt, continuity.record.mayLackAfter) = (nil, [:])
+        continuity.clearDoubt()
         if cluster.membership[other.number]?.galera?.accepted != accepted {
             continuity.raiseDoubt(
                 "the primary site was repaired while its data was being read", mayHaveOwnWrites: false)

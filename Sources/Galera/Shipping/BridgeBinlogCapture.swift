@@ -164,7 +164,7 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
     /// Waits until the log has committed every write of the fenced cluster. (B5)
     func settle() async throws {
         let domain = try site.requireDomain()
-        guard let node, isAttached, node.isReachable, !site.isOutside(node) else {
+        guard let node, isAttached, node.isReachable, !site.discovery.isOutside(node) else {
             throw ServerControlError.wrongState(
                 "the capture has ended, so the last writes cannot be read from the node's binary log")
         }
@@ -172,7 +172,7 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
         var reached = GTIDPosition()
         var fenced: Set<String> = []
         var members: [GaleraMember] = []
-        for endpoint in site.endpoints where endpoint.isReachable && !site.isOutside(endpoint) {
+        for endpoint in site.endpoints where endpoint.isReachable && !site.discovery.isOutside(endpoint) {
             let seen = try await site.observe(endpoint, inSync: true)
             endIfRestarted(endpoint, seen)
             try Task.checkCancellation()

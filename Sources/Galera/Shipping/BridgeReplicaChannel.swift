@@ -100,7 +100,7 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
             sent.advance(to: consensus.relay.sentPosition)
             let isAllApplied = seen.position.covers(sent)
             for (endpoint, failure) in unproved {
-                if isAllApplied || (seen.members.map { site.isOutside(endpoint, $0) } ?? false) { continue }
+                if isAllApplied || (seen.members.map { site.discovery.isOutside(endpoint, $0) } ?? false) { continue }
                 throw ServerControlError.wrongState(
                     """
                     \(endpoint.name) may still have the channel, is in the cluster and cannot be queried: \
@@ -118,7 +118,7 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
             throw ServerControlError.wrongState("the site's history has changed since it was compared with the log")
         }
         var seen = try await site.observe(endpoint, inSync: true)
-        if site.overstatesPosition(seen) { throw ServerControlError.wrongState(Self.overstated) }
+        if site.filterGuard.overstatesPosition(seen) { throw ServerControlError.wrongState(Self.overstated) }
         let rolledBack: String? = try await site.rolledBackCreateSelect(at: endpoint, seen)
         hasLostRows = rolledBack != nil
         if let rolledBack {
@@ -180,9 +180,9 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
         async throws
     {
         let gtids = writers + cluster.membership.galeraKnown.gtids.filter { $0.domain != site.ownDomain }
-        let colliding = Set(gtids.map(\.server) + site.otherTopologies.flatMap(\.serverIDs) + [1])
+        let colliding = Set(gtids.map(\.server) + site.native.otherTopologies.flatMap(\.serverIDs) + [1])
         guard colliding.contains(seen.serverID) else { return }
-        let sites = site.otherTopologies + [site.topology].compactMap(\.self)
+        let sites = site.native.otherTopologies + [site.native.topology].compactMap(\.self)
         let taken = colliding.union(sites.flatMap { $0.replicas.map(\.serverID) + $0.channels.map(\.sourceServerID) })
         var id = Self.firstSpareServerID + UInt32(identity.number.rawValue)
         while taken.contains(id) { id += 1 }
@@ -227,7 +227,7 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
         while !Task.isCancelled {
             let seen = try await site.observe(endpoint, inSync: false)
             comparator.remember(seen)
-            if seen.position.covers(target), !site.overstatesPosition(seen) { return }
+            if seen.position.covers(target), !site.filterGuard.overstatesPosition(seen) { return }
             try await clock.sleep(for: Self.pollInterval)
         }
     }
@@ -271,10 +271,12 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
             return
         }
         if isLeftStopped { return }
-        if let reason = site.competingChannel ?? (site.overstatesPosition(seen) ? Self.overstated : nil) {
+        if let reason = site.native.competingChannel
+            ?? (site.filterGuard.overstatesPosition(seen) ? Self.overstated : nil)
+        {
             return site.reconciler.handle(.channelLost(endpoint.id, reason: reason))
         }
-        if site.otherTopologies.contains(where: { $0.serverIDs.contains(seen.serverID) }) {
+        if site.native.otherTopologies.contains(where: { $0.serverIDs.contains(seen.serverID) }) {
             return site.reconciler.handle(
                 .channelLost(endpoint.id, reason: "a node of the other site has the server_id of \(endpoint.name)"))
         }

@@ -22,10 +22,10 @@ final class ReferenceNodeChoice: GaleraSiteComponent {
 
     /// Why a node's rows may not be taken for the site's; nil if they may.
     static func objection(to node: MonitoredGaleraNode, at site: GaleraSite) -> String? {
-        if site.isOutOfService(node) { return "\(node.name) is out of service" }
+        if site.service.isOutOfService(node) { return "\(node.name) is out of service" }
         // A quarantine concerns the old cluster, if the node has been bootstrapped anew.
         guard node.observation?.stateID == site.expected?.stateID else { return nil }
-        return site.quarantineReason(of: node).map { "\(node.name) is quarantined: \($0)" }
+        return site.quarantine.reason(for: node).map { "\(node.name) is quarantined: \($0)" }
     }
 
     /// The synced nodes of a fenced site, starting with the one that is compared and written through.

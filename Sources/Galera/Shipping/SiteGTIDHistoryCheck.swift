@@ -46,8 +46,8 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
         if site.awaitsAdoption { return .needsCopy(.notAdopted) }
         if lsn == .zero {
             if site.memory.otherSites == nil { await cluster.awaitFirstReports() }
-            if let reason = site.competingChannel { throw ServerControlError.wrongState(reason) }
-            if try await site.correctOverstatedPositions() {
+            if let reason = site.native.competingChannel { throw ServerControlError.wrongState(reason) }
+            if try await site.filterGuard.correctOverstatedPositions() {
                 (seen, highWaterMark) = (try await site.observe(endpoint, inSync: true), GTIDPosition())
             }
         }

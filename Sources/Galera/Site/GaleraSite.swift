@@ -46,6 +46,12 @@ final class GaleraSite: NodeComponent {
     weak var delegate: (any GaleraSiteDelegate)?
     private(set) lazy var lease = SiteWriteLeaseKeeper(self)
     private(set) lazy var continuity: SiteContinuity = SiteContinuity(self)
+    private(set) lazy var discovery: NodeDiscovery = NodeDiscovery(self)
+    private(set) lazy var fencing: SiteFence = SiteFence(self)
+    private(set) lazy var quarantine: NodeQuarantine = NodeQuarantine(self)
+    private(set) lazy var service: NodeServiceControl = NodeServiceControl(self)
+    private(set) lazy var native: NativeChannelTracker = NativeChannelTracker(self)
+    private(set) lazy var filterGuard: FilteredChannelGuard = FilteredChannelGuard(self)
     /// Every node ever polled, indexed by ``GaleraNodeID``. Removed nodes keep their slots.
     private(set) var allEndpoints: [MonitoredGaleraNode] = []
     private(set) var choice = GaleraNodeChoice(id: nil, reason: "no endpoint has been probed yet")
@@ -189,14 +195,14 @@ final class GaleraSite: NodeComponent {
             endpoint.roundTripMS = (clock.now - begun) / .milliseconds(1)
             continuity.noteUUID(of: seen)
             continuity.followMarkedRun(of: endpoint, seen)
-            rememberReplication(of: endpoint, seen)
-            trackProvenPosition(seen)
-            quarantineIfNeeded(endpoint, seen)
+            native.rememberReplication(of: endpoint, seen)
+            filterGuard.trackProvenPosition(seen)
+            quarantine.observe(endpoint, seen)
             var assessment = GaleraNodeAssessment(seen, expected: expected, newestConfID: highestConfID())
-            if assessment.verdict.isUsable, let reason = quarantineReason(of: endpoint) {
+            if assessment.verdict.isUsable, let reason = quarantine.reason(for: endpoint) {
                 assessment = GaleraNodeAssessment(.rejecting, reason)
             }
-            sample = .seen(applyingService(to: assessment, of: endpoint))
+            sample = .seen(service.apply(to: assessment, of: endpoint))
         } catch {
             (sample, endpoint.isIdle) = (Self.sample(error), false)
             endpoint.hasTimedOut = error.kind == .timeout || error.kind == .busy
@@ -205,11 +211,11 @@ final class GaleraSite: NodeComponent {
         let before = endpoint.verdict
         endpoint.probedAt = begun
         if endpoint.tracker.handle(sample, now: clock.now) { verdictChanged(endpoint, from: before) }
-        updateMembers()
+        discovery.updateMembers()
         choose()
         guard case .seen = sample, let seen = endpoint.observation, endpoints.contains(where: { $0 === endpoint })
         else { return }
-        repair(endpoint, seen)
+        fencing.repair(endpoint, seen)
         if expected == nil { expected = galeraIdentity }
         delegate?.didProbe(endpoint, seen)
     }

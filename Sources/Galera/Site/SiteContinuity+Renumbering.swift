@@ -41,7 +41,7 @@ extension SiteContinuity {
         var reason = try await preparation()
         let end = try await logEnd()
         let before = try await survey(to: end)
-        if before.haveMixedServerIDs { try await site.fenceUsableNodes() }
+        if before.haveMixedServerIDs { try await site.fencing.fenceUsableNodes() }
         let (marker, writes) = try await Self.alignCounters(
             of: before.map { ($0.node, $0.route.seen) }, above: max(floor, end.sequence))
         let after = try await survey(to: end)

@@ -15,7 +15,8 @@ final class SiteContinuity: GaleraSiteComponent {
     typealias Reading = (node: MonitoredGaleraNode, route: BinlogRoute)
 
     let site: GaleraSite
-    /// Changes are saved within a second. Call ``save()`` before anything depends on one.
+    /// Only this type changes it. Changes are saved within a second.
+    /// Call ``save()`` before anything depends on one.
     var record: ContinuityRecord { didSet { applyDelay.gap = record.standby?.gap } }
     private var saved: ContinuityRecord
     private var isSaving: Bool = false
@@ -78,7 +79,31 @@ final class SiteContinuity: GaleraSiteComponent {
         history.record("site.unproven", reason)
     }
 
+    /// Call this when the site has the primary site's data.
+    func clearDoubt() {
+        record.doubt = nil
+        record.mayLackAfter = [:]
+    }
+
+    func noteThatSiteMayLack(after sequence: UInt64, in domain: UInt32) { record.mayLack(after: sequence, in: domain) }
+
+    /// Records that the site is about to get its own lost transactions from the log.
+    func noteReplay(after held: GTIDPosition) { record.replayStart = GTIDState(held.gtids) }
+
     // MARK: Binlogs
+
+    /// Records a moment at which the log has all of the site's writes.
+    func noteIdle(at point: NumberedSeqno) { record.idle = point }
+
+    func forgetMarks() { record.marks = [:] }
+
+    /// Records the GTIDs that a drill's clients have logged in other sites' domains, so that they count for nothing.
+    func disown(_ gtids: [GTID]) {
+        let earlier: [GTID] = (record.testGTIDs?.gtids ?? []).filter { old in
+            !gtids.contains { ($0.domain, $0.server) == (old.domain, old.server) }
+        }
+        record.testGTIDs = GTIDState(earlier + gtids)
+    }
 
     func logEnd(through lsn: LSN? = nil) async throws -> LogEnd {
         let (domain, known) = (try site.requireDomain(), cluster.membership.galeraKnown.position)

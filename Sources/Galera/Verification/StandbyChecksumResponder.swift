@@ -224,7 +224,7 @@ extension StandbyChecksumResponder {
         if let repair, Set(repair.nodeNames) != Set(site.managedNodes.map(\.name)) {
             return "the site's nodes have changed"
         }
-        return site.unreachableMembers.first
+        return site.discovery.unreachableMembers.first
     }
 
     private func beginRepair(of table: TableChecksumQueries, through lsn: LSN, _ gtid: GTID) async throws -> PeerAnswer

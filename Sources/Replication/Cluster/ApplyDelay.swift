@@ -85,7 +85,11 @@ package final class ApplyDelay {
     package var isHeld: Bool { state == .held }
 
     /// The last entry that the relay may send; nil if it may send all.
-    package var limit: LSN? { isInForce ? min(orderedLimit, gap ?? .limit) : gap }
+    package var limit: LSN? {
+        if isInForce { return min(orderedLimit, gap ?? .limit) }
+        // A site that takes over must apply all that it has, and is unproven afterwards.
+        return cluster.leadsForOwnSite ? nil : gap
+    }
 
     private var orderedLimit: LSN {
         guard case .held(let through, _) = record else { return due }

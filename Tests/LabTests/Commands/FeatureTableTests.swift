@@ -279,6 +279,8 @@ private struct FeatureTour {
         try column.route("POST /bridge/reload", #"{"dry_run": true}"#)
         for name in ["GET /bridge/reload", "GET /health/galera", "POST /bridge/retry"] { try column.route(name) }
         try column.command("bridge retry")
+        try column.command("bridge cancel", unless: "no operation is in progress")
+        try column.route("POST /bridge/cancel", unless: "no operation is in progress")
         for action in ["disable", "enable"] {
             try column.command("bridge " + action, "none", unless: "names no single node")
         }

@@ -57,8 +57,7 @@ public enum SiteRequest: Sendable, Hashable, CaseIterable {
     /// The primary site's `wolfscale verify` reads this site's rows, or repairs them.
     case compare
     case backUp
-    /// `wolfscale restore --table`, on this agent's host.
-    case restoreTable
+
 }
 
 /// An operation that the agent starts without a command.

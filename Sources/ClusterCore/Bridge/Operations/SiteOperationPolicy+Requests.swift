@@ -36,7 +36,7 @@ extension SiteOperationPolicy {
             "\(running.name) of this site is in progress; try again when `wolfscale status` shows that it has ended")
         switch request {
         case .reload, .resync: return request == own ? .join : busy
-        case .adopt, .startDrill, .resolveOrphans, .compare, .backUp, .restoreTable: return busy
+        case .adopt, .startDrill, .resolveOrphans, .compare, .backUp: return busy
         case .cancel:
             guard phase != .optional else { return .replace }
             let reason: String =
@@ -60,7 +60,7 @@ extension SiteOperationPolicy {
         case .cancel, .takeOver: .replace
         case .reload, .resync, .startDrill, .hold, .backUp:
             .refuse("this site is being adopted; try again when `wolfscale status` shows that it follows")
-        case .retry, .resolveOrphans, .changeNodeService, .compare, .restoreTable: .start
+        case .retry, .resolveOrphans, .changeNodeService, .compare: .start
         }
     }
 
@@ -75,7 +75,7 @@ extension SiteOperationPolicy {
         case .adopt: return busy
         case .cancel: return phase == .finishing ? .replace : busy
         case .takeOver: return phase == .finishing ? .start : .replace
-        case .compare, .backUp, .restoreTable: return phase == .finishing ? .start : busy
+        case .compare, .backUp: return phase == .finishing ? .start : busy
         // A cluster that has got a new UUID during the drill must be accepted before its test data can be discarded.
         case .retry, .resolveOrphans: return .start
         case .changeNodeService, .hold: return .start
@@ -94,7 +94,7 @@ extension SiteOperationPolicy {
         case .compare: comparisonObstacle
         // ``SiteSwitchoverPolicy`` decides these by the health of both sites.
         case .takeOver: nil
-        case .retry, .resolveOrphans, .changeNodeService, .hold, .backUp, .restoreTable: nil
+        case .retry, .resolveOrphans, .changeNodeService, .hold, .backUp: nil
         }
     }
 

@@ -40,8 +40,8 @@ final class SiteSwitchover: GaleraSiteComponent {
 
     /// Why a member of the Galera cluster cannot be fenced; nil if all can.
     private var fencingObstacle: String? {
-        site.unreachableMembers.first
-            ?? site.channelsFromOtherSites.first(where: \.isRunning).map {
+        site.discovery.unreachableMembers.first
+            ?? site.native.channelsFromOtherSites.first(where: \.isRunning).map {
                 "\($0) would keep running beside the bridge; \($0.removalAdvice)"
             }
     }

@@ -5,24 +5,29 @@ import Probes
 import Replication
 
 /// Keeps a node fenced and unused while its rows may differ from those of its cluster. (I18, I19)
-extension GaleraSite {
-    func isQuarantined(_ endpoint: MonitoredGaleraNode) -> Bool { quarantineReason(of: endpoint) != nil }
+@NodeLoop
+final class NodeQuarantine: GaleraSiteComponent {
+    let site: GaleraSite
 
-    func quarantineReason(of endpoint: MonitoredGaleraNode) -> String? {
+    init(_ site: GaleraSite) { self.site = site }
+
+    func contains(_ endpoint: MonitoredGaleraNode) -> Bool { reason(for: endpoint) != nil }
+
+    func reason(for endpoint: MonitoredGaleraNode) -> String? {
         if hasLostBinlog(endpoint) { return "its binary log was off, so it may differ from the others" }
         return isInconsistent(endpoint) ? "its rows may differ from those of its cluster, so it needs an SST" : nil
     }
 
-    func quarantineIfNeeded(_ endpoint: MonitoredGaleraNode, _ seen: GaleraObservation) {
+    func observe(_ endpoint: MonitoredGaleraNode, _ seen: GaleraObservation) {
         // Galera counts the writes that a node does not log. On an ordinary server, they leave no trace.
-        if seen.isOrdinaryServer, seen.stateID == expected?.stateID, !seen.isReadOnly,
-            seen.binlog != .open || seen.domain != expected?.domain
+        if seen.isOrdinaryServer, seen.stateID == site.expected?.stateID, !seen.isReadOnly,
+            seen.binlog != .open || seen.domain != site.expected?.domain
         {
             continuity.raiseDoubt("its server was writable without a binary log, or in another GTID domain")
         }
-        guard seen.domain == expected?.domain else { return }
+        guard seen.domain == site.expected?.domain else { return }
         if seen.binlog == .failed, !hasLostBinlog(endpoint) {
-            memory.quarantined = (memory.quarantined ?? []).union([endpoint.name])
+            site.memory.quarantined = (site.memory.quarantined ?? []).union([endpoint.name])
             let text: String = "the binary log of \(endpoint.name) has turned itself off; fencing that node"
             logger.error(
                 """
@@ -32,14 +37,14 @@ extension GaleraSite {
             )
             history.record("galera", text)
         }
-        guard seen.stateID == expected?.stateID else { return }
-        var detector: InconsistentNodeDetector = memory.nodeConsistency ?? InconsistentNodeDetector()
+        guard seen.stateID == site.expected?.stateID else { return }
+        var detector: InconsistentNodeDetector = site.memory.nodeConsistency ?? InconsistentNodeDetector()
         detector.observe(seen, at: endpoint.name)
-        if case .needsCopy = state, continuity.record.mayHaveUnshippedWrites, continuity.doubt == nil {
+        if case .needsCopy = site.state, continuity.record.mayHaveUnshippedWrites, continuity.doubt == nil {
             detector.noteCluster(isSetBack: true)
         }
-        if state.isRunning { detector.noteCluster(isSetBack: false) }
-        memory.nodeConsistency = detector
+        if site.state.isRunning { detector.noteCluster(isSetBack: false) }
+        site.memory.nodeConsistency = detector
     }
 
     // MARK: A binary log that turned itself off
@@ -47,26 +52,26 @@ extension GaleraSite {
     /// Such a node confirms writes that reach neither the bridge nor its own cluster. A restart does not repair it: it
     /// keeps those rows, and its binary log lacks what the other nodes wrote meanwhile. The capture cannot see that gap,
     /// because Galera also skips a GTID for every DDL statement that fails. So an administrator must release it.
-    var nodesWithLostBinlog: [MonitoredGaleraNode] { endpoints.filter(hasLostBinlog) }
+    var nodesWithLostBinlog: [MonitoredGaleraNode] { site.endpoints.filter(hasLostBinlog) }
 
     private func hasLostBinlog(_ endpoint: MonitoredGaleraNode) -> Bool {
-        memory.quarantined?.contains(endpoint.name) == true
+        site.memory.quarantined?.contains(endpoint.name) == true
     }
 
     /// Ends the quarantine of the nodes whose binary log is on again.
-    func releaseQuarantine() {
+    func release() {
         for endpoint in nodesWithLostBinlog where endpoint.isReachable && endpoint.observation?.binlog == .open {
-            memory.quarantined?.remove(endpoint.name)
+            site.memory.quarantined?.remove(endpoint.name)
         }
     }
 
     // MARK: A node that Galera has admitted with other rows
 
     /// The running nodes that ``InconsistentNodeDetector`` has found. An SST ends their quarantine.
-    var inconsistentNodes: [MonitoredGaleraNode] { endpoints.filter { $0.isReachable && isInconsistent($0) } }
+    var inconsistentNodes: [MonitoredGaleraNode] { site.endpoints.filter { $0.isReachable && isInconsistent($0) } }
 
     private func isInconsistent(_ endpoint: MonitoredGaleraNode) -> Bool {
-        memory.nodeConsistency?.isInconsistent(endpoint.name) == true
+        site.memory.nodeConsistency?.isInconsistent(endpoint.name) == true
     }
 
     /// The inconsistent node that is the only member of its cluster, so that no donor is left for an SST.
@@ -87,6 +92,6 @@ extension GaleraSite {
         }
         continuity.raiseDoubt("\(endpoint.name) is its only node, and differs from the nodes that the agent has used")
         try await continuity.save()
-        memory.nodeConsistency?.trustOnly(endpoint.name)
+        site.memory.nodeConsistency?.trustOnly(endpoint.name)
     }
 }

@@ -6,17 +6,22 @@ import Probes
 import Replication
 
 /// Lets an administrator take single nodes out of service, and reports those who change `read_only` behind the agent.
-extension GaleraSite {
+@NodeLoop
+final class NodeServiceControl: GaleraSiteComponent {
+    let site: GaleraSite
+
+    init(_ site: GaleraSite) { self.site = site }
+
     /// How long a node that was taken out of service stays writable, so that proxies can move their sessions first.
     private static let drainTime: Duration = .seconds(1)
 
     func isOutOfService(_ endpoint: MonitoredGaleraNode) -> Bool {
-        memory.outOfService?.contains(endpoint.name) == true
+        site.memory.outOfService?.contains(endpoint.name) == true
     }
 
     /// Whether the agent leaves the `read_only` that an administrator has set during a pause.
     func isLeftReadOnly(_ endpoint: MonitoredGaleraNode) -> Bool {
-        cluster.isPaused && memory.leftReadOnly?.contains(endpoint.name) == true
+        cluster.isPaused && site.memory.leftReadOnly?.contains(endpoint.name) == true
     }
 
     func isDrained(_ endpoint: MonitoredGaleraNode) -> Bool {
@@ -24,32 +29,25 @@ extension GaleraSite {
     }
 
     /// Lowers the verdict of a node that an administrator does not want to be used.
-    func applyingService(to assessment: GaleraNodeAssessment, of endpoint: MonitoredGaleraNode) -> GaleraNodeAssessment
-    {
+    func apply(to assessment: GaleraNodeAssessment, of endpoint: MonitoredGaleraNode) -> GaleraNodeAssessment {
         guard assessment.verdict.isUsable else { return assessment }
         if isOutOfService(endpoint) { return GaleraNodeAssessment(.rejecting, "it is out of service") }
         guard isLeftReadOnly(endpoint), assessment.verdict == .healthy else { return assessment }
         return GaleraNodeAssessment(.degraded, "it was made read-only during the pause", isCertain: true)
     }
 
-    /// The node with this `host:port` or `wsrep_node_name`; nil if there is none, or more than one.
-    func node(named name: String) -> MonitoredGaleraNode? {
-        let matches: [MonitoredGaleraNode] = endpoints.filter { $0.name == name || $0.observation?.nodeName == name }
-        return matches.count == 1 ? matches[0] : nil
-    }
-
     /// Runs `wolfscale bridge disable` or `enable`.
-    func setService(_ request: NodeServiceRequest) throws(AdministrationError) -> MonitoredGaleraNode {
-        guard let endpoint = node(named: request.node) else {
-            let names: String = endpoints.map(\.label).joined(separator: ", ")
+    func set(_ request: NodeServiceRequest) throws(AdministrationError) -> MonitoredGaleraNode {
+        guard let endpoint = site.node(named: request.node) else {
+            let names: String = site.endpoints.map(\.label).joined(separator: ", ")
             throw .notFound(
                 reason:
                     "\(request.node) names no single node of this agent's site, which has \(names); give one of those")
         }
         guard isOutOfService(endpoint) == request.inService else { return endpoint }
         if !request.inService {
-            let need: BinlogRangeNeededByReader? = delegate?.neededBinlogs
-            let hasSubstitute: Bool = usableNodes.contains {
+            let need: BinlogRangeNeededByReader? = site.delegate?.neededBinlogs
+            let hasSubstitute: Bool = site.usableNodes.contains {
                 $0 !== endpoint && !isOutOfService($0) && $0.candidate(for: need).missing == nil
             }
             guard hasSubstitute else {
@@ -58,7 +56,7 @@ extension GaleraSite {
                         + "To work on a site's last node, make the other site the primary and stop this agent")
             }
         }
-        memory.outOfService = (memory.outOfService ?? []).symmetricDifference([endpoint.name])
+        site.memory.outOfService = (site.memory.outOfService ?? []).symmetricDifference([endpoint.name])
         let text: String = "\(endpoint.label) is \(request.inService ? "back in" : "out of") service"
         logger.notice("\(text)")
         history.record("galera", text)
@@ -76,8 +74,8 @@ extension GaleraSite {
         if !wasInConflict { history.record("galera.setting", text) }
     }
 
-    var serviceWarnings: [Problem] {
-        endpoints.flatMap { endpoint -> [Problem] in
+    var warnings: [Problem] {
+        site.endpoints.flatMap { endpoint -> [Problem] in
             var warnings: [Problem] = []
             if endpoint.drift.isInConflict(now: clock.now) {
                 warnings.append(
