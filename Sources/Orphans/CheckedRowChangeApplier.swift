@@ -208,11 +208,7 @@ package struct CheckedRowChangeApplier {
         guard let condition else { return displayed }
         let columns = table.columns.map(\.displaySelection).joined(separator: ", ")
         try session.stream("SELECT \(columns) FROM \(table.name.quoted) WHERE \(condition) LIMIT 1") { row in
-            var values: [String] = []
-            for index in 0..<row.count {
-                values.append(table.columns[index].display(selected: row.bytes(index).map { Array($0) }))
-            }
-            displayed.current = values
+            displayed.current = zip(table.columns, row.copiedValues).map { $0.display(selected: $1) }
         }
         return displayed
     }

@@ -23,11 +23,7 @@ package enum TableRowDumper {
         if let encoder = definition.generatedValueEncoder(into: target) {
             var events: RowEventStatementBuilder = RowEventStatementBuilder(encoder)
             let query: SQL = "SELECT \(encoder.selection(for: .insert)) FROM \(source)"
-            return try stream(query, session, into: &events, send) { builder, row in
-                var values: [[UInt8]?] = []
-                for index in 0..<row.count { values.append(row.bytes(index).map { Array($0) }) }
-                builder.add(values)
-            }
+            return try stream(query, session, into: &events, send) { $0.add($1.copiedValues) }
         }
         let isVersioned: Bool = definition.isVersioned && withHistory && !definition.hasHistoryByTransaction
         let columns: [TableColumnDefinition] = definition.columnsWithPeriod.filter {
@@ -44,21 +40,38 @@ package enum TableRowDumper {
         _ query: SQL, _ session: SQLSession, into builder: inout Builder, _ send: ([UInt8]) throws -> Void,
         add: (inout Builder, borrowing SQLRow) -> Void
     ) throws -> UInt64 {
-        var (count, failure): (UInt64, (any Error)?) = (0, nil)
+        var count: UInt64 = 0
+        try session.forEachRow(query) { row in
+            add(&builder, row)
+            count += 1
+            if builder.isFull, let statement = try builder.take() { try send(statement) }
+        }
+        if let statement = try builder.take() { try send(statement) }
+        return count
+    }
+}
+
+extension SQLSession {
+    /// Streams a query's rows to `body`. If that throws, the session is lost.
+    package func forEachRow(_ query: SQL, _ body: (borrowing SQLRow) throws -> Void) throws {
+        var failure: (any Error)?
         do throws(SQLError) {
-            try session.stream(query) { row throws(SQLError) in
-                add(&builder, row)
-                count += 1
-                guard builder.isFull else { return }
-                do { if let statement = try builder.take() { try send(statement) } } catch {
+            try stream(query) { row throws(SQLError) in
+                do { try body(row) } catch {
                     failure = error
-                    // Without the interrupt, the client library would first read the rest of the table.
-                    session.interrupt()
+                    // Without the interrupt, the client library would first read the rest of the result.
+                    interrupt()
                     throw SQLError(kind: .client, message: "\(error)")
                 }
             }
         } catch { throw failure ?? error }
-        if let statement = try builder.take() { try send(statement) }
-        return count
+    }
+}
+
+extension SQLRow {
+    package var copiedValues: [[UInt8]?] {
+        var values: [[UInt8]?] = []
+        for index in 0..<count { values.append(bytes(index).map { Array($0) }) }
+        return values
     }
 }

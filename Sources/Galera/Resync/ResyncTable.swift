@@ -88,7 +88,7 @@ struct ResyncTable {
             try session.forEachRow(
                 "SELECT \(order) \(rows(in: range)) ORDER BY \(order) LIMIT \(Self.rangeRows - 1), 1"
             ) {
-                range.through = $0.compactMap(\.self)
+                range.through = $0.copiedValues.compactMap(\.self)
             }
             let bytes: String? = try session.query("SELECT SUM(\(8 * columns.count)\(sizes)) \(rows(in: range))").scalar
             let count: Int = min((bytes.flatMap { Int($0) } ?? 0) / Self.bucketBytes + 1, 4 * Self.rangeRows)
@@ -133,7 +133,8 @@ struct ResyncTable {
     private func forEachRow(
         selecting list: [SQL], _ source: SQL, _ session: SQLSession, _ body: (ResyncRow) throws -> Void
     ) throws {
-        try session.forEachRow("SELECT \(([digest] + list).joined(separator: ", ")) \(source)") { values in
+        try session.forEachRow("SELECT \(([digest] + list).joined(separator: ", ")) \(source)") { row in
+            let values: [[UInt8]?] = row.copiedValues
             guard let digest = values[0].flatMap({ Int64(String(decoding: $0, as: UTF8.self)) }) else {
                 throw DataTransferError("the server cannot hash a row of \(name); raise max_allowed_packet")
             }
@@ -187,24 +188,5 @@ struct ResyncTable {
             return (RowEventStatementBuilder(exact), imagePositions)
         }
         return (InsertBuilder(into: name, columns: columns.filter(\.isInserted)), storedColumns)
-    }
-}
-
-extension SQLSession {
-    /// Streams a query's rows to `body`. If that throws, the session is lost.
-    fileprivate func forEachRow(_ query: SQL, _ body: ([[UInt8]?]) throws -> Void) throws {
-        var failure: (any Error)?
-        do throws(SQLError) {
-            try stream(query) { row throws(SQLError) in
-                var values: [[UInt8]?] = []
-                for index in 0..<row.count { values.append(row.bytes(index).map { Array($0) }) }
-                do { try body(values) } catch {
-                    failure = error
-                    // Without the interrupt, the client library would first read the rest of the result.
-                    interrupt()
-                    throw SQLError(kind: .client, message: "\(error)")
-                }
-            }
-        } catch { throw failure ?? error }
     }
 }

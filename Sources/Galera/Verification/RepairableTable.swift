@@ -65,11 +65,7 @@ struct RepairableTable: Sendable {
         -> Data
     {
         var rows: [[[UInt8]?]] = []
-        try session.stream(query) { row in
-            var values: [[UInt8]?] = []
-            for index in 0..<row.count { values.append(row.bytes(index).map { Array($0) }) }
-            rows.append(values)
-        }
+        try session.stream(query) { rows.append($0.copiedValues) }
         if rows.isEmpty { return Data() }
         guard let events = encoder.events(operation, rows: rows) else {
             throw Self.failure("a value does not fit its column's type")
