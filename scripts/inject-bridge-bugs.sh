@@ -34,17 +34,17 @@ inject() { # description, simulated system, file, correct text, wrong text
 
 inject "a channel starts at the end of the log" bridges Site/GaleraSite+Positions.swift \
     'var start = held' 'var start = GTIDPosition(held.gtids + logged.gtids)'
-inject "the capture skips a transaction when it resumes" bridges Continuity/BinlogStreamCheck.swift \
+inject "the capture skips a transaction when it resumes" bridges Site/Continuity/BinlogStreamCheck.swift \
     'return gtid.sequence > logged' 'return gtid.sequence > logged + 1'
-inject "a switchover does not wait for the last writes" bridges Shipping/BridgeBinlogCapture.swift \
+inject "a switchover does not wait for the last writes" bridges Site/Shipping/BridgeBinlogCapture.swift \
     'if captured.covers(reached), isSettled {' 'if isAttached {'
-inject "a site follows although it has orphans" bridges Shipping/SiteGTIDHistoryCheck.swift \
+inject "a site follows although it has orphans" bridges Site/Shipping/SiteGTIDHistoryCheck.swift \
     'orphans.insert(gtid)' 'orphans.remove(gtid)'
-inject "a site that was set back takes writes" bridges Recovery/CaptureStarter.swift \
-    'return .needsCopy(reason: reason)' 'return reason.isEmpty ? .needsCopy(reason: reason) : nil'
-inject "a crashed site does not get its last commits back" blackouts Recovery/PrimaryCrashRecovery.swift \
+inject "a site that was set back takes writes" bridges Site/Recovery/CaptureStarter.swift \
+    'return .needsCopy(need)' 'return need == .unproven ? .needsCopy(need) : nil'
+inject "a crashed site does not get its last commits back" blackouts Site/Recovery/PrimaryCrashRecovery.swift \
     'lacksOwnTransactions: state.firstLost != nil,' 'lacksOwnTransactions: false,'
-inject "a standby site resumes at gtid_slave_pos" blackouts Shipping/SitePositionRows.swift \
+inject "a standby site resumes at gtid_slave_pos" blackouts Site/Shipping/SitePositionRows.swift \
     'if seen.isOrdinaryServer { return nil }' 'if seen.domain != 0 { return nil }'
 inject "a lease timer outlasts the lease" leases Site/GaleraFencingWatchdog.swift \
     'newExpiry.duration(since: clock.now)' 'newExpiry.duration(since: clock.now) * 4'

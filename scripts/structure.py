@@ -35,6 +35,7 @@ RESTRICTED = [
         ["ClusterCore", "Jobs", "Replication", "Reconciler", "Verification", "Orphans", "Galera", "Agent"],
         "use the injected NodeClock",
     ),
+    (r"continuity\.record[\w.?]* = ", ["Galera"], "add a method to SiteContinuity"),
     (r"\b(?:as[?!]|is) (?:GaleraBackend|MariaDBBackend|WitnessBackend)\b", MODULES, "add a capability to the backend"),
     (
         r"replication\.mode\b",

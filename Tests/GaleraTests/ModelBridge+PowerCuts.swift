@@ -43,7 +43,7 @@ extension ModelBridge {
         site.sync(binlog: binlog, engine: engine)
         let continuity = site.backend.site.continuity
         try await wait("the agent knows the settings") {
-            continuity.record.marks.values.count { $0.syncing == .init(binlog: binlog, engine: engine) }
+            continuity.record.syncPoints.values.count { $0.syncing == .init(binlog: binlog, engine: engine) }
                 == site.nodes.count
         }
         try await continuity.save()

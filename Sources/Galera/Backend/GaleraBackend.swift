@@ -121,7 +121,7 @@ package final class GaleraBackend: DatabaseBackend, GaleraSiteComponent {
             apiAccount.reconcile(at: node, isWritable: writableNode == node.address)
         }
         // No other site needs the lost transactions, and the next base backup has them.
-        if cluster.isOnlyDatabase, starter.isStuck || continuity.doubt != nil && site.state.isRunning {
+        if cluster.isOnlyDatabase, starter.isStuck || continuity.unproven != nil && site.state.isRunning {
             skipping.startIfDue { try await self.starter.skipGap() }
         }
     }

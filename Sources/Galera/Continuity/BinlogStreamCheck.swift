@@ -15,12 +15,14 @@ struct BinlogStreamCheck {
     /// Whether the stream begins at a renumbering, whose markers all have the same sequence number.
     private var isAtMarkers: Bool
 
-    init(_ route: BinlogRoute) {
-        (anchor, restarts) = (route.anchor, route.restartsAhead[...])
-        (logged, last) = (route.end.sequence, route.anchor.map { $0.gtid.sequence - 1 } ?? route.end.sequence)
+    init(_ resumePoint: BinlogResumePoint) {
+        (anchor, restarts) = (resumePoint.anchor, resumePoint.restartsAhead[...])
+        (logged, last) = (
+            resumePoint.end.sequence, resumePoint.anchor.map { $0.gtid.sequence - 1 } ?? resumePoint.end.sequence
+        )
         // A bootstrap can give a lost transaction's seqno and GTID to another one.
-        comparesRows = !route.isInMarkedRun
-        isAtMarkers = last == route.end.floor
+        comparesRows = !resumePoint.isUpSinceSyncPoint
+        isAtMarkers = last == resumePoint.end.floor
     }
 
     /// Returns whether the log lacks the transaction.

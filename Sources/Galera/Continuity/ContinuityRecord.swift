@@ -18,7 +18,7 @@ struct ContinuityRecord: Codable, Sendable, Equatable {
     }
 
     /// Why the site's rows may differ from the log in ways that no binlog shows.
-    struct Doubt: Codable, Sendable, Equatable {
+    struct UnprovenState: Codable, Sendable, Equatable {
         var reason: String
         /// Whether the site may hold confirmed writes that no other site has.
         var mayHaveOwnWrites: Bool
@@ -38,14 +38,14 @@ struct ContinuityRecord: Codable, Sendable, Equatable {
     /// The log's position when it last did.
     var ledFrom: GTIDState?
     /// By `host:port`.
-    var marks: [String: BinlogMark] = [:]
+    var syncPoints: [String: BinlogSyncPoint] = [:]
     /// A moment at which the log had all of the site's writes. It accounts for seqnos that no transaction has.
     var idle: NumberedSeqno?
     /// A seqno that was on the disks of all running nodes. A site below it was restored, and has not just crashed.
     var syncedSeqno: UInt64 = 0
     /// What the site had of the other sites' writes, at ``syncedSeqno`` or earlier.
     var syncedPosition: GTIDState?
-    var doubt: Doubt?
+    var unproven: UnprovenState?
     /// By GTID domain: the sequence number after which an unproven site may lack transactions, whatever its position says.
     /// A resynchronisation must not take their missing rows for deletions.
     var mayLackAfter: [UInt32: UInt64] = [:]
@@ -53,6 +53,13 @@ struct ContinuityRecord: Codable, Sendable, Equatable {
     var replayStart: GTIDState?
     /// What the clients of a drill have logged in another site's domain. The nodes' binlogs keep showing these GTIDs.
     var testGTIDs: GTIDState?
+
+    private enum CodingKeys: String, CodingKey {
+        case uuidChange, standby, hasLed, ledFrom, idle, syncedSeqno, syncedPosition, mayLackAfter, replayStart,
+            testGTIDs
+        case syncPoints = "marks"
+        case unproven = "doubt"
+    }
 
     var mayHaveUnshippedWrites: Bool { hasLed && standby == nil }
 
@@ -62,25 +69,30 @@ struct ContinuityRecord: Codable, Sendable, Equatable {
 }
 
 /// A point at which a node's binlog was in step with the log.
-struct BinlogMark: Codable, Sendable, Equatable {
-    /// The newest binlog file that the marked run is known to have written.
+struct BinlogSyncPoint: Codable, Sendable, Equatable {
+    /// The newest binlog file that the node is known to have written without a restart since.
     var file: Int
-    /// `wsrep_gcomm_uuid` of that run; nil in the marks of an earlier release.
+    /// `wsrep_gcomm_uuid` at that time; nil in the sync points of an earlier release.
     var nodeID: String?
     /// The start of the server that wrote ``file``; nil if that is purged.
-    var run: BinlogRestart?
+    var serverStart: BinlogRestart?
     /// The log's GTID sequence number at that point.
     var sequence: UInt64
     /// The node's last one. It is lower if the node has not logged the log's last transaction.
     var nodeSequence: UInt64
     var syncing: GaleraObservation.Syncing
 
+    private enum CodingKeys: String, CodingKey {
+        case file, nodeID, sequence, nodeSequence, syncing
+        case serverStart = "run"
+    }
+
     init(_ seen: GaleraObservation, at sequence: UInt64) {
-        (file, nodeID, run, syncing) = (seen.binlogEnd.file, seen.nodeID, seen.restarts.last, seen.syncing)
+        (file, nodeID, serverStart, syncing) = (seen.binlogEnd.file, seen.nodeID, seen.restarts.last, seen.syncing)
         (self.sequence, nodeSequence) = (sequence, min(sequence, seen.lastLogged))
     }
 
-    /// Whether the node's binlogs show each of its restarts since the mark. A state transfer or a restore replaces them,
+    /// Whether the node's binlogs show each of its restarts since the sync point. A state transfer or a restore replaces them,
     /// and a purge can remove the traces of a crash.
     func describes(_ seen: GaleraObservation) -> Bool {
         if let nodeID, nodeID != seen.nodeID {
@@ -89,10 +101,10 @@ struct BinlogMark: Codable, Sendable, Equatable {
         guard file <= seen.binlogEnd.file, !seen.restarts.contains(where: { $0.file > file && $0.cause == .unknown })
         else { return false }
         guard let start = seen.restarts.last(where: { $0.file <= file }) else { return true }
-        return start.file == run?.file && start.state == run?.state
+        return start.file == serverStart?.file && start.state == serverStart?.state
     }
 
-    /// Whether the node is still in the run that was marked.
+    /// Whether the node has not restarted since the sync point.
     func isCurrent(_ seen: GaleraObservation) -> Bool {
         describes(seen) && seen.restarts.allSatisfy { $0.file <= file }
     }

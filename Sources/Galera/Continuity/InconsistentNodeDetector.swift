@@ -8,15 +8,21 @@ import Probes
 /// never gets the new ones that have their seqnos.
 struct InconsistentNodeDetector: Codable, Sendable, Equatable {
     private struct Node: Codable, Sendable, Equatable {
-        /// The node's last known run as a member. An SST replaces the binlogs that this describes.
-        var run: BinlogMark
+        /// The node's binlogs when it was last seen as a member. An SST replaces the binlogs that this describes.
+        var lastSeen: BinlogSyncPoint
         /// The highest seqno that the node can have from this cluster; nil until it has left.
         var seqnoMax: UInt64?
         var isInconsistent: Bool = false
 
+        private enum CodingKeys: String, CodingKey {
+            case seqnoMax, isInconsistent
+            case lastSeen = "run"
+        }
+
         /// Whether the node has restarted with its old data, and with a seqno that the cluster has not given it.
         func startedAhead(_ seen: GaleraObservation) -> Bool {
-            guard run.nodeID != seen.nodeID, run.describes(seen), let start = seen.startPosition, let seqnoMax else {
+            guard lastSeen.nodeID != seen.nodeID, lastSeen.describes(seen), let start = seen.startPosition, let seqnoMax
+            else {
                 return false
             }
             return start.stateID == seen.stateID && start.seqno > seqnoMax
@@ -50,21 +56,21 @@ struct InconsistentNodeDetector: Codable, Sendable, Equatable {
             for other in exchange(&setBackNodes, with: []) { nodes[other]?.isInconsistent = true }
         }
         advance(to: view, with: listed)
-        var node: Node = Node(run: BinlogMark(seen, at: 0))
-        if let known = nodes[name], known.run.nodeID == seen.nodeID || known.run.describes(seen) {
+        var node: Node = Node(lastSeen: BinlogSyncPoint(seen, at: 0))
+        if let known = nodes[name], known.lastSeen.nodeID == seen.nodeID || known.lastSeen.describes(seen) {
             node.isInconsistent = known.isInconsistent || known.startedAhead(seen)
         } else {
             node.isInconsistent = suspectJoiners.contains(seen.nodeID)
         }
         nodes[name] = node
         if node.isInconsistent, seen.isDonor {
-            suspectJoiners.formUnion(listed.subtracting(nodes.values.compactMap(\.run.nodeID)))
+            suspectJoiners.formUnion(listed.subtracting(nodes.values.compactMap(\.lastSeen.nodeID)))
         }
     }
 
     /// Records whether the running cluster lacks its own logged writes.
     mutating func noteCluster(isSetBack: Bool) {
-        let running: [String] = nodes.filter { $1.run.nodeID.map(members.contains) == true }.map(\.key)
+        let running: [String] = nodes.filter { $1.lastSeen.nodeID.map(members.contains) == true }.map(\.key)
         setBackNodes = isSetBack ? setBackNodes.union(running) : []
     }
 
@@ -76,9 +82,10 @@ struct InconsistentNodeDetector: Codable, Sendable, Equatable {
         // Otherwise there was a bootstrap, or any of the absent nodes may have joined and left again.
         let areAllChangesKnown: Bool =
             isSameCluster && view.id - viewID <= members.symmetricDifference(listed).count
-            && departed.isSubset(of: nodes.values.compactMap(\.run.nodeID))
+            && departed.isSubset(of: nodes.values.compactMap(\.lastSeen.nodeID))
         for (name, node) in nodes {
-            guard let id = node.run.nodeID, areAllChangesKnown ? departed.contains(id) : !listed.contains(id) else {
+            guard let id = node.lastSeen.nodeID, areAllChangesKnown ? departed.contains(id) : !listed.contains(id)
+            else {
                 continue
             }
             nodes[name]?.seqnoMax = max(view.seqno, 1) - 1

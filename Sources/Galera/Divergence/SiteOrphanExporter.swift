@@ -92,22 +92,24 @@ final class SiteOrphanExporter: GaleraSiteComponent {
         if let shared = lastSharedEntry?.membership.membership[identity.number]?.galera, let own = site.galeraIdentity,
             shared.baseline != own.baseline || shared.accepted != own.accepted
         {
-            continuity.raiseDoubt("its GTIDs were repaired after the other site had last heard from it")
+            continuity.markUnproven("its GTIDs were repaired after the other site had last heard from it")
         }
         let readings = try await continuity.checkFencedSite(through: sharedLSN)
         let isPreferredUsable = readings.contains { $0.node === preferred }
-        guard let (node, route) = readings.firstUnpurged,
-            route.showsAllWrites || isPreferredUsable
+        guard let (node, resumePoint) = readings.firstUnpurged,
+            resumePoint.showsAllWrites || isPreferredUsable
         else { return preferred }
-        // Without a mark, a crash may be older than the bridge.
+        // Without a sync point, a crash may be older than the bridge.
         let mayHaveHole =
-            !route.crashes.isEmpty && !route.showsAllWrites && (route.mark != nil || continuity.record.hasLed)
-        // Only at a primary site does a mark vouch for a node's counter.
-        let isAudited = route.isInMarkedRun && continuity.record.standby == nil
+            !resumePoint.crashes.isEmpty && !resumePoint.showsAllWrites
+            && (resumePoint.syncPoint != nil || continuity.record.hasLed)
+        // Only at a primary site does a sync point vouch for a node's counter.
+        let isAudited = resumePoint.isUpSinceSyncPoint && continuity.record.standby == nil
         let mayBeShifted =
-            route.crashes.isEmpty && !isAudited && Set(readings.map(\.route.seen.counter.sequence)).count > 1
+            resumePoint.crashes.isEmpty && !isAudited
+            && Set(readings.map(\.resumePoint.seen.counter.sequence)).count > 1
         if mayHaveHole || mayBeShifted {
-            continuity.raiseDoubt("no node's binary log is known to show all its orphans")
+            continuity.markUnproven("no node's binary log is known to show all its orphans")
         }
         try await continuity.save()
         return node
@@ -182,7 +184,7 @@ final class SiteOrphanExporter: GaleraSiteComponent {
     func exportDivergedLog(unlessIn held: GTIDPosition) throws {
         guard let shared = lastSharedLSN.map({ max($0, cluster.log.first.previous) }) else { return }
         var safe = try cluster.log.state(through: shared).position
-        if continuity.doubt == nil { safe.advance(to: held) }
+        if continuity.unproven == nil { safe.advance(to: held) }
         if try safe.covers(cluster.log.state(through: cluster.log.last).position) { return }
         try consensus.exportAbandoned(from: shared.next)
     }
@@ -240,7 +242,7 @@ final class SiteOrphanExporter: GaleraSiteComponent {
                 try await endpoint.connection.exportBinlog(after: named, skipping: start, to: draft)
             } catch let error as BinlogClientError where error.isDamagedEvent {
                 if holdsOrphans {
-                    continuity.raiseDoubt("the binary log of \(endpoint.name) is damaged, and may hide orphans")
+                    continuity.markUnproven("the binary log of \(endpoint.name) is damaged, and may hide orphans")
                 }
                 try await continuity.save()
             }

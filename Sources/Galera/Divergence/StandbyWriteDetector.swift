@@ -73,7 +73,7 @@ final class StandbyWriteDetector: GaleraSiteComponent {
 
     /// Lets a site rejoin whose only orphans are harmless statements, as from the time when its agent was stopped.
     func rejoinIfHarmless(_ retry: @escaping @NodeLoop () -> Void) {
-        guard case .diverged = site.state, !cluster.isLeader, continuity.doubt == nil, let latest = exporter.latest,
+        guard case .diverged = site.state, !cluster.isLeader, continuity.unproven == nil, let latest = exporter.latest,
             latest.count > 0, latest.directory != harmfulExport, exporter.leaderReport?.database == .primary
         else { return }
         job.startIfDue { [self] in

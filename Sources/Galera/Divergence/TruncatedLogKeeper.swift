@@ -58,9 +58,9 @@ final class TruncatedLogKeeper: GaleraSiteComponent {
         }
     }
 
-    /// Deletes the copies once the site leads again, or follows without a doubt. Call this periodically.
+    /// Deletes the copies once the site leads again, or follows and is proven. Call this periodically.
     func reconcile() {
-        guard site.state.isRunning, site.isSource || continuity.doubt == nil else { return }
+        guard site.state.isRunning, site.isSource || continuity.unproven == nil else { return }
         for folder in exchange(&folders, with: []) { try? FileManager.default.removeItem(atPath: folder) }
     }
 }

@@ -8,7 +8,7 @@ import Probes
 struct DrillRecord: Codable, Equatable {
     /// A node at the moment when the site became writable.
     struct Node: Codable, Equatable {
-        /// Identifies the run of its server.
+        /// Changes with each start of its server.
         var id: String
         var position: GTIDState
 

@@ -43,7 +43,7 @@ final class SiteFactsReader: GaleraSiteComponent {
         facts.unfinishedResync = journal.unfinished.map { _ in journal.isIntact ? .required : .writing }
         facts.hasUsableNode = site.chosen != nil
         facts.hasAlarm = monitor.problem?.isAlarm == true
-        facts.isUnproven = continuity.doubt != nil
+        facts.isUnproven = continuity.unproven != nil
         facts.isPrimaryUnproven = !cluster.isLeader && cluster.sourceSite?.galera?.unproven != nil
         facts.isCaughtUp = channel.applied >= cluster.committed
         facts.hasLeftoverOrphans = exporter.isResolvedWithoutUndo

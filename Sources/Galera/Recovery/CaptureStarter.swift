@@ -67,12 +67,12 @@ final class CaptureStarter: GaleraSiteComponent {
         if continuity.isStandby(at: end) { return try await leaveStandby(at: node, end) }
         try await continuity.beginLeading(at: end)
         // A change of node must not wait for the cluster, which may be stalled by the node that was lost.
-        let route = continuity.route(of: node, try await site.observe(node, inSync: false), to: end)
-        if continuity.doubt == nil, node.defect == nil, route.defect == nil, route.isInMarkedRun,
-            route.seen.position.covers(end.position), route.seen.counter.sequence >= end.sequence,
+        let resumePoint = continuity.resumePoint(of: node, try await site.observe(node, inSync: false), to: end)
+        if continuity.unproven == nil, node.defect == nil, resumePoint.defect == nil, resumePoint.isUpSinceSyncPoint,
+            resumePoint.seen.position.covers(end.position), resumePoint.seen.counter.sequence >= end.sequence,
             renumberingFloor == nil
         {
-            return try await capture.attach(to: node, along: route) ? .ready : .again
+            return try await capture.attach(to: node, along: resumePoint) ? .ready : .again
         }
         return try await investigate(from: node, try await continuity.survey(to: end))
     }
@@ -87,30 +87,31 @@ final class CaptureStarter: GaleraSiteComponent {
     private func leaveStandby(at node: MonitoredGaleraNode, _ end: LogEnd) async throws -> Progress {
         let readings = try await continuity.survey(to: end)
         try await continuity.checkStandby(readings)
-        let seen = try readings.route(of: node).seen
+        let seen = try readings.resumePoint(of: node).seen
         if let lack = try await lack(of: seen.position, end) { return .behind(lack) }
         try await continuity.correctReplicaPositions(readings)
-        continuity.forgetMarks()
-        for (node, route) in readings { continuity.mark(node, route.seen, at: end.sequence) }
-        if readings.allSatisfy({ $0.route.seen.lastLogged <= end.sequence }) {
-            continuity.noteIdle(at: NumberedSeqno(seqno: readings[0].route.seen.lastCommitted, sequence: end.sequence))
+        continuity.forgetSyncPoints()
+        for (node, resumePoint) in readings { continuity.setSyncPoint(node, resumePoint.seen, at: end.sequence) }
+        if readings.allSatisfy({ $0.resumePoint.seen.lastLogged <= end.sequence }) {
+            continuity.noteIdle(
+                at: NumberedSeqno(seqno: readings[0].resumePoint.seen.lastCommitted, sequence: end.sequence))
         }
         try await continuity.beginLeading(at: end)
         renumberingFloor = readings.haveAlignedCounters ? nil : end.sequence
-        return try await proceed(at: node, continuity.route(of: node, seen, to: end))
+        return try await proceed(at: node, continuity.resumePoint(of: node, seen, to: end))
     }
 
     private func investigate(from node: MonitoredGaleraNode, _ readings: [SiteContinuity.Reading]) async throws
         -> Progress
     {
-        let route = try readings.route(of: node)
+        let resumePoint = try readings.resumePoint(of: node)
         let crashed = try noteDefects(readings)
         if readings.contains(where: { $0.node.defect == nil }) {
             try chooseAgain()
             if let defect = node.defect { throw ServerControlError.wrongState("\(node.name): \(defect.cause)") }
-            return try await proceed(at: node, route)
+            return try await proceed(at: node, resumePoint)
         }
-        if crashed.isEmpty { return try await giveUp(at: node, route, readings) }
+        if crashed.isEmpty { return try await giveUp(at: node, resumePoint, readings) }
         isStuck = false
         if site.galeraIdentity?.unproven == nil, try await shipUpToCrash(crashed) { return .again }
         if let reason = try await recovery.run(crashed, of: readings) {
@@ -121,37 +122,41 @@ final class CaptureStarter: GaleraSiteComponent {
 
     /// - Returns: The nodes that do not continue the log because of a crash, or else those that may hide one.
     private func noteDefects(_ readings: [SiteContinuity.Reading]) throws -> [SiteContinuity.Reading] {
-        for (node, route) in readings where node.defect == nil {
-            node.defect = route.defect.map { ($0, route.end.sequence) }
+        for (node, resumePoint) in readings where node.defect == nil {
+            node.defect = resumePoint.defect.map { ($0, resumePoint.end.sequence) }
         }
-        let crashed = readings.filter { node, route in
-            !route.crashes.isEmpty
-                && (route.crashAhead != nil || [.crash, .otherHistory].contains(node.defect?.cause.kind))
+        let crashed = readings.filter { node, resumePoint in
+            !resumePoint.crashes.isEmpty
+                && (resumePoint.crashAhead != nil || [.crash, .otherHistory].contains(node.defect?.cause.kind))
         }
         if crashed.isEmpty, readings.mayHideCrash {
             try site.discovery.requireAllMembers(in: readings)
-            for (node, route) in readings where node.defect == nil {
-                node.defect = (BinlogDefect(.behind, "its binary log is new, and may hide a crash"), route.end.sequence)
+            for (node, resumePoint) in readings where node.defect == nil {
+                node.defect = (
+                    BinlogDefect(.behind, "its binary log is new, and may hide a crash"), resumePoint.end.sequence
+                )
             }
-            return readings.filter(\.route.mayHideCrash)
+            return readings.filter(\.resumePoint.mayHideCrash)
         }
         // A state transfer passes on the donor's GTID counter, even if the donor has just taken it from a short binlog.
         let hasUncheckedCrash: Bool = readings.contains { $0.defect == nil && $1.anchor != nil && !$1.crashes.isEmpty }
-        for (node, route) in readings where node.defect == nil && !route.hasEvidence {
-            guard !crashed.isEmpty || hasUncheckedCrash && route.mayHideCrash else { continue }
-            node.defect = (BinlogDefect(.behind, "its binary log began after another node's crash"), route.end.sequence)
+        for (node, resumePoint) in readings where node.defect == nil && !resumePoint.hasEvidence {
+            guard !crashed.isEmpty || hasUncheckedCrash && resumePoint.mayHideCrash else { continue }
+            node.defect = (
+                BinlogDefect(.behind, "its binary log began after another node's crash"), resumePoint.end.sequence
+            )
         }
         return crashed
     }
 
     /// Continues at a node against which nothing is known.
-    private func proceed(at node: MonitoredGaleraNode, _ route: BinlogRoute) async throws -> Progress {
-        let (seen, end) = (route.seen, route.end)
+    private func proceed(at node: MonitoredGaleraNode, _ resumePoint: BinlogResumePoint) async throws -> Progress {
+        let (seen, end) = (resumePoint.seen, resumePoint.end)
         let held = GTIDPosition(seen.position.gtids + end.position.restricted(to: [end.domain]).gtids)
         let lack: SiteToLogComparison? = try await lack(of: held, end)
         // No capture starts in these cases. But after a restart, another write may have the GTID of the log's last one.
-        if lack != nil || continuity.doubt != nil, route.anchor != nil, !route.isInMarkedRun,
-            try await !capture.verify(node, along: route)
+        if lack != nil || continuity.unproven != nil, resumePoint.anchor != nil, !resumePoint.isUpSinceSyncPoint,
+            try await !capture.verify(node, along: resumePoint)
         {
             return .again
         }
@@ -160,18 +165,18 @@ final class CaptureStarter: GaleraSiteComponent {
             try await continuity.becomeStandby(holding: held)
             return .behind(lack)
         }
-        if continuity.doubt != nil { return try await openUnproven(route) }
+        if continuity.unproven != nil { return try await openUnproven(resumePoint) }
         guard let floor = renumberingFloor.take() ?? (seen.counter.sequence < end.sequence ? end.sequence : nil) else {
-            return try await capture.attach(to: node, along: route) ? .ready : .again
+            return try await capture.attach(to: node, along: resumePoint) ? .ready : .again
         }
         logger.notice("fencing this site for a moment, to make its nodes agree on the next GTID")
         try await site.fencing.fenceUsableNodes()
         let fenced = try await site.observe(node, inSync: true)
-        let isShipped = try await capture.ship(from: node, along: route, through: fenced.lastLogged)
+        let isShipped = try await capture.ship(from: node, along: resumePoint, through: fenced.lastLogged)
         if node.defect != nil { return .again }
         try await continuity.renumber(.accepted, above: floor) {
             let now = try await site.observe(node, inSync: true)
-            if fenced.counter.sequence < end.sequence, route.hasWrittenSinceEnd(fenced) {
+            if fenced.counter.sequence < end.sequence, resumePoint.hasWrittenSinceEnd(fenced) {
                 return "it has given used GTIDs to new writes"
             }
             return isShipped && now.counter == fenced.counter ? nil : "its GTIDs were repaired before all was shipped"
@@ -181,43 +186,47 @@ final class CaptureStarter: GaleraSiteComponent {
 
     /// Ships what the crashed nodes logged before they crashed. Returns whether the log has grown.
     private func shipUpToCrash(_ crashed: [SiteContinuity.Reading]) async throws -> Bool {
-        for (node, route) in crashed where node.defect?.cause.kind == .crash {
-            guard let last = route.lastBeforeCrash, last > route.end.sequence else { continue }
-            _ = try await capture.ship(from: node, along: route, through: last)
-            if capture.captured.sequence(in: route.end.domain) > route.end.sequence { return true }
+        for (node, resumePoint) in crashed where node.defect?.cause.kind == .crash {
+            guard let last = resumePoint.lastBeforeCrash, last > resumePoint.end.sequence else { continue }
+            _ = try await capture.ship(from: node, along: resumePoint, through: last)
+            if capture.captured.sequence(in: resumePoint.end.domain) > resumePoint.end.sequence { return true }
         }
         return false
     }
 
     /// Handles a site of which no node continues the log, although none has crashed.
-    private func giveUp(at node: MonitoredGaleraNode, _ route: BinlogRoute, _ readings: [SiteContinuity.Reading])
+    private func giveUp(
+        at node: MonitoredGaleraNode, _ resumePoint: BinlogResumePoint, _ readings: [SiteContinuity.Reading]
+    )
         async throws -> Progress
     {
-        // A node that is still in the run in which it was marked cannot have been restored from a backup.
-        let misnumbered = readings.first { node, route in
-            node.defect?.cause.kind == .misnumbered || node.defect?.cause.kind != .purged && route.isInMarkedRun
+        // A node that has not restarted since its sync point cannot have been restored from a backup.
+        let misnumbered = readings.first { node, resumePoint in
+            node.defect?.cause.kind == .misnumbered
+                || node.defect?.cause.kind != .purged && resumePoint.isUpSinceSyncPoint
         }
         if let node = misnumbered?.node, let defect = node.defect {
             try site.discovery.requireAllMembers(in: readings)
-            continuity.raiseDoubt("no node's binary log continues the agent's log; \(node.name): \(defect.cause)")
-        } else if let lack = try await lack(of: GTIDPosition(readings.flatMap(\.route.seen.position.gtids)), route.end)
+            continuity.markUnproven("no node's binary log continues the agent's log; \(node.name): \(defect.cause)")
+        } else if let lack = try await lack(
+            of: GTIDPosition(readings.flatMap(\.resumePoint.seen.position.gtids)), resumePoint.end)
         {
             try await site.confirmSetBack(by: readings)
             return .behind(lack)
         } else if readings.allSatisfy({ $0.node.defect?.cause.kind == .behind }) {
             try site.discovery.requireAllMembers(in: readings)
-            continuity.raiseDoubt("its nodes have lost the GTIDs of the agent's own last writes")
+            continuity.markUnproven("its nodes have lost the GTIDs of the agent's own last writes")
         }
-        if continuity.doubt != nil { return try await openUnproven(route) }
+        if continuity.unproven != nil { return try await openUnproven(resumePoint) }
         isStuck = true
         throw ServerControlError.wrongState(
             "\(node.name): \(node.defect?.cause.description ?? ""). \(Self.stuckAdvice)")
     }
 
     /// An unproven site takes writes without a capture. Its GTIDs must still be new, because clients wait for them.
-    private func openUnproven(_ route: BinlogRoute) async throws -> Progress {
+    private func openUnproven(_ resumePoint: BinlogResumePoint) async throws -> Progress {
         if site.galeraIdentity?.unproven == nil || continuity.uuidChange != nil
-            || route.seen.counter.sequence < route.end.sequence
+            || resumePoint.seen.counter.sequence < resumePoint.end.sequence
         {
             try await continuity.renumber(.accepted)
         }
@@ -240,7 +249,7 @@ final class CaptureStarter: GaleraSiteComponent {
         try await continuity.exclusively {
             if capture.isAttached { return }
             let isOpen = if case .sourcing(.running, _) = site.state { true } else { false }
-            guard isOpen ? continuity.doubt != nil : isStuck else {
+            guard isOpen ? continuity.unproven != nil : isStuck else {
                 throw ServerControlError.wrongState(
                     "the primary site is still checking its nodes' binary logs; try again in a moment")
             }

@@ -63,15 +63,17 @@ final class GTIDAuditor: GaleraSiteComponent {
 
     /// Without commits, equal seqnos must mean equal counters.
     private func compareIdleNodes(with source: MonitoredGaleraNode, logged: UInt64) {
-        guard source.isIdle, let reference = source.observationSinceMark, reference.lastLogged <= logged,
+        guard source.isIdle, let reference = source.observationSinceSyncPoint, reference.lastLogged <= logged,
             reference.counter.sequence == logged || reference.counter.sequence > logged && !capture.hasRestartAhead
         else { return }
         // A counter that is ahead of the binlog belongs to DDL that has failed, or that is still running.
         continuity.noteIdle(at: NumberedSeqno(seqno: reference.lastCommitted, sequence: logged))
         for node in site.usableNodes where node.isIdle {
-            guard let seen = node.observationSinceMark, seen.lastCommitted == reference.lastCommitted else { continue }
+            guard let seen = node.observationSinceSyncPoint, seen.lastCommitted == reference.lastCommitted else {
+                continue
+            }
             if seen.counter.sequence == reference.counter.sequence, seen.lastLogged <= logged {
-                if continuity.needsMark(node) { continuity.mark(node, seen, at: logged) }
+                if continuity.needsSyncPoint(node) { continuity.setSyncPoint(node, seen, at: logged) }
             } else if reference.counter.sequence == logged {
                 foundShifted(node, logged: logged)
             }
@@ -79,13 +81,13 @@ final class GTIDAuditor: GaleraSiteComponent {
     }
 
     private func audit(_ node: MonitoredGaleraNode, in domain: UInt32) async throws {
-        guard let seen = node.observationSinceMark else { return }
+        guard let seen = node.observationSinceSyncPoint else { return }
         guard let audit = audits[node.id], audit.seen.nodeID == seen.nodeID else {
             return audits[node.id] = Audit(seen: seen, begun: clock.now)
         }
         guard let sample = audit.sample else {
             guard seen.binlogEnd != audit.seen.binlogEnd,
-                continuity.needsMark(node) || clock.now > audit.begun + Self.interval
+                continuity.needsSyncPoint(node) || clock.now > audit.begun + Self.interval
             else { return }
             let sample = try await node.connection.sample(after: audit.seen.binlogEnd, in: domain)
             if sample == nil { audits[node.id] = nil } else { audits[node.id]?.sample = sample }
@@ -101,7 +103,7 @@ final class GTIDAuditor: GaleraSiteComponent {
         }
         guard audits.removeValue(forKey: node.id) != nil, source != nil else { return }
         if logged?.gtid.sequence == sample.sequence, logged?.seqno == sample.seqno {
-            if continuity.needsMark(node) { continuity.mark(node, seen, at: sample.sequence) }
+            if continuity.needsSyncPoint(node) { continuity.setSyncPoint(node, seen, at: sample.sequence) }
         } else if node !== source,
             sample.sequence > end.floor
                 ? logged != nil || sample.sequence > end.sequence : seen.counter.sequence < end.floor
@@ -131,7 +133,7 @@ final class GTIDAuditor: GaleraSiteComponent {
     func realign(above floor: UInt64) async throws {
         defer {
             audits = [:]
-            for node in site.usableNodes { node.markedAt = clock.now }
+            for node in site.usableNodes { node.syncPointSetAt = clock.now }
         }
         let readings = try await continuity.survey(to: continuity.logEnd())
         guard case .sourcing(.running, _) = site.state else {

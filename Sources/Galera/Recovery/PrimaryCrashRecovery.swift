@@ -25,24 +25,25 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
     ///
     /// - Returns: Why the log cannot bring the site back; nil if the capture can start, or the site is now unproven.
     func run(_ crashed: [SiteContinuity.Reading], of all: [SiteContinuity.Reading]) async throws -> String? {
-        let (node, route) = try witness(among: crashed, of: all)
-        let end: LogEnd = route.end
-        guard route.seen.lastCommitted >= continuity.record.syncedSeqno else { return Self.setBack }
-        var state = try await readLog { [idle = continuity.record.idle, seqno = route.recoveredSeqno] in
+        let (node, resumePoint) = try witness(among: crashed, of: all)
+        let end: LogEnd = resumePoint.end
+        guard resumePoint.seen.lastCommitted >= continuity.record.syncedSeqno else { return Self.setBack }
+        var state = try await readLog { [idle = continuity.record.idle, seqno = resumePoint.recoveredSeqno] in
             try RecoveredState(seqno: seqno ?? .max, idle: idle, end, $0)
         }
         let replicated: GTIDPosition = try await site.requiredPosition(through: cluster.last).excluding(end.domain)
         var facts: CrashRecoveryFacts = CrashRecoveryFacts(
-            hasNewWrites: !route.isAsRecovered, hasWritableNode: all.contains { !$0.route.seen.isReadOnly },
+            hasNewWrites: !resumePoint.isAsRecovered, hasWritableNode: all.contains { !$0.resumePoint.seen.isReadOnly },
             lacksOwnTransactions: state.firstLost != nil,
-            lacksReplicatedTransactions: !route.seen.position.covers(replicated), needsRowCheck: route.needsRowCheck,
-            unprovenReason: route.doubt(about: state))
+            lacksReplicatedTransactions: !resumePoint.seen.position.covers(replicated),
+            needsRowCheck: resumePoint.needsRowCheck,
+            unprovenReason: resumePoint.unproven(about: state))
         while true {
             switch facts.nextStep {
             case .searchForIST:
                 let isFound: Bool = try await findTransferred(&state, at: node)
                 facts.ist = isFound ? .found(lacksOwnTransactions: state.firstLost != nil) : .notFound
-            case .checkRows: facts.rowCheck = try await checkRows(&state, at: node, route, of: all)
+            case .checkRows: facts.rowCheck = try await checkRows(&state, at: node, resumePoint, of: all)
             case .checkLastWrite: facts.lacksLastWrite = try await hasUnplacedLoss(state, at: node)
             case .prepareRepair(let distrustsRecentWrites, let fences):
                 if distrustsRecentWrites, let oldest = state.kept.suffix(Self.searchedMax).first {
@@ -50,18 +51,18 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
                 }
                 if fences { try await site.fencing.fenceUsableNodes() }
                 facts.isPrepared = true
-            case .checkReplay: facts.isReplaySafe = try await canReplay(state, at: node, route)
+            case .checkReplay: facts.isReplaySafe = try await canReplay(state, at: node, resumePoint)
             case .requireAllMembers:
                 try site.discovery.requireAllMembers(in: all)
                 facts.hasAllMembers = true
             case .resumeCapture:
-                continuity.markAcrossCrash(node, route)
+                continuity.setSyncPointAcrossCrash(node, resumePoint)
                 return nil
             case .refuse(let isLossUnbounded):
                 if isLossUnbounded { notePossibleLoss(after: end.floor, in: end.domain) }
                 return Self.setBack
             case .repair(let repair):
-                try await perform(repair, of: state, at: node, route, replicated: replicated)
+                try await perform(repair, of: state, at: node, resumePoint, replicated: replicated)
                 return nil
             }
         }
@@ -69,9 +70,9 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
 
     private func perform(
         _ repair: CrashRecoveryStep.Repair, of state: RecoveredState, at node: MonitoredGaleraNode,
-        _ route: BinlogRoute, replicated: GTIDPosition
+        _ resumePoint: BinlogResumePoint, replicated: GTIDPosition
     ) async throws {
-        let held: GTIDPosition = position(before: state.firstLost, route.end)
+        let held: GTIDPosition = position(before: state.firstLost, resumePoint.end)
         if case .replay = repair { continuity.noteReplay(after: held) }
         try await continuity.renumber(.accepted) {
             let unprovenReason: String?
@@ -92,7 +93,7 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
                     """)
                 return try await exportRest(after: GTIDPosition(held.gtids + replicated.gtids))
             }
-            let isUntouched: Bool = try await site.observe(node, inSync: true).counter == route.seen.counter
+            let isUntouched: Bool = try await site.observe(node, inSync: true).counter == resumePoint.seen.counter
             return unprovenReason ?? (isUntouched ? nil : "somebody wrote while it was recovering from a crash")
         }
     }
@@ -108,8 +109,8 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
     /// Call this before a gap in the binlogs is given up. If the cluster's seqno has hardly passed the log, the gap may
     /// hide a crash that has also taken logged commits from InnoDB.
     func runBeforeGap(_ readings: [SiteContinuity.Reading]) async throws {
-        guard let route = readings.first?.route, route.isNearEndOfLog,
-            readings.allSatisfy({ $0.route.mark == nil })
+        guard let resumePoint = readings.first?.resumePoint, resumePoint.isNearEndOfLog,
+            readings.allSatisfy({ $0.resumePoint.syncPoint == nil })
         else { return }
         if let reason = try await run(readings, of: readings) { throw ServerControlError.wrongState(reason) }
     }
@@ -125,8 +126,8 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
     private func witness(among crashed: [SiteContinuity.Reading], of all: [SiteContinuity.Reading]) throws
         -> SiteContinuity.Reading
     {
-        let ordered = crashed.sorted { $0.route.recoveredSeqno ?? 0 < $1.route.recoveredSeqno ?? 0 }
-        if let unchanged = ordered.last(where: \.route.isAsRecovered) { return unchanged }
+        let ordered = crashed.sorted { $0.resumePoint.recoveredSeqno ?? 0 < $1.resumePoint.recoveredSeqno ?? 0 }
+        if let unchanged = ordered.last(where: \.resumePoint.isAsRecovered) { return unchanged }
         try site.discovery.requireAllMembers(in: all)
         return ordered[ordered.count - 1]
     }
@@ -141,12 +142,12 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
     // MARK: Asking the rows
 
     private func checkRows(
-        _ state: inout RecoveredState, at node: MonitoredGaleraNode, _ route: BinlogRoute,
+        _ state: inout RecoveredState, at node: MonitoredGaleraNode, _ resumePoint: BinlogResumePoint,
         of all: [SiteContinuity.Reading]
     ) async throws -> CrashRecoveryFacts.RowCheck {
         let lostByPosition: Int = state.lostCount
-        if try await confirm(&state, at: node, route) { return .confirmed }
-        if isSetBack(state, route) { return .noReplayStart }
+        if try await confirm(&state, at: node, resumePoint) { return .confirmed }
+        if isSetBack(state, resumePoint) { return .noReplayStart }
         guard state.lostCount > lostByPosition else { return .unconfirmed }
         return .moreLost(hasStayedFenced: all.allSatisfy(\.node.hasStayedFenced))
     }
@@ -154,7 +155,8 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
     /// Whether the node has the rows that `state` says it has. If it turns out to have lost more, `state` is corrected.
     ///
     /// Each bootstrap uses up seqnos, so after a second one the seqno is too high.
-    private func confirm(_ state: inout RecoveredState, at node: MonitoredGaleraNode, _ route: BinlogRoute) async throws
+    private func confirm(_ state: inout RecoveredState, at node: MonitoredGaleraNode, _ resumePoint: BinlogResumePoint)
+        async throws
         -> Bool
     {
         let kept = state.kept
@@ -164,9 +166,10 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
         case nil: return try await fits(kept.suffix(1), .after, at: node) == true
         case false?: break
         }
-        if state.isAhead, route.hasUnloggedCommits { return false }
+        if state.isAhead, resumePoint.hasUnloggedCommits { return false }
         // An ordinary server that syncs InnoDB can lose only its last group commit.
-        let isShallow: Bool = route.seen.isOrdinaryServer && route.syncing.engine && !route.crashes.isEmpty
+        let isShallow: Bool =
+            resumePoint.seen.isOrdinaryServer && resumePoint.syncing.engine && !resumePoint.crashes.isEmpty
         let depth: Int = isShallow ? min(kept.count, Self.searchedMax) : kept.count
         logger.notice("comparing the log's last \(depth) transactions with the rows, to find what a crash took")
         for count in 1...depth {
@@ -181,11 +184,12 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
     }
 
     /// Whether rows that do not confirm `state` leave no point from which to replay.
-    private func isSetBack(_ state: RecoveredState, _ route: BinlogRoute) -> Bool {
+    private func isSetBack(_ state: RecoveredState, _ resumePoint: BinlogResumePoint) -> Bool {
         // A replay would leave a hole, and the resynchronisation would copy that to the other sites.
-        if route.recoveredSeqno == nil, state.isLossUnbounded, !cluster.otherSites.isEmpty { return true }
+        if resumePoint.recoveredSeqno == nil, state.isLossUnbounded, !cluster.otherSites.isEmpty { return true }
         // Nothing tells this from a restore of an old backup.
-        return route.isAsRecovered && route.crashes.isEmpty && route.defect?.kind == .behind && state.firstLost == nil
+        return resumePoint.isAsRecovered && resumePoint.crashes.isEmpty && resumePoint.defect?.kind == .behind
+            && state.firstLost == nil
     }
 
     /// Whether the node lacks a write since the site's promotion that `state` counts as kept. The search for the start of a
@@ -212,11 +216,12 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
     }
 
     /// Whether a replay would overwrite nothing that was written since the crash.
-    private func canReplay(_ state: RecoveredState, at node: MonitoredGaleraNode, _ route: BinlogRoute) async throws
+    private func canReplay(_ state: RecoveredState, at node: MonitoredGaleraNode, _ resumePoint: BinlogResumePoint)
+        async throws
         -> Bool
     {
-        guard let first = state.firstLost else { return route.isAsRecovered }
-        if route.isAsRecovered { return try await fits([first], .before, at: node) != false }
+        guard let first = state.firstLost else { return resumePoint.isAsRecovered }
+        if resumePoint.isAsRecovered { return try await fits([first], .before, at: node) != false }
         guard let lost = state.lost, try await fits(lost.reversed(), .before, at: node) == true else { return false }
         // An insert into a table without a key fits any number of times.
         return try await fits(lost.reversed(), .after, at: node) == false
@@ -236,14 +241,14 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
     private func replay(at node: MonitoredGaleraNode) async throws -> String? {
         let domain = try site.requireDomain()
         let target = try await cluster.position(through: cluster.last)
-        var doubt: String?
+        var unproven: String?
         while true {
             let seen = try await site.observe(node, inSync: true)
             let start = continuity.record.replayStart ?? GTIDState()
             // The binlog may claim what InnoDB has lost, so in this site's domain only the channel's progress counts.
             let replayed: [GTID] = seen.slavePosition.gtids + seen.rowPosition.gtids
             let held = GTIDPosition(seen.position.excluding(domain).gtids + replayed + start.gtids)
-            if held.covers(target) { return doubt }
+            if held.covers(target) { return unproven }
             try await channel.replay(at: node, seen, after: held.restricted(to: site.domains))
             let stop = try await awaitEnd(of: node, at: target)
             try await channel.endReplay(at: node)
@@ -254,7 +259,7 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
                 return try await exportRest(after: failed)
             }
             continuity.record.replayStart?.advance(to: next.gtid)
-            doubt = "after a crash of all its nodes, the statement \(next.gtid) could not be repeated"
+            unproven = "after a crash of all its nodes, the statement \(next.gtid) could not be repeated"
         }
     }
 
@@ -296,7 +301,7 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
     }
 }
 
-extension BinlogRoute {
+extension BinlogResumePoint {
     /// Whether applications have written nothing since the node started. Its recovery may have logged DDL. If the start is
     /// purged, only the remaining binlogs count.
     fileprivate var isAsRecovered: Bool {
@@ -329,16 +334,16 @@ extension BinlogRoute {
     /// Whether InnoDB is ahead because of commits that the binlog has lost, rather than because of a second bootstrap.
     /// Only a first recovery loses the GTID counter, or finds it past the log. A state transfer hides earlier ones.
     fileprivate var hasUnloggedCommits: Bool {
-        guard !syncing.binlog, mark != nil, crashes.count == 1, let counter = seen.startPosition?.sequence else {
+        guard !syncing.binlog, syncPoint != nil, crashes.count == 1, let counter = seen.startPosition?.sequence else {
             return false
         }
-        // A binlog without any GTID of the site matches the mark even if a transfer has replaced it since.
+        // A binlog without any GTID of the site matches the sync point even if a transfer has replaced it since.
         guard crashes[0].state.position[end.domain] != nil else { return false }
         return counter == 0 || counter > end.sequence
     }
 
     /// Why the site may differ from the log even after a replay.
-    fileprivate func doubt(about state: RecoveredState) -> String? {
+    fileprivate func unproven(about state: RecoveredState) -> String? {
         if crashes.isEmpty { return "all its nodes have new binary logs, which may hide a crash" }
         let crash = seen.isOrdinaryServer ? "after a crash of its server, " : "after a crash of all its nodes, "
         if seen.isOrdinaryServer {
@@ -361,11 +366,11 @@ extension BinlogRoute {
 }
 
 extension SiteContinuity {
-    /// Lets the capture continue in the node's present run, because its crash has lost nothing.
-    fileprivate func markAcrossCrash(_ node: MonitoredGaleraNode, _ route: BinlogRoute) {
-        guard let restart = route.seen.restarts.last else { return }
-        var atStart = route.seen
+    /// Lets the capture continue after the node's restart, because its crash has lost nothing.
+    fileprivate func setSyncPointAcrossCrash(_ node: MonitoredGaleraNode, _ resumePoint: BinlogResumePoint) {
+        guard let restart = resumePoint.seen.restarts.last else { return }
+        var atStart = resumePoint.seen
         atStart.binlogPosition = restart.state.position
-        mark(node, atStart, at: route.end.sequence)
+        setSyncPoint(node, atStart, at: resumePoint.end.sequence)
     }
 }

@@ -34,7 +34,7 @@ final class NewClusterAdoption: GaleraSiteComponent {
         let match: SiteDataReloadTarget.GTIDHistoryMatch = try await found.history(after: logged)
         let wasPrimary: Bool =
             continuity.record.mayHaveUnshippedWrites || cluster.isLeader && continuity.record.standby == nil
-        if wasPrimary, match != .continuesLog, match != .crashed(marked: true) {
+        if wasPrimary, match != .continuesLog, match != .crashed(hasSyncPoint: true) {
             try await NewClusterCheck(site: site, node: found.endpoint.connection).run()
         }
         if match == .unrelated {
@@ -42,7 +42,7 @@ final class NewClusterAdoption: GaleraSiteComponent {
             try await found.fence()
             let export: OrphanExport = try await exporter.exportOrphans(from: found.endpoint, wasSetBack: true)
             history.record("bridge.retry", "the writes of the new cluster are exported to \(export.directory)")
-            continuity.forgetMarks()
+            continuity.forgetSyncPoints()
         }
         // A diverged log would never get the new membership, and a witness that leads cannot change it.
         let canRecord: Bool = cluster.divergedAt == nil && cluster.leaderMember?.isWitness != true
@@ -60,7 +60,7 @@ final class NewClusterAdoption: GaleraSiteComponent {
         }
         try await found.alignCounters(above: logged.sequence(in: found.domain))
         try await site.register(found.identity(accepting: nil))
-        continuity.forgetMarks()
+        continuity.forgetSyncPoints()
     }
 
     /// A standby cluster without a history may have been rebuilt. No channel would bring back what it once wrote.

@@ -24,7 +24,7 @@ extension SiteDataReload {
             held = GTIDPosition(held.excluding(domain).gtids + [gtid])
         }
         let plan: SiteResyncPlan = SiteResyncPlan(
-            held: held, mayHaveOwnWrites: mayHaveOwnWrites || continuity.doubt?.mayHaveOwnWrites == true)
+            held: held, mayHaveOwnWrites: mayHaveOwnWrites || continuity.unproven?.mayHaveOwnWrites == true)
         return .resync(plan, isIntact: true)
     }
 }

@@ -129,7 +129,7 @@ final class SiteDataReload: SiteOperationSteps, GaleraSiteComponent {
     func abandon(because reason: String) async throws {
         if !site.isSource {
             if cluster.leadsForOwnSite || !isOptional {
-                continuity.raiseDoubt("it took over before it was resynchronised")
+                continuity.markUnproven("it took over before it was resynchronised")
             }
             try await continuity.save()
             if hasMarked || !isOptional { try await restorePosition() }
@@ -194,7 +194,7 @@ final class SiteDataReload: SiteOperationSteps, GaleraSiteComponent {
         }
         // A resynchronisation finds orphans in the rows, so it needs no further export from the binlogs.
         let orphans: OrphanExport? = plan == nil ? try await exportOrphans(of: target, unless: exported) : exported
-        if continuity.doubt != nil { try await truncatedLog.publish() }
+        if continuity.unproven != nil { try await truncatedLog.publish() }
         if let orphans { exportDirectory = orphans.directory }
         if orphans != nil || cluster.isLeftBehind || cluster.divergedAt != nil { try commitToFinishing() }
         // A node that has just started does not know the leader yet.
@@ -230,9 +230,9 @@ final class SiteDataReload: SiteOperationSteps, GaleraSiteComponent {
         try await awaitLog(position)
         progress.step = "finishing"
         try await finish(target, at: position)
-        continuity.clearDoubt()
+        continuity.markProven()
         if cluster.membership[other.number]?.galera?.accepted != accepted {
-            continuity.raiseDoubt(
+            continuity.markUnproven(
                 "the primary site was repaired while its data was being read", mayHaveOwnWrites: false)
         }
         try await continuity.save()

@@ -16,7 +16,7 @@ struct SiteDataReloadTarget {
     private let endpoints: [MonitoredGaleraNode]
     let stateID: String
     let domain: UInt32
-    /// Identifies the run of the server at ``endpoint``.
+    /// Changes with each start of the server at ``endpoint``.
     private let nodeID: String
 
     private var site: GaleraSite { channel.site }
@@ -90,9 +90,9 @@ struct SiteDataReloadTarget {
     enum GTIDHistoryMatch: Equatable {
         /// The cluster's binlogs continue where the log ends, so its later writes can be shipped or exported as usual.
         case continuesLog
-        /// The cluster has crashed. Only the recovery from that can tell what it has. It is `marked` if a node still
+        /// The cluster has crashed. Only the recovery from that can tell what it has. It has a sync point if a node still
         /// has the binlogs that this agent last saw.
-        case crashed(marked: Bool)
+        case crashed(hasSyncPoint: Bool)
         /// The cluster's binlogs hold no writes of its own.
         case empty
         /// The cluster has writes whose GTIDs may belong to other transactions in the log.
@@ -104,10 +104,14 @@ struct SiteDataReloadTarget {
         for endpoint in endpoints { nodes.append(try await endpoint.observe(inSync: true)) }
         // Only the bootstrapped node shows the crash, because the others have had a state transfer.
         let end: LogEnd = try await site.continuity.logEnd()
-        let routes: [BinlogRoute] = zip(endpoints, nodes).map { site.continuity.route(of: $0, $1, to: end) }
-        if routes.contains(where: { $0.mark != nil && !$0.crashes.isEmpty }) { return .crashed(marked: true) }
+        let resumePoints: [BinlogResumePoint] = zip(endpoints, nodes).map {
+            site.continuity.resumePoint(of: $0, $1, to: end)
+        }
+        if resumePoints.contains(where: { $0.syncPoint != nil && !$0.crashes.isEmpty }) {
+            return .crashed(hasSyncPoint: true)
+        }
         if nodes.contains(where: { !$0.binlogState.isEmpty && $0.isUnchangedSinceCrash }) {
-            return .crashed(marked: false)
+            return .crashed(hasSyncPoint: false)
         }
         var result = GTIDHistoryMatch.empty
         for seen in nodes {

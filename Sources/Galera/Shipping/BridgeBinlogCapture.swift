@@ -90,14 +90,15 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
     /// Starts reading a node's binlog where the log ends, and waits until the stream has proved to begin there.
     ///
     /// - Returns: False if the binlog does not continue the log. The node then has a ``MonitoredGaleraNode/defect``.
-    func attach(to node: MonitoredGaleraNode, along route: BinlogRoute) async throws -> Bool {
+    func attach(to node: MonitoredGaleraNode, along resumePoint: BinlogResumePoint) async throws -> Bool {
         detach()
-        (shippedDomain, self.node, check, failure) = (route.end.domain, node, BinlogStreamCheck(route), nil)
-        nodeID = route.seen.nodeID
-        let start = route.startPosition
+        (shippedDomain, self.node, check, failure) = (resumePoint.end.domain, node, BinlogStreamCheck(resumePoint), nil)
+        nodeID = resumePoint.seen.nodeID
+        let start = resumePoint.startPosition
         do {
             // The stream check decides what is a duplicate, so the gate is told only of the log.
-            try await intake.attach(at: route.end.position, logged: route.end.position, acknowledging: nil) {
+            try await intake.attach(at: resumePoint.end.position, logged: resumePoint.end.position, acknowledging: nil)
+            {
                 try await node.connection.streamBinlog(after: start, to: $0)
             }
         } catch {
@@ -116,25 +117,27 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
     }
 
     /// Checks the node's binlog as ``attach(to:along:)`` does, but ships nothing.
-    func verify(_ node: MonitoredGaleraNode, along route: BinlogRoute) async throws -> Bool {
+    func verify(_ node: MonitoredGaleraNode, along resumePoint: BinlogResumePoint) async throws -> Bool {
         isDryRun = true
         defer {
             detach()
             isDryRun = false
         }
-        return try await attach(to: node, along: route)
+        return try await attach(to: node, along: resumePoint)
     }
 
     /// Ships a node's transactions through a GTID sequence number, and detaches.
     ///
     /// - Returns: False if the binlog does not lead there, or if the log is full.
-    func ship(from node: MonitoredGaleraNode, along route: BinlogRoute, through last: UInt64) async throws -> Bool {
-        guard last > route.end.sequence else { return true }
+    func ship(from node: MonitoredGaleraNode, along resumePoint: BinlogResumePoint, through last: UInt64) async throws
+        -> Bool
+    {
+        guard last > resumePoint.end.sequence else { return true }
         defer { detach() }
         var isShipped: Bool { captured.sequence(in: shippedDomain) >= last }
         proposesAtOnce = true
         defer { proposesAtOnce = false }
-        _ = try await attach(to: node, along: route)
+        _ = try await attach(to: node, along: resumePoint)
         while intake.source?.heartbeats == 0, !isShipped, !isLogFull { try await clock.sleep(for: Self.pollInterval) }
         if !isShipped, let failure, !(failure is BinlogDefect) { throw failure }
         return isShipped

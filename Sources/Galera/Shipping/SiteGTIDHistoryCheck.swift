@@ -55,8 +55,8 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
         let isStandby = continuity.isStandby(at: end)
         // The site's own transactions are judged by the node with the best binlog. At an unproven site, only those
         // that an export can have count as orphans, because the resynchronisation finds the rest.
-        let exportable: SiteContinuity.Reading? = continuity.doubt == nil ? nil : readings.firstUnpurged
-        let writer = (exportable ?? readings.first)?.route.seen ?? seen
+        let exportable: SiteContinuity.Reading? = continuity.unproven == nil ? nil : readings.firstUnpurged
+        let writer = (exportable ?? readings.first)?.resumePoint.seen ?? seen
         let membership = cluster.membership
         let (baseline, known) = (continuity.requiredBaseline, membership.galeraKnown.position)
         let committed = cluster.committed
@@ -68,7 +68,7 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
         let wanted = try await site.position(through: lsn == .zero ? committed : lsn)
         let wroteLast =
             try await readLog { try Self.lastDomain($0.state(through: committed).position, $0) ?? domain } == domain
-        let needsRecovery = !isStandby && (continuity.doubt != nil || readings.haveAllCrashed)
+        let needsRecovery = !isStandby && (continuity.unproven != nil || readings.haveAllCrashed)
         let ledLast: Bool = continuity.record.ledFrom?.position.covers(wanted.excluding(domain)) == true
         if needsRecovery, lsn > .zero, wasLastPrimary || wroteLast || ledLast,
             seen.position.covers(baseline.excluding(domain))
@@ -77,7 +77,7 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
             return .contained(complete: true)
         }
         if needsRecovery { try await continuity.checkFormerPrimary(readings) }
-        let isUnproven = !isStandby && continuity.doubt != nil
+        let isUnproven = !isStandby && continuity.unproven != nil
         let leadsAlone = lsn > .zero && cluster.authority == .sole
         let own = (isUnproven ? end.position : writer.position).restricted(to: [domain])
         seen.provenPosition.advance(to: own)
@@ -86,7 +86,7 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
         }
         remember(seen)
         let from = try await site.channelStart(after: seen.position)
-        let unlogged: [GTID] = continuity.doubt == nil ? writer.slavePosition.gtids : []
+        let unlogged: [GTID] = continuity.unproven == nil ? writer.slavePosition.gtids : []
         let written = (writer.binlogState.gtids + unlogged).filter { $0.domain == domain }
         let received = (seen.binlogState.gtids + seen.slavePosition.gtids).filter { $0.domain != domain }
         return try await readLog { [seen] log in
@@ -128,7 +128,9 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
         async throws -> (LogEnd, [SiteContinuity.Reading])
     {
         let end = try await continuity.logEnd(through: cluster.committed)
-        if continuity.doubt == nil, continuity.route(of: endpoint, seen, to: end).isInMarkedRun { return (end, []) }
+        if continuity.unproven == nil, continuity.resumePoint(of: endpoint, seen, to: end).isUpSinceSyncPoint {
+            return (end, [])
+        }
         let readings = try await continuity.survey(to: end)
         if readings.haveAllCrashed {
             highWaterMark = GTIDPosition()

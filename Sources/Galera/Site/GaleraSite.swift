@@ -194,7 +194,7 @@ final class GaleraSite: NodeComponent {
             (endpoint.observation, endpoint.observedAt, endpoint.hasTimedOut) = (seen, begun, false)
             endpoint.roundTripMS = (clock.now - begun) / .milliseconds(1)
             continuity.noteUUID(of: seen)
-            continuity.followMarkedRun(of: endpoint, seen)
+            continuity.advanceSyncPoint(of: endpoint, seen)
             native.rememberReplication(of: endpoint, seen)
             filterGuard.trackProvenPosition(seen)
             quarantine.observe(endpoint, seen)

@@ -52,8 +52,8 @@ final class MonitoredGaleraNode {
     var hasTimedOut: Bool = false
     /// Whether the node committed nothing between its last two probes.
     var isIdle: Bool = false
-    /// When the node last got a ``BinlogMark``, or was realigned.
-    var markedAt: ClusterCore.Instant?
+    /// When the node last got a ``BinlogSyncPoint``, or was realigned.
+    var syncPointSetAt: ClusterCore.Instant?
     /// Why the node's binlog does not continue the log, and the log's GTID sequence number when that was found.
     var defect: (cause: BinlogDefect, logEnd: UInt64)?
 
@@ -80,10 +80,10 @@ final class MonitoredGaleraNode {
     var label: String { observation.flatMap { $0.nodeName.isEmpty ? nil : "\($0.nodeName) (\(name))" } ?? name }
     var verdict: GaleraNodeVerdict { tracker.assessment.verdict }
     var isReachable: Bool { verdict != .unreachable }
-    /// The last observation, unless the node's mark is based on a newer one.
-    var observationSinceMark: GaleraObservation? {
-        guard let markedAt else { return observation }
-        return observedAt > markedAt ? observation : nil
+    /// The last observation, unless the node's sync point is based on a newer one.
+    var observationSinceSyncPoint: GaleraObservation? {
+        guard let syncPointSetAt else { return observation }
+        return observedAt > syncPointSetAt ? observation : nil
     }
     var isWritable: Bool { verdict.isUsable && observation?.isReadOnly == false }
 

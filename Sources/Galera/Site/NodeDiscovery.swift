@@ -20,8 +20,8 @@ final class NodeDiscovery: GaleraSiteComponent {
     func requireAllMembers(in readings: [SiteContinuity.Reading]) throws {
         let misconfigured = site.endpoints.filter { $0.verdict == .mismatched || $0.verdict == .rejecting }
             .compactMap(\.observation).filter { !$0.hasLostGTIDDomain }
-        let known = (readings.map(\.route.seen) + misconfigured).map(\.nodeID)
-        let members = readings.flatMap { $0.route.seen.members ?? [] }
+        let known = (readings.map(\.resumePoint.seen) + misconfigured).map(\.nodeID)
+        let members = readings.flatMap { $0.resumePoint.seen.members ?? [] }
         guard let name = members.first(where: { !$0.isArbitrator && !known.contains($0.id) })?.name else { return }
         throw ServerControlError.wrongState(
             """

@@ -23,7 +23,7 @@ final class NodeQuarantine: GaleraSiteComponent {
         if seen.isOrdinaryServer, seen.stateID == site.expected?.stateID, !seen.isReadOnly,
             seen.binlog != .open || seen.domain != site.expected?.domain
         {
-            continuity.raiseDoubt("its server was writable without a binary log, or in another GTID domain")
+            continuity.markUnproven("its server was writable without a binary log, or in another GTID domain")
         }
         guard seen.domain == site.expected?.domain else { return }
         if seen.binlog == .failed, !hasLostBinlog(endpoint) {
@@ -40,7 +40,7 @@ final class NodeQuarantine: GaleraSiteComponent {
         guard seen.stateID == site.expected?.stateID else { return }
         var detector: InconsistentNodeDetector = site.memory.nodeConsistency ?? InconsistentNodeDetector()
         detector.observe(seen, at: endpoint.name)
-        if case .needsCopy = site.state, continuity.record.mayHaveUnshippedWrites, continuity.doubt == nil {
+        if case .needsCopy = site.state, continuity.record.mayHaveUnshippedWrites, continuity.unproven == nil {
             detector.noteCluster(isSetBack: true)
         }
         if site.state.isRunning { detector.noteCluster(isSetBack: false) }
@@ -90,7 +90,7 @@ final class NodeQuarantine: GaleraSiteComponent {
                     + "`wolfscale switchover --force` on \(other.id), and repeat this command. If that site is lost for good, "
                     + "run `wolfscale members remove \(other.id)` instead")
         }
-        continuity.raiseDoubt("\(endpoint.name) is its only node, and differs from the nodes that the agent has used")
+        continuity.markUnproven("\(endpoint.name) is its only node, and differs from the nodes that the agent has used")
         try await continuity.save()
         site.memory.nodeConsistency?.trustOnly(endpoint.name)
     }

@@ -13,7 +13,7 @@ extension SiteContinuity {
     enum Unshipped {
         /// No other site needs them. If the site is unproven, it stays so.
         case accepted
-        /// Every other site must get them from a copy or a resynchronisation. That ends any doubt.
+        /// Every other site must get them from a copy or a resynchronisation. The site is then proven again.
         case inBaseline
     }
 
@@ -35,18 +35,18 @@ extension SiteContinuity {
     private func repair(
         _ unshipped: Unshipped, above floor: UInt64, after preparation: @NodeLoop () async throws -> String?
     ) async throws {
-        let (earlier, term) = (doubt, cluster.term)
-        record.doubt = earlier ?? .init(reason: "a repair of its GTIDs was interrupted", mayHaveOwnWrites: true)
+        let (earlier, term) = (unproven, cluster.term)
+        record.unproven = earlier ?? .init(reason: "a repair of its GTIDs was interrupted", mayHaveOwnWrites: true)
         try await save()
         var reason = try await preparation()
         let end = try await logEnd()
         let before = try await survey(to: end)
         if before.haveMixedServerIDs { try await site.fencing.fenceUsableNodes() }
         let (marker, writes) = try await Self.alignCounters(
-            of: before.map { ($0.node, $0.route.seen) }, above: max(floor, end.sequence))
+            of: before.map { ($0.node, $0.resumePoint.seen) }, above: max(floor, end.sequence))
         let after = try await survey(to: end)
-        let seqno = after[0].route.seen.lastCommitted
-        if after[0].route.seen.writeSetCount != before[0].route.seen.writeSetCount + writes {
+        let seqno = after[0].resumePoint.seen.lastCommitted
+        if after[0].resumePoint.seen.writeSetCount != before[0].resumePoint.seen.writeSetCount + writes {
             reason = reason ?? "somebody wrote while its GTIDs were being repaired"
         }
         try await site.syncToDisk(site.usableNodes)
@@ -65,14 +65,14 @@ extension SiteContinuity {
         }
         own.galera = galera
         try await consensus.members.change(to: cluster.membership.setting(own))
-        record.marks = [:]
-        for (node, route) in after where route.seen.counter.sequence >= marker.sequence {
-            mark(node, route.seen, at: marker.sequence)
+        record.syncPoints = [:]
+        for (node, resumePoint) in after where resumePoint.seen.counter.sequence >= marker.sequence {
+            setSyncPoint(node, resumePoint.seen, at: marker.sequence)
         }
-        let isIdle = after[0].route.seen.counter.sequence == marker.sequence
+        let isIdle = after[0].resumePoint.seen.counter.sequence == marker.sequence
         record.idle = isIdle ? NumberedSeqno(seqno: seqno, sequence: marker.sequence) : nil
-        (record.syncedSeqno, record.replayStart, record.doubt) = (seqno, nil, galera.unproven == nil ? nil : earlier)
-        if let reason = galera.unproven { raiseDoubt(reason) } else { record.mayLackAfter = [:] }
+        (record.syncedSeqno, record.replayStart, record.unproven) = (seqno, nil, galera.unproven == nil ? nil : earlier)
+        if let reason = galera.unproven { markUnproven(reason) } else { record.mayLackAfter = [:] }
         try await save()
         logger.notice("all nodes of this site continue with the GTIDs after \(marker)")
         history.record("galera", "all nodes continue with the GTIDs after \(marker)")

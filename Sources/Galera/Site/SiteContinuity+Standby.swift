@@ -22,19 +22,19 @@ extension SiteContinuity {
         let own = GTIDState(end.position.restricted(to: [end.domain]).gtids)
         guard record.standby?.own != own else { return }
         let readings = try await survey(to: end)
-        // The new marks would hide a hole among writes that have yet to be shipped.
+        // The new sync points would hide a hole among writes that have yet to be shipped.
         if cluster.isLeader, readings.contains(where: { $1.seen.lastLogged > end.sequence }),
             readings.contains(where: { $1.crashAhead != nil })
         {
-            raiseDoubt("a node crashed while the site had unshipped writes, and another site has led since")
+            markUnproven("a node crashed while the site had unshipped writes, and another site has led since")
         }
         try await site.syncToDisk(site.usableNodes)
         let baseline = record.standby?.baseline ?? cluster.membership.galeraBaseline
         record.standby = .init(own: own, baseline: baseline)
-        (record.marks, record.idle, record.replayStart) = ([:], nil, nil)
-        record.syncedSeqno = readings[0].route.seen.lastCommitted
+        (record.syncPoints, record.idle, record.replayStart) = ([:], nil, nil)
+        record.syncedSeqno = readings[0].resumePoint.seen.lastCommitted
         record.syncedPosition = GTIDState(held.restricted(to: site.otherDomains).gtids)
-        for (node, route) in readings { mark(node, route.seen, at: end.sequence) }
+        for (node, resumePoint) in readings { setSyncPoint(node, resumePoint.seen, at: end.sequence) }
         try await save()
     }
 
@@ -56,8 +56,8 @@ extension SiteContinuity {
     /// Advances each `gtid_slave_pos` that is behind its node's position row. No channel will do that after the promotion,
     /// and the HTTP API's reads and other programs know only that variable.
     func correctReplicaPositions(_ readings: [Reading]) async throws {
-        for (node, route) in readings where !route.seen.slavePosition.covers(route.seen.rowPosition) {
-            let seen: GaleraObservation = route.seen
+        for (node, resumePoint) in readings where !resumePoint.seen.slavePosition.covers(resumePoint.seen.rowPosition) {
+            let seen: GaleraObservation = resumePoint.seen
             let target = GTIDPosition(seen.slavePosition.gtids + seen.position.restricted(to: site.domains).gtids)
             do { try await setReplicaPosition(target, at: node, seen) } catch {
                 try Task.checkCancellation()
@@ -85,18 +85,18 @@ extension SiteContinuity {
             standby.own.position.sequence(in: domain), cluster.membership.galeraKnown.position.sequence(in: domain))
         let nodes = site.usableNodes
         for node in nodes {
-            guard let seen = node.observationSinceMark else { continue }
-            if isInStep(node), let mark = record.marks[node.name], seen.lastLogged != mark.nodeSequence,
-                seen.lastLogged <= mark.sequence
+            guard let seen = node.observationSinceSyncPoint else { continue }
+            if isInStep(node), let syncPoint = record.syncPoints[node.name], seen.lastLogged != syncPoint.nodeSequence,
+                seen.lastLogged <= syncPoint.sequence
             {
-                raiseDoubt("somebody has written at this standby site, under a GTID that was used before")
+                markUnproven("somebody has written at this standby site, under a GTID that was used before")
             }
-            if needsMark(node), nodes.allSatisfy({ $0.observation?.lastLogged ?? 0 <= own }) {
-                mark(node, seen, at: own)
+            if needsSyncPoint(node), nodes.allSatisfy({ $0.observation?.lastLogged ?? 0 <= own }) {
+                setSyncPoint(node, seen, at: own)
             }
         }
         if !standby.baseline.position.covers(cluster.membership.galeraBaseline.position.excluding(domain)) {
-            raiseDoubt("the primary site's log has a gap", mayHaveOwnWrites: false)
+            markUnproven("the primary site's log has a gap", mayHaveOwnWrites: false)
         }
     }
 
@@ -119,30 +119,31 @@ extension SiteContinuity {
     /// Blames an applier's error on the last crash, if the transaction may have been in flight then.
     func applierStopped(after applied: LSN) {
         guard let end = record.standby?.logEndAtCrash, applied < end else { return }
-        raiseDoubt("after a crash of all its nodes, it cannot apply the next transaction", mayHaveOwnWrites: false)
+        markUnproven("after a crash of all its nodes, it cannot apply the next transaction", mayHaveOwnWrites: false)
     }
 
-    /// Raises a doubt if a crashed standby site's position may not tell all about its data.
+    /// Marks the site as unproven if a crashed standby site's position may not tell all about its data.
     func checkStandby(_ readings: [Reading]) async throws {
-        guard readings.haveAllCrashed, let route = readings.first?.route else { return }
+        guard readings.haveAllCrashed, let resumePoint = readings.first?.resumePoint else { return }
         record.standby?.logEndAtCrash = cluster.last
         let hasWritten = readings.contains {
             max($1.seen.startPosition?.sequence ?? 0, $1.seen.lastLogged) > $1.end.sequence
         }
         if hasWritten || record.standby?.hasStrayWrites == true {
-            raiseDoubt("all its nodes crashed after somebody had written at this standby site")
+            markUnproven("all its nodes crashed after somebody had written at this standby site")
         }
-        if route.seen.isOrdinaryServer, route.seen.parallelThreads > 0, !(route.syncing.binlog && route.syncing.engine)
+        if resumePoint.seen.isOrdinaryServer, resumePoint.seen.parallelThreads > 0,
+            !(resumePoint.syncing.binlog && resumePoint.syncing.engine)
         {
             // Its recovery can commit the prepared transaction of one applier without that of an earlier one.
-            raiseDoubt(
+            markUnproven(
                 "its server crashed with parallel appliers, and does not sync each commit", mayHaveOwnWrites: false)
         }
-        estimateLostPosition(of: route.seen)
-        let (held, logged) = (route.seen.position, readings.map(\.route.seen.binlogState.position))
+        estimateLostPosition(of: resumePoint.seen)
+        let (held, logged) = (resumePoint.seen.position, readings.map(\.resumePoint.seen.binlogState.position))
         // Other nodes store a statement's position before they run it, and the channel's node afterwards.
         let unlogged = held.restricted(to: site.otherDomains).gtids.filter { gtid in
-            !route.seen.rowPosition.covers(gtid) && !logged.contains { $0.covers(gtid) }
+            !resumePoint.seen.rowPosition.covers(gtid) && !logged.contains { $0.covers(gtid) }
         }
         let isNearStatement = try await readLog { log in
             guard case .success = try log.retainedStart(for: held) else { return false }
@@ -153,7 +154,7 @@ extension SiteContinuity {
             return try last.contains { $0?.isStatement == true } || log.hasStatement(after: held)
         }
         if isNearStatement {
-            raiseDoubt("all its nodes crashed while it may have been applying DDL", mayHaveOwnWrites: false)
+            markUnproven("all its nodes crashed while it may have been applying DDL", mayHaveOwnWrites: false)
         }
         try await save()
     }
@@ -166,22 +167,22 @@ extension SiteContinuity {
         where (seen.slavePosition[gtid.domain] ?? seen.rowPosition[gtid.domain]) == nil
             && !seen.provenPosition.covers(gtid)
         {
-            raiseDoubt("all its nodes crashed, and the crash emptied mysql.gtid_slave_pos", mayHaveOwnWrites: false)
+            markUnproven("all its nodes crashed, and the crash emptied mysql.gtid_slave_pos", mayHaveOwnWrites: false)
             record.mayLack(after: seen.provenPosition.sequence(in: gtid.domain), in: gtid.domain)
             record.syncedPosition?.advance(to: gtid)
         }
     }
 
-    /// Raises a doubt unless some node's binlog shows all that a former primary site has beyond the log.
+    /// Marks the site as unproven unless some node's binlog shows all that a former primary site has beyond the log.
     func checkFormerPrimary(_ readings: [Reading]) async throws {
-        guard let end = readings.first?.route.end else { return }
+        guard let end = readings.first?.resumePoint.end else { return }
         // An earlier release kept no record. Its channel began at the site's last own transaction.
         let hasFollowed = end.last.map { last in readings.contains { $1.seen.slavePosition.covers(last) } } ?? true
         guard record.hasLed || !hasFollowed else { return }
-        if readings.haveAllCrashed, !readings.contains(where: \.route.showsAllWrites) {
-            raiseDoubt("all its nodes crashed, so it may have commits that its binary logs have lost")
+        if readings.haveAllCrashed, !readings.contains(where: \.resumePoint.showsAllWrites) {
+            markUnproven("all its nodes crashed, so it may have commits that its binary logs have lost")
         }
-        if doubt != nil {
+        if unproven != nil {
             let least = try await leastOwnSequence(readings, end)
             record.mayLack(after: least, in: end.domain)
         }
@@ -192,12 +193,13 @@ extension SiteContinuity {
         if let start = record.replayStart { return start.position.sequence(in: end.domain) }
         guard readings.haveAllCrashed else { return end.sequence }
         let margin: UInt64 = RecoveredState.membershipChangesMax
-        let recovered = readings.filter { !$1.crashes.isEmpty }.compactMap(\.route.seen.startPosition?.seqno).max() ?? 0
+        let recovered =
+            readings.filter { !$1.crashes.isEmpty }.compactMap(\.resumePoint.seen.startPosition?.seqno).max() ?? 0
         let state = try await readLog { try RecoveredState(seqno: max(recovered, margin) - margin, idle: nil, end, $0) }
         return state.firstLost.map { $0.gtid.sequence - 1 } ?? end.sequence
     }
 
-    /// Checks a site that must not take writes, and raises a doubt if its binlogs may not show all its orphans.
+    /// Checks a site that must not take writes, and marks it as unproven if its binlogs may not show all its orphans.
     ///
     /// - Parameter shared: The last entry of the log that the other sites have too.
     /// - Returns: The usable nodes, starting with those whose binlogs are best.
@@ -212,10 +214,10 @@ extension SiteContinuity {
 extension [SiteContinuity.Reading] {
     /// The nodes whose binlogs agree with their rows, then those that have not crashed, then the others.
     var bestFirst: Self {
-        func rank(_ route: BinlogRoute) -> (Int, UInt64) {
-            (route.showsAllWrites ? 2 : route.crashes.isEmpty ? 1 : 0, route.seen.lastLogged)
+        func rank(_ resumePoint: BinlogResumePoint) -> (Int, UInt64) {
+            (resumePoint.showsAllWrites ? 2 : resumePoint.crashes.isEmpty ? 1 : 0, resumePoint.seen.lastLogged)
         }
-        return sorted { rank($0.route) > rank($1.route) }
+        return sorted { rank($0.resumePoint) > rank($1.resumePoint) }
     }
 
     /// The first node whose binlogs reach back to the end of the log.
@@ -223,17 +225,17 @@ extension [SiteContinuity.Reading] {
 
     /// Whether some node has crashed or may have, and none is known to have outlived that.
     var haveAllCrashed: Bool {
-        mayHideCrash || contains { !$1.crashes.isEmpty } && !contains { $1.mark != nil && $1.crashes.isEmpty }
+        mayHideCrash || contains { !$1.crashes.isEmpty } && !contains { $1.syncPoint != nil && $1.crashes.isEmpty }
     }
 
     /// Whether only new binlogs are left, as when the bootstrapped node has stopped after the others' state transfers.
     var mayHideCrash: Bool { contains { $1.mayHideCrash } && allSatisfy { $1.mayHideCrash || $1.defect != nil } }
 }
 
-extension BinlogRoute {
+extension BinlogResumePoint {
     /// Whether the node's binlog agrees with its rows: it has not crashed, or it had synced both and is unchanged since.
     var showsAllWrites: Bool {
-        guard let crash = crashes.first else { return mark != nil }
+        guard let crash = crashes.first else { return syncPoint != nil }
         return syncing.binlog && syncing.engine
             && seen.logged(since: crash).isEmpty
     }

@@ -12,7 +12,7 @@ import Replication
 @NodeLoop
 final class SiteContinuity: GaleraSiteComponent {
     /// A usable node, and the way from the log into its binlog.
-    typealias Reading = (node: MonitoredGaleraNode, route: BinlogRoute)
+    typealias Reading = (node: MonitoredGaleraNode, resumePoint: BinlogResumePoint)
 
     let site: GaleraSite
     /// Only this type changes it. Changes are saved within a second.
@@ -25,7 +25,7 @@ final class SiteContinuity: GaleraSiteComponent {
     var isRenumbering: Bool = false
     /// The `wsrep_gcomm_uuid` of each node in the last survey. It changes with each start.
     private var surveyedNodes: Set<String> = []
-    /// The same for the members that a marked node listed last. The cluster has not crashed while one of them runs.
+    /// The same for the members that a node with a sync point listed last. The cluster has not crashed while one of them runs.
     private var knownMembers: Set<String> = []
     private lazy var saving: Job = jobs.makeJob("saving the site's state", backoff: .fixed(.seconds(5)))
 
@@ -60,17 +60,17 @@ final class SiteContinuity: GaleraSiteComponent {
         return try await body()
     }
 
-    // MARK: Doubt
+    // MARK: An unproven site
 
     /// Why the site is unproven; nil if it is not. The membership has it too, in case this agent is replaced.
-    var doubt: ContinuityRecord.Doubt? {
-        record.doubt ?? site.galeraIdentity?.unproven.map { .init(reason: $0, mayHaveOwnWrites: true) }
+    var unproven: ContinuityRecord.UnprovenState? {
+        record.unproven ?? site.galeraIdentity?.unproven.map { .init(reason: $0, mayHaveOwnWrites: true) }
     }
 
     /// Marks the site as unproven, until the sites have been resynchronised.
-    func raiseDoubt(_ reason: String, mayHaveOwnWrites: Bool = true) {
-        if let known = record.doubt, known.mayHaveOwnWrites || !mayHaveOwnWrites { return }
-        record.doubt = .init(reason: reason, mayHaveOwnWrites: mayHaveOwnWrites)
+    func markUnproven(_ reason: String, mayHaveOwnWrites: Bool = true) {
+        if let known = record.unproven, known.mayHaveOwnWrites || !mayHaveOwnWrites { return }
+        record.unproven = .init(reason: reason, mayHaveOwnWrites: mayHaveOwnWrites)
         let message: String = "this site is unproven, so the sites must be resynchronised: \(reason)".addingRemedy(
             applyDelay.isInForce
                 ? "This site is delayed, so it keeps its older data until you decide; see `wolfscale status`"
@@ -80,8 +80,8 @@ final class SiteContinuity: GaleraSiteComponent {
     }
 
     /// Call this when the site has the primary site's data.
-    func clearDoubt() {
-        record.doubt = nil
+    func markProven() {
+        record.unproven = nil
         record.mayLackAfter = [:]
     }
 
@@ -95,7 +95,7 @@ final class SiteContinuity: GaleraSiteComponent {
     /// Records a moment at which the log has all of the site's writes.
     func noteIdle(at point: NumberedSeqno) { record.idle = point }
 
-    func forgetMarks() { record.marks = [:] }
+    func forgetSyncPoints() { record.syncPoints = [:] }
 
     /// Records the GTIDs that a drill's clients have logged in other sites' domains, so that they count for nothing.
     func disown(_ gtids: [GTID]) {
@@ -116,7 +116,9 @@ final class SiteContinuity: GaleraSiteComponent {
     func survey(to end: LogEnd) async throws -> [Reading] {
         let readings = try await withThrowingTaskGroup(of: Reading.self) { group in
             for node in site.usableNodes {
-                group.addTask { [self] in try await (node, route(of: node, site.observe(node, inSync: true), to: end)) }
+                group.addTask { [self] in
+                    try await (node, resumePoint(of: node, site.observe(node, inSync: true), to: end))
+                }
             }
             var readings: [Reading] = []
             for try await reading in group { readings.append(reading) }
@@ -126,7 +128,7 @@ final class SiteContinuity: GaleraSiteComponent {
             throw ServerControlError.wrongState(
                 "no Galera node of this site is usable; `wolfscale status` shows each node's state")
         }
-        surveyedNodes = Set(readings.map(\.route.seen.nodeID))
+        surveyedNodes = Set(readings.map(\.resumePoint.seen.nodeID))
         return readings
     }
 
@@ -136,43 +138,45 @@ final class SiteContinuity: GaleraSiteComponent {
         return !exchange(&surveyedNodes, with: usable).isSuperset(of: usable)
     }
 
-    func route(of node: MonitoredGaleraNode, _ seen: GaleraObservation, to end: LogEnd) -> BinlogRoute {
+    func resumePoint(of node: MonitoredGaleraNode, _ seen: GaleraObservation, to end: LogEnd) -> BinlogResumePoint {
         var seen = seen
         // The log's seqnos belong to the UUID in the membership.
         if seen.startPosition?.stateID != uuidChange?.old ?? seen.stateID { seen.startPosition = nil }
-        let mark: BinlogMark? = record.marks[node.name]
-        var route: BinlogRoute = BinlogRoute(seen, mark: mark, to: end)
-        if mark?.describes(seen) != true, !knownMembers.contains(seen.nodeID) {
-            // An agent without marks has never seen other binlogs, and takes these as they are.
-            route.mayHideCrash =
-                uuidChange != nil || !record.marks.isEmpty && !route.hasEvidence && route.defect == nil
+        let syncPoint: BinlogSyncPoint? = record.syncPoints[node.name]
+        var resumePoint: BinlogResumePoint = BinlogResumePoint(seen, syncPoint: syncPoint, to: end)
+        if syncPoint?.describes(seen) != true, !knownMembers.contains(seen.nodeID) {
+            // An agent without sync points has never seen other binlogs, and takes these as they are.
+            resumePoint.mayHideCrash =
+                uuidChange != nil || !record.syncPoints.isEmpty && !resumePoint.hasEvidence && resumePoint.defect == nil
         }
-        return route
+        return resumePoint
     }
 
     /// Records that from now on, the node logs exactly what follows `sequence` in the log.
-    func mark(_ node: MonitoredGaleraNode, _ seen: GaleraObservation, at sequence: UInt64) {
-        record.marks[node.name] = BinlogMark(seen, at: sequence)
-        (node.defect, node.markedAt) = (nil, clock.now)
+    func setSyncPoint(_ node: MonitoredGaleraNode, _ seen: GaleraObservation, at sequence: UInt64) {
+        record.syncPoints[node.name] = BinlogSyncPoint(seen, at: sequence)
+        (node.defect, node.syncPointSetAt) = (nil, clock.now)
     }
 
-    /// Moves a mark to its run's newest binlog file, so that the expiry of older ones does not void it.
-    func followMarkedRun(of node: MonitoredGaleraNode, _ seen: GaleraObservation) {
-        guard seen.isPrimaryComponent, var mark = record.marks[node.name], mark.isCurrent(seen) else { return }
-        (mark.file, mark.nodeID) = (seen.binlogEnd.file, seen.nodeID)
-        record.marks[node.name] = mark
+    /// Moves a sync point to its node's newest binlog file, so that the expiry of older ones does not void it.
+    func advanceSyncPoint(of node: MonitoredGaleraNode, _ seen: GaleraObservation) {
+        guard seen.isPrimaryComponent, var syncPoint = record.syncPoints[node.name], syncPoint.isCurrent(seen) else {
+            return
+        }
+        (syncPoint.file, syncPoint.nodeID) = (seen.binlogEnd.file, seen.nodeID)
+        record.syncPoints[node.name] = syncPoint
         if let members = seen.members { knownMembers = Set(members.map(\.id)) }
     }
 
     /// Whether the node has been compared with the log since it started, and numbers transactions as the log does.
     func isInStep(_ node: MonitoredGaleraNode) -> Bool {
-        guard node.defect == nil, let mark = record.marks[node.name] else { return false }
-        return node.observationSinceMark.map(mark.isCurrent) ?? (node.markedAt != nil)
+        guard node.defect == nil, let syncPoint = record.syncPoints[node.name] else { return false }
+        return node.observationSinceSyncPoint.map(syncPoint.isCurrent) ?? (node.syncPointSetAt != nil)
     }
 
-    /// Whether the node's mark is missing, or describes another run or other settings.
-    func needsMark(_ node: MonitoredGaleraNode) -> Bool {
-        !isInStep(node) || record.marks[node.name]?.syncing != node.observation?.syncing
+    /// Whether the node's sync point is missing, or predates a restart or a change of settings.
+    func needsSyncPoint(_ node: MonitoredGaleraNode) -> Bool {
+        !isInStep(node) || record.syncPoints[node.name]?.syncing != node.observation?.syncing
     }
 
     /// Adds what a node is known to hold, whether or not it still reports that.
@@ -217,7 +221,7 @@ final class SiteContinuity: GaleraSiteComponent {
         guard let old = cluster.membership[identity.number]?.galera?.stateID else { return }
         (record.uuidChange, record.syncedSeqno) = (.init(old: old, new: new), 0)
         site.expected = site.galeraIdentity
-        raiseDoubt("its cluster has a new UUID, as after a crash during DDL", mayHaveOwnWrites: record.standby == nil)
+        markUnproven("its cluster has a new UUID, as after a crash during DDL", mayHaveOwnWrites: record.standby == nil)
     }
 
     /// Forgets all that rests on the site's seqnos, because they restart under a new UUID, or its data is replaced.
@@ -227,17 +231,18 @@ final class SiteContinuity: GaleraSiteComponent {
 }
 
 extension [SiteContinuity.Reading] {
-    func route(of node: MonitoredGaleraNode) throws -> BinlogRoute {
-        if let reading = first(where: { $0.node === node }) { return reading.route }
+    func resumePoint(of node: MonitoredGaleraNode) throws -> BinlogResumePoint {
+        if let reading = first(where: { $0.node === node }) { return reading.resumePoint }
         throw ServerControlError.wrongState("\(node.name) is no longer usable; `wolfscale status` shows its state")
     }
 
     /// Whether the nodes will give the next transaction the same GTID, and a new one. The site must be idle.
     var haveAlignedCounters: Bool {
         allSatisfy {
-            $0.route.seen.counter.sequence == Swift.max(self[0].route.seen.counter.sequence, $0.route.end.sequence)
+            $0.resumePoint.seen.counter.sequence
+                == Swift.max(self[0].resumePoint.seen.counter.sequence, $0.resumePoint.end.sequence)
         }
     }
 
-    var haveMixedServerIDs: Bool { Set(map(\.route.seen.counter.server)).count > 1 }
+    var haveMixedServerIDs: Bool { Set(map(\.resumePoint.seen.counter.server)).count > 1 }
 }

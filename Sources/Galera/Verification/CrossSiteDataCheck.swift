@@ -72,7 +72,7 @@ final class CrossSiteDataCheck: DataVerificationBackend, GaleraSiteComponent {
         guard case .sourcing(.running, _) = site.state else { return }
         verifier.failInheritedRun()
         let hasSuspects: Bool = !suspects.isEmpty && !verifier.isRunning && clock.now >= suspectsDueAt
-        guard !cluster.isPaused, continuity.doubt == nil,
+        guard !cluster.isPaused, continuity.unproven == nil,
             hasSuspects || isRequested && !verifier.isRunning || verifier.isDue(everyHours: intervalHours),
             standbys.allSatisfy({ cluster.recentReport(of: $0.number)?.database == .replica })
         else { return }
@@ -103,7 +103,7 @@ final class CrossSiteDataCheck: DataVerificationBackend, GaleraSiteComponent {
         guard case .sourcing(.running, _) = site.state else {
             throw .unavailable(reason: "the bridge does not run; see `wolfscale status`", retryAfterSeconds: 5)
         }
-        guard continuity.doubt == nil else {
+        guard continuity.unproven == nil else {
             throw .refused(
                 reason:
                     "this site is unproven, and ships nothing until the standby site is resynchronised; see `wolfscale status`"

@@ -75,8 +75,8 @@ extension SiteOperations {
     }
 
     private func reasonToResync(_ facts: SiteFacts) -> String? {
-        if facts.needsResync, let doubt = continuity.doubt {
-            return "this site may differ from the others: \(doubt.reason)"
+        if facts.needsResync, let unproven = continuity.unproven {
+            return "this site may differ from the others: \(unproven.reason)"
         }
         if facts.needsResync, let primary = cluster.sourceSite, let reason = primary.galera?.unproven {
             return "the site of \(primary.id) may differ from this one: \(reason)"

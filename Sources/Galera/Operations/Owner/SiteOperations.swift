@@ -58,7 +58,7 @@ final class SiteOperations: GaleraSiteComponent {
         if site.chosen != nil, !site.state.isRunning, !cluster.isLeader, runner.policy.facts.running == nil {
             _ = try await continuity.checkFencedSite(through: cluster.committed)
         }
-        let mustExport: Bool = continuity.doubt?.mayHaveOwnWrites == true && request.replace == nil
+        let mustExport: Bool = continuity.unproven?.mayHaveOwnWrites == true && request.replace == nil
         return try await transfer(mustExport ? .resync : .reload, request)
     }
 

@@ -160,7 +160,7 @@ final class SiteSwitchover: GaleraSiteComponent {
         if cluster.resumingPrimary != nil { return .busy(state: "changing its agent") }
         switch state {
         case .needsCopy: return .closed
-        case .sourcing where continuity.doubt != nil:
+        case .sourcing where continuity.unproven != nil:
             return .troubled(reason: "the other site has yet to be resynchronised with it")
         case .sourcing(.running, _) where monitor.problem == nil:
             return fencingObstacle.map { .troubled(reason: $0) } ?? .running

@@ -36,11 +36,11 @@ struct BinlogDefect: Error, Equatable, CustomStringConvertible {
 }
 
 /// Where one node's binlog meets the end of the log, and how far it can be read from there. (Decision 58)
-struct BinlogRoute {
+struct BinlogResumePoint {
     let seen: GaleraObservation
     let end: LogEnd
-    /// The node's mark, if that precedes the end of the log.
-    let mark: BinlogMark?
+    /// The node's sync point, if that precedes the end of the log.
+    let syncPoint: BinlogSyncPoint?
     /// The transaction with which the stream must begin; nil if it begins after the end of the log.
     let anchor: LoggedTransaction?
     /// The sequence number after which the stream begins.
@@ -48,45 +48,45 @@ struct BinlogRoute {
     /// Whether the binlog is too new to show a crash of the cluster, as after a state transfer.
     var mayHideCrash: Bool = false
 
-    init(_ seen: GaleraObservation, mark: BinlogMark?, to end: LogEnd) {
-        let mark = mark.flatMap { $0.sequence <= end.sequence && $0.describes(seen) ? $0 : nil }
+    init(_ seen: GaleraObservation, syncPoint: BinlogSyncPoint?, to end: LogEnd) {
+        let syncPoint = syncPoint.flatMap { $0.sequence <= end.sequence && $0.describes(seen) ? $0 : nil }
         let oldest = seen.binlogStart?.sequence(in: end.domain) ?? 0
-        (self.seen, self.end, self.mark) = (seen, end, mark)
-        anchor = end.anchor.flatMap { $0.gtid.sequence > max(oldest, mark?.sequence ?? 0) ? $0 : nil }
+        (self.seen, self.end, self.syncPoint) = (seen, end, syncPoint)
+        anchor = end.anchor.flatMap { $0.gtid.sequence > max(oldest, syncPoint?.sequence ?? 0) ? $0 : nil }
         if let anchor {
             start = anchor.gtid.sequence - 1
-        } else if let mark, mark.sequence == end.sequence {
-            start = mark.nodeSequence
+        } else if let syncPoint, syncPoint.sequence == end.sequence {
+            start = syncPoint.nodeSequence
         } else {
             start = end.sequence
         }
     }
 
     /// Whether there is more evidence than a GTID that the binlog meets the log.
-    var hasEvidence: Bool { mark != nil || anchor.map { seen.binlogState.position.covers($0.gtid) } == true }
+    var hasEvidence: Bool { syncPoint != nil || anchor.map { seen.binlogState.position.covers($0.gtid) } == true }
 
     /// What the node synced both before and after its restarts.
     var syncing: GaleraObservation.Syncing {
         .init(
-            binlog: seen.syncing.binlog && mark?.syncing.binlog == true,
-            engine: seen.syncing.engine && mark?.syncing.engine == true)
+            binlog: seen.syncing.binlog && syncPoint?.syncing.binlog == true,
+            engine: seen.syncing.engine && syncPoint?.syncing.engine == true)
     }
-    var isInMarkedRun: Bool { mark?.isCurrent(seen) == true }
+    var isUpSinceSyncPoint: Bool { syncPoint?.isCurrent(seen) == true }
 
     /// Whether a node whose counter has gone back has logged anything under it.
     func hasWrittenSinceEnd(_ now: GaleraObservation) -> Bool {
-        if let mark, mark.sequence == end.sequence { return now.lastLogged != mark.nodeSequence }
+        if let syncPoint, syncPoint.sequence == end.sequence { return now.lastLogged != syncPoint.nodeSequence }
         return now.restarts.last.map(now.logged(since:))?.contains { $0.domain == end.domain } == true
     }
 
-    private var restartsSinceMark: [BinlogRestart] { seen.restarts.filter { $0.file > mark?.file ?? 0 } }
+    private var restartsSinceSyncPoint: [BinlogRestart] { seen.restarts.filter { $0.file > syncPoint?.file ?? 0 } }
     /// The node's crashes since it was last compared with the log.
-    var crashes: [BinlogRestart] { restartsSinceMark.filter { $0.cause == .crash } }
+    var crashes: [BinlogRestart] { restartsSinceSyncPoint.filter { $0.cause == .crash } }
 
     /// The restarts that the stream would cross.
     var restartsAhead: [BinlogRestart] {
-        if anchor == nil, mark != nil { return restartsSinceMark }
-        return restartsSinceMark.filter {
+        if anchor == nil, syncPoint != nil { return restartsSinceSyncPoint }
+        return restartsSinceSyncPoint.filter {
             $0.cause != .unknown && $0.state.position.sequence(in: end.domain) >= anchor?.gtid.sequence ?? end.sequence
         }
     }
