@@ -25,7 +25,8 @@ final class SiteContinuity: GaleraSiteComponent {
     var isRenumbering: Bool = false
     /// The `wsrep_gcomm_uuid` of each node in the last survey. It changes with each start.
     private var surveyedNodes: Set<String> = []
-    /// The same for the members that a node with a sync point listed last. The cluster has not crashed while one of them runs.
+    /// The same for the members that a node with a sync point listed last. The cluster has not crashed while one
+    /// of them runs.
     private var knownMembers: Set<String> = []
     private lazy var saving: Job = jobs.makeJob("saving the site's state", backoff: .fixed(.seconds(5)))
 

@@ -37,7 +37,7 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
             lacksOwnTransactions: state.firstLost != nil,
             lacksReplicatedTransactions: !resumePoint.seen.position.covers(replicated),
             needsRowCheck: resumePoint.needsRowCheck,
-            unprovenReason: resumePoint.unproven(about: state))
+            unprovenReason: resumePoint.unprovenReason(given: state))
         while true {
             switch facts.nextStep {
             case .searchForIST:
@@ -241,14 +241,14 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
     private func replay(at node: MonitoredGaleraNode) async throws -> String? {
         let domain = try site.requireDomain()
         let target = try await cluster.position(through: cluster.last)
-        var unproven: String?
+        var unprovenReason: String?
         while true {
             let seen = try await site.observe(node, inSync: true)
             let start = continuity.record.replayStart ?? GTIDState()
             // The binlog may claim what InnoDB has lost, so in this site's domain only the channel's progress counts.
             let replayed: [GTID] = seen.slavePosition.gtids + seen.rowPosition.gtids
             let held = GTIDPosition(seen.position.excluding(domain).gtids + replayed + start.gtids)
-            if held.covers(target) { return unproven }
+            if held.covers(target) { return unprovenReason }
             try await channel.replay(at: node, seen, after: held.restricted(to: site.domains))
             let stop = try await awaitEnd(of: node, at: target)
             try await channel.endReplay(at: node)
@@ -259,7 +259,7 @@ final class PrimaryCrashRecovery: GaleraSiteComponent {
                 return try await exportRest(after: failed)
             }
             continuity.record.replayStart?.advance(to: next.gtid)
-            unproven = "after a crash of all its nodes, the statement \(next.gtid) could not be repeated"
+            unprovenReason = "after a crash of all its nodes, the statement \(next.gtid) could not be repeated"
         }
     }
 
@@ -343,7 +343,7 @@ extension BinlogResumePoint {
     }
 
     /// Why the site may differ from the log even after a replay.
-    fileprivate func unproven(about state: RecoveredState) -> String? {
+    fileprivate func unprovenReason(given state: RecoveredState) -> String? {
         if crashes.isEmpty { return "all its nodes have new binary logs, which may hide a crash" }
         let crash = seen.isOrdinaryServer ? "after a crash of its server, " : "after a crash of all its nodes, "
         if seen.isOrdinaryServer {

@@ -90,8 +90,8 @@ struct SiteDataReloadTarget {
     enum GTIDHistoryMatch: Equatable {
         /// The cluster's binlogs continue where the log ends, so its later writes can be shipped or exported as usual.
         case continuesLog
-        /// The cluster has crashed. Only the recovery from that can tell what it has. It has a sync point if a node still
-        /// has the binlogs that this agent last saw.
+        /// The cluster has crashed. Only the recovery from that can tell what it has. It has a sync point if a
+        /// node still has the binlogs that this agent last saw.
         case crashed(hasSyncPoint: Bool)
         /// The cluster's binlogs hold no writes of its own.
         case empty

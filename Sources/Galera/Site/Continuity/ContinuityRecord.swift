@@ -92,8 +92,8 @@ struct BinlogSyncPoint: Codable, Sendable, Equatable {
         (self.sequence, nodeSequence) = (sequence, min(sequence, seen.lastLogged))
     }
 
-    /// Whether the node's binlogs show each of its restarts since the sync point. A state transfer or a restore replaces them,
-    /// and a purge can remove the traces of a crash.
+    /// Whether the node's binlogs show each of its restarts since the sync point. A state transfer or a restore
+    /// replaces them, and a purge can remove the traces of a crash.
     func describes(_ seen: GaleraObservation) -> Bool {
         if let nodeID, nodeID != seen.nodeID {
             guard seen.oldestBinlogFile <= file, seen.restarts.contains(where: { $0.file > file }) else { return false }
