@@ -94,6 +94,8 @@ private struct ScheduledEventParser {
         var newName: TableName?
         while !skip("do") {
             if skip("enable") { return (newName, true) }
+            // `DISABLE ON SLAVE` says only that the event does not run on this node.
+            if skip("disable", "on") { break }
             if skip("disable") { return (newName, false) }
             if skip("rename", "to") {
                 newName = eventName()

@@ -12,7 +12,8 @@ import Testing
     private static let cases: [(String, ScheduledEventStatement?)] = [
         ("ALTER EVENT e ENABLE", enable),
         ("/* why */ alter event `s`.`e` disable", disable),
-        ("ALTER DEFINER=`event`@`%` EVENT s.e DISABLE ON SLAVE", disable),
+        ("ALTER DEFINER=`event`@`%` EVENT s.e DISABLE", disable),
+        ("ALTER EVENT e DISABLE ON SLAVE", .alter(event, newName: nil, isEnabled: nil)),
         ("ALTER DEFINER = CURRENT_USER() EVENT e ENABLE", enable),
         ("ALTER DEFINER = app@10.0.0.1 EVENT e ENABLE", enable),
         ("ALTER DEFINER = some_role EVENT e ENABLE", enable),
