@@ -66,8 +66,8 @@ package struct RestoreAccount: Sendable, Hashable {
         if !schemas.isEmpty {
             // Foreign keys and views may refer to any schema, and stored programs keep their definers.
             global += ["REFERENCES", "EXECUTE", "SHOW VIEW", "SET USER"]
-            // The history of a system-versioned table is written with its original times.
-            if try session.query("SELECT @@secure_timestamp").scalar != "NO" { global.append("BINLOG REPLAY") }
+            // The values of generated columns are written by BINLOG statements.
+            global.append("BINLOG REPLAY")
         }
         try session.query("GRANT \(global.joined(separator: ", ")) ON *.* TO \(quoted)")
         for schema in schemas {
