@@ -106,6 +106,7 @@ package final class GaleraBackend: DatabaseBackend, GaleraSiteComponent {
     package func reconcile() {
         applyDelay.reconcile(applied: appliedLSN)
         site.checkSettingsIfDue()
+        site.strictMode.reconcile()
         replacement.reconcile()
         capture.applyBackpressure()
         auditor.reconcile()

@@ -128,9 +128,9 @@ package protocol NodeWriting: AnyObject, Sendable {
     func commit(_ write: BookkeepingWrite, as sequence: UInt64) async throws(SQLError) -> UInt64
     /// Makes the node log its cluster's writes in the domain that `wsrep_gtid_domain_id` shows.
     func restoreGTIDDomain() async throws(SQLError)
-    /// Sets `gtid_strict_mode`, and returns whether that changed it.
-    @discardableResult
-    func setStrictGTIDs(_ isOn: Bool) async throws(SQLError) -> Bool
+    /// Reads `gtid_strict_mode`.
+    func hasStrictGTIDs() async throws(SQLError) -> Bool
+    func setStrictGTIDs(_ isOn: Bool) async throws(SQLError)
     /// The node's GTID counter, once it has applied everything certified.
     func lastSequence() async throws(SQLError) -> UInt64
     /// Returns when this node has all its commits on disk, in InnoDB and in its binlog. It starts a new binlog file.

@@ -343,11 +343,13 @@ package final class SQLGaleraNode: SiteNode {
         try await control.query("SET GLOBAL wsrep_gtid_domain_id = @@GLOBAL.wsrep_gtid_domain_id")
     }
 
-    package func setStrictGTIDs(_ isOn: Bool) async throws(SQLError) -> Bool {
+    package func hasStrictGTIDs() async throws(SQLError) -> Bool {
+        try await control.query("SELECT @@GLOBAL.gtid_strict_mode = 1").scalar == "1"
+    }
+
+    package func setStrictGTIDs(_ isOn: Bool) async throws(SQLError) {
         let value: Int = isOn ? 1 : 0
-        guard try await control.query("SELECT @@GLOBAL.gtid_strict_mode = \(value)").scalar == "0" else { return false }
         try await control.query("SET GLOBAL gtid_strict_mode = \(value)")
-        return true
     }
 
     package func lastSequence() async throws(SQLError) -> UInt64 {

@@ -24,6 +24,8 @@ struct PersistedSiteState: Codable, Sendable, Equatable {
     var outOfService: Set<String>?
     /// `host:port` of the primary site's nodes that an administrator has made read-only during a pause.
     var leftReadOnly: Set<String>?
+    /// `host:port` of the nodes on which the agent has turned `gtid_strict_mode` off for a repair.
+    var strictModeSuspended: Set<String>?
     var nodeConsistency: InconsistentNodeDetector?
     /// `host:port` of the node that was chosen last.
     var lastChosen: String?

@@ -59,30 +59,9 @@ extension GaleraSite {
         return start
     }
 
-    /// Runs a repair that may log GTIDs out of order. If the agent ends meanwhile, `gtid_strict_mode` stays off.
+    /// Runs a repair that may log GTIDs out of order.
     func withoutStrictGTIDs(at nodes: [MonitoredGaleraNode], _ repair: @NodeLoop () async throws -> Void) async throws {
-        var strict: [MonitoredGaleraNode] = []
-        var failure: (any Error)?
-        do {
-            for node in nodes where try await node.connection.setStrictGTIDs(false) {
-                logger.notice("gtid_strict_mode is off on \(node.name) while its GTIDs are being repaired")
-                strict.append(node)
-            }
-            try await repair()
-        } catch { failure = error }
-        let unrestored = await failures(at: strict) {
-            // The node must have applied the repair first.
-            _ = try await $0.connection.lastSequence()
-            try await $0.connection.setStrictGTIDs(true)
-        }
-        for (node, reason) in unrestored {
-            logger.warning(
-                """
-                gtid_strict_mode stays off on \(node.name): \(reason). The agent had turned it off to repair GTIDs; \
-                run SET GLOBAL gtid_strict_mode = ON there
-                """)
-        }
-        if let failure { throw failure }
+        try await strictMode.suspend(at: nodes, during: repair)
     }
 
     /// The binary logs that a reader needs to resume after `position`.

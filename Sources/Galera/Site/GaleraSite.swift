@@ -56,6 +56,7 @@ final class GaleraSite: NodeComponent {
     var events: SiteEventSchedulerState? {
         didSet { if let events, events != oldValue { saveState(events, as: Self.eventsKey) } }
     }
+    private(set) lazy var strictMode: StrictGTIDMode = StrictGTIDMode(self)
     /// The wrong settings that the last check of the nodes found.
     private var allFindings: [DiagnosticCheck] = []
     private var areSettingsUnchecked: Bool = true

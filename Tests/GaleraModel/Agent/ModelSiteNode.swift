@@ -331,10 +331,12 @@ package final class ModelSiteNode: SiteNode {
     }
 
     /// The model keeps the setting of a node whose option file has it, but does not enforce it.
-    package func setStrictGTIDs(_ isOn: Bool) async throws(SQLError) -> Bool {
+    package func hasStrictGTIDs() async throws(SQLError) -> Bool {
         guard node.options.hasStrictGTIDs else { return false }
-        return try await run { exchange(&$0.hasStrictGTIDs, with: isOn) != isOn }
+        return try await run { $0.hasStrictGTIDs }
     }
+
+    package func setStrictGTIDs(_ isOn: Bool) async throws(SQLError) { try await run { $0.hasStrictGTIDs = isOn } }
 
     package func lastSequence() async throws(SQLError) -> UInt64 {
         try await runInSync { _ in self.node.lastSequence }
