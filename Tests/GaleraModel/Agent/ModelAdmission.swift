@@ -43,7 +43,7 @@ package final class ModelAdmission {
 
     private func askMembers() async throws -> PeerAnswer.JoinAcceptance? {
         guard let node = galera.nodes.first(where: { $0.canCommit && !$0.isCutOffFromAgent }) else {
-            obstacles = ["no healthy Galera node to start from"]
+            note(["no healthy Galera node to start from"])
             return nil
         }
         let identity = GaleraClusterIdentity(
@@ -64,8 +64,12 @@ package final class ModelAdmission {
             if case .tryLater(let reason) = answer { reasons.append(reason) }
             if case .refused(let reason) = answer { reasons.append(reason) }
         }
+        note(reasons)
+        return nil
+    }
+
+    private func note(_ reasons: [String]) {
         if reasons != obstacles { galera.world.transcript.record(agent.id, "waiting to join: \(reasons)") }
         obstacles = reasons
-        return nil
     }
 }

@@ -239,6 +239,11 @@ package final class ModelGaleraNode {
         channels.last?.start()
     }
 
+    package func removeNativeChannel() {
+        for channel in channels where channel.name != ChannelSource.bridgeChannel { channel.stop() }
+        channels.removeAll { $0.name != ChannelSource.bridgeChannel }
+    }
+
     // MARK: Transactions
 
     /// Commits as an application, which `read_only` stops.

@@ -13,6 +13,9 @@ final class BridgeAdministrator {
     private let clients: BridgeClients
     private let commands: BridgeCommandRunner
     private var readings = 0
+    /// How often status was read while a new host has waited for other members.
+    private var joinReadings: Int = 0
+    private static let joinReadingsMax: Int = 15
     /// The advice that was read last, for a failure's message.
     private(set) var lastStatus = ""
 
@@ -69,26 +72,25 @@ final class BridgeAdministrator {
     private func follow(_ cause: ClusterOverview.Cause, at agent: ModelAgent) async throws {
         let step = cause.nextStep.hasPrefix("Do what this warning says") ? cause.reason : cause.nextStep
         let command = step.split(separator: "`").dropFirst().first ?? ""
-        if command == "systemctl start wolfscale" { return try agent.start() }
+        if command == "systemctl start wolfscale" {
+            try agent.start()
+            return try await helpToJoin(agent, step)
+        }
         guard let site = agent as? ModelSite, site.isResponsive else { return }
-        let named = site.nodes.filter { step.contains(" \($0.name)") || step.contains("\($0.address)") }
+        let nodes = site.nodes.filter { step.contains(" \($0.name)") || step.contains("\($0.address)") }
         switch command {
         case "" where step.hasPrefix("Start MariaDB on this site's server"): site.nodes[0].start()
-        case "" where step.hasPrefix("Start MariaDB"): for node in named { node.start() }
+        case "" where step.hasPrefix("Start MariaDB"): for node in nodes { node.start() }
         case "" where step.contains("If the disk hangs, kill mariadbd"):
-            for node in named where node.isDiskHung {
+            for node in nodes where node.isDiskHung {
                 node.kill()
                 node.isDiskHung = false
             }
         case _ where step.hasPrefix("Bootstrap the cluster") || step.hasPrefix("Start the nodes that are missing"):
-            if site.nodes.contains(where: { $0.server == nil }), site.nodes.contains(where: { $0.server != nil }) {
-                for node in site.nodes { node.start() }
-            } else if !site.galera.hasQuorum {
-                site.galera.bootstrap()
-            }
+            startCluster(of: site)
         case "wolfscale bridge retry": try await retry(at: site)
         case "wolfscale orphans show": await commands.run(.discardOrphans, at: site)
-        case "wolfscale bridge resync": await commands.run(.resync, at: site)
+        case "wolfscale bridge resync": await resync(named(in: step, after: "`wolfscale bridge resync` on ") ?? site)
         case "wolfscale bridge reload": await commands.run(.reload, at: site)
         case "wolfscale bridge adopt": await commands.run(.adopt, at: site)
         case "wolfscale delay suspend": await commands.run(.delaySuspend, at: commands.delay?.site ?? site)
@@ -96,6 +98,47 @@ final class BridgeAdministrator {
         case "wolfscale bridge conflict": throw Violation("I10: the applier of \(site.id) has stopped: \(cause.reason)")
         default: break
         }
+    }
+
+    private func named(in step: String, after words: String) -> ModelSite? {
+        bridge.sites.first { step.contains(words + $0.id) }
+    }
+
+    private func startCluster(of site: ModelSite) {
+        if site.nodes.contains(where: { $0.server == nil }), site.nodes.contains(where: { $0.server != nil }) {
+            for node in site.nodes { node.start() }
+        } else if !site.galera.hasQuorum {
+            site.galera.bootstrap()
+        }
+    }
+
+    /// Reads why a new host is not admitted. If that lasts, the only way left is the forced failover that status offers.
+    private func helpToJoin(_ agent: ModelAgent, _ step: String) async throws {
+        guard let site = agent as? ModelSite, let obstacles = site.admission?.obstacles else { return joinReadings = 0 }
+        if obstacles.contains(where: { $0.contains("no healthy Galera node") }) {
+            for node in site.nodes where node.isDiskHung {
+                node.kill()
+                node.isDiskHung = false
+            }
+            return startCluster(of: site)
+        }
+        joinReadings += 1
+        let advice: String = (obstacles + [step]).joined(separator: " ")
+        guard joinReadings > Self.joinReadingsMax,
+            let other = named(in: advice, after: "`wolfscale switchover --force` on ")
+        else { return }
+        joinReadings = 0
+        if other.node.applyDelay.isInForce { await commands.run(.delaySuspend, at: other) }
+        try await commands.takeOver(at: other, whileOldSiteRuns: true)
+    }
+
+    /// The refusal has the statement that removes a native channel.
+    private func resync(_ site: ModelSite) async {
+        guard case .refused(let reason) = await commands.run(.resync, at: site), reason.contains("RESET SLAVE") else {
+            return
+        }
+        for node in site.nodes { node.removeNativeChannel() }
+        await commands.run(.resync, at: site)
     }
 
     /// A refusal names the command to run instead.
@@ -144,7 +187,7 @@ final class BridgeAdministrator {
         clients.expectsFailover = true
         site.kill()
         try await bridge.clock.sleep(for: .seconds(15))
-        do { try await commands.takeOver(at: other) } catch {
+        do { try await commands.takeOver(at: other, whileOldSiteRuns: false) } catch {
             world.transcript.record("ADMIN", "the command at \(other.id) fails: \(error)")
         }
         try site.start()

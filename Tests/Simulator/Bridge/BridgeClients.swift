@@ -25,6 +25,7 @@ final class BridgeClients {
     /// The rows that may end in an export, and those that may not even be there.
     private var mayBeOrphans: Set<Int> = []
     private var mayBeLost: Set<Int> = []
+    private var trustsConfirmations: Bool = true
     private(set) var violation: Violation?
     private(set) var exportedCount: Int = 0
 
@@ -108,12 +109,10 @@ final class BridgeClients {
         mayBeLost.formUnion(unsettled.filter { origins[$0] == galera.domain && rows[$0] == nil })
     }
 
-    /// Accepts that the rows which a site lacks when it takes over are only exported, although two sites had them.
-    func expectExport(ofRowsMissingAt site: ModelSite) {
-        let rows: [Int: Int] = site.galera.rows
-        let missing: Set<Int> = durable.filter { rows[$0] == nil }
-        durable.subtract(missing)
-        unsettled.formUnion(missing)
+    /// With three sites, the one that takes over by force may not be the one that has confirmed a row. (B8)
+    func expectTakeoverByThirdSite() {
+        forgetRemoteConfirmations()
+        trustsConfirmations = false
     }
 
     /// A log that is lost with its host no longer protects the rows that it has confirmed.
@@ -130,7 +129,8 @@ final class BridgeClients {
     private func awaitRemoteSite(_ id: Int, _ position: GTIDPosition, at site: ModelSite) {
         let own = GTIDPosition([position[site.galera.domain]].compactMap { $0 })
         site.node.jobs.makeJob("a client's wait").start { [self, tracker = RemoteDurabilityTracker(site.backend)] in
-            if await tracker.waitForRemoteSite(toStore: own, timeout: .seconds(1)) == .confirmed { durable.insert(id) }
+            guard await tracker.waitForRemoteSite(toStore: own, timeout: .seconds(1)) == .confirmed else { return }
+            if trustsConfirmations { durable.insert(id) }
         }
     }
 
@@ -181,6 +181,9 @@ final class BridgeClients {
         }
         exportedCount += missing.count
         durable.formUnion(unsettled.filter { rows[$0] != nil })
-        (unsettled, expectsFailover, expectsTwoWriters) = ([], false, false)
+        unsettled = []
+        expectsFailover = false
+        expectsTwoWriters = false
+        trustsConfirmations = true
     }
 }

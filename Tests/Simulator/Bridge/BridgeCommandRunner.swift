@@ -75,7 +75,8 @@ final class BridgeCommandRunner {
         case .discardOrphans: return site.state == .diverged
         case .backup: return site.backend.backupSource?.isFitForBackup == true && site.backend.health == .ok
         case .verify: return site.cluster.isLeader
-        case .switchover, .reload, .resync, .adopt, .cancel, .retry, .drillStart, .drillEnd, .disable, .enable, .pause, .resume:
+        case .switchover, .reload, .resync, .adopt, .cancel, .retry, .drillStart, .drillEnd, .disable, .enable, .pause,
+            .resume:
             return true
         }
     }
@@ -92,7 +93,7 @@ final class BridgeCommandRunner {
         case .cancel: _ = try await site.call { try await backend.cancelOperation() }
         case .retry: _ = try await site.call { try await backend.retryBridge(acceptingOrphans: false) }
         case .discardOrphans: _ = try await site.call { try await site.discardOrphans() }
-        case .replaceAgent: try replaceAgent(of: site)
+        case .replaceAgent: try await replaceAgent(of: site)
         case .drillStart:
             let request = DrillStartRequest(seconds: 1 + Int(target.duration.components.seconds), compare: false)
             _ = try await site.call { try await backend.startDrill(request) }
@@ -121,10 +122,9 @@ final class BridgeCommandRunner {
 
     /// Cuts a primary site off if it works, and lets `site` take over.
     private func forceFailover(to site: ModelSite, for duration: Duration) async throws {
-        clients.expectsFailover = true
-        clients.expectsTwoWriters = true
         if let primary = bridge.primary, primary !== site, primary.isWritable {
             let repair: @NodeLoop () -> Void = bridge.isolate(primary)
+            if bridge.witness != nil { clients.expectsFailover = true }
             refusals.faultsInProgress += 1
             bridge.clock.schedule(after: .seconds(4) + duration) {
                 repair()
@@ -133,17 +133,18 @@ final class BridgeCommandRunner {
             try await bridge.clock.sleep(for: .seconds(4))
         }
         guard site.isResponsive else { throw ModelConnectionLost(to: site) }
-        try await takeOver(at: site)
+        try await takeOver(at: site, whileOldSiteRuns: true)
     }
 
-    /// Runs only `wolfscale switchover --force`.
-    func takeOver(at site: ModelSite) async throws {
+    /// Runs `wolfscale switchover --force`, which shows its risk first. If that is refused, no check is relaxed.
+    func takeOver(at site: ModelSite, whileOldSiteRuns: Bool) async throws {
+        var request = SwitchoverRequest(force: true)
+        request.dryRun = true
+        _ = try await site.call { [request] in try await self.bridge.switchOver(request, at: site) }
         clients.expectsFailover = true
-        _ = try await site.call {
-            _ = try await self.bridge.switchOver(SwitchoverRequest(force: true), at: site)
-            // The third site may be the one that had confirmed a row.
-            if self.bridge.sites.count > 2 { self.clients.expectExport(ofRowsMissingAt: site) }
-        }
+        if whileOldSiteRuns { clients.expectsTwoWriters = true }
+        if bridge.sites.count > 2 { clients.expectTakeoverByThirdSite() }
+        _ = try await site.call { try await self.bridge.switchOver(SwitchoverRequest(force: true), at: site) }
     }
 
     // MARK: Replacing data and agents
@@ -158,14 +159,18 @@ final class BridgeCommandRunner {
         if let delay, delay.site === site { try await delay.allowingCopy(issue) } else { try await issue() }
     }
 
-    /// Which nodes are disabled is stored on the agent's host, so the administrator repairs them before replacing it.
-    private func replaceAgent(of site: ModelSite) throws {
+    /// Only the lost host knew which nodes were disabled, or had `gtid_strict_mode` off for a repair. So the
+    /// administrator puts the nodes in order before the new agent starts.
+    private func replaceAgent(of site: ModelSite) async throws {
         for node in site.nodes where node.isDamaged { node.isDamaged = false }
         disabled.removeAll { $0.cluster === site.galera }
         if bridge.witness != nil { clients.expectsFailover = true }
         clients.forgetRemoteConfirmations()
         if delay?.site === site { delay?.forgetHost() }
         try site.loseHost()
+        // A statement of the old agent may still be in flight.
+        try await bridge.clock.sleep(for: .milliseconds(100))
+        for node in site.nodes { node.requireStrictGTIDs() }
         try site.start()
     }
 

@@ -15,6 +15,9 @@ enum BridgeFault: CaseIterable {
     case strayWrite, maintenance, failedDDL, disabledNodeDamaged
     case nodeLosesPower, nodesLosePower, siteLosesPower, allSitesLosePower
 
+    static let ofAgents: [BridgeFault] = [
+        .agentKilled, .agentRestarted, .agentFrozen, .agentLosesPower, .agentIsolated, .linkCutOneWay,
+    ]
     static let powerCuts: [BridgeFault] = [
         .nodeLosesPower, .nodesLosePower, .agentLosesPower, .siteLosesPower, .allSitesLosePower,
     ]

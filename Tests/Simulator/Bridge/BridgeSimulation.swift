@@ -2,6 +2,7 @@ import ClusterCore
 import ControlPlaneSupport
 import GaleraModel
 import Platform
+import Replication
 
 /// Runs a ``BridgeScenario`` through rounds of overlapping faults and commands. The bridge must recover after each.
 @NodeLoop
@@ -54,6 +55,10 @@ final class BridgeSimulation {
     private var bridge: ModelBridge { scenario.bridge }
     private var world: ModelWorld { bridge.world }
 
+    private var hasNativeReplica: Bool {
+        bridge.sites[0].cluster.membership.members.contains { $0.galera?.awaitsAdoption == true }
+    }
+
     private static func pickLayout(for focus: Focus, _ chance: inout SplitMix64) -> BridgeLayout {
         let sizes: [Int] = (0..<(chance.below(3) == 0 ? 3 : 2)).map { _ in chance.below(4) == 0 ? 1 : 3 }
         let hasWitness: Bool = chance.below(2) == 0 || focus == .witness
@@ -96,7 +101,11 @@ final class BridgeSimulation {
                 node.server?.fenceDelay = world.duration(upTo: .milliseconds(1_800))
             }
             if focus == .drills || world.happens(percent: 15) { try await startDrill() }
-            if world.happens(percent: 8) { try await restoreSite() } else { try await performActions() }
+            if world.happens(percent: 8), !hasNativeReplica {
+                try await restoreSite()
+            } else {
+                try await performActions()
+            }
             try await injectLastingFault()
             try await scenario.recover()
             if bridge.primary !== before { counts.moves += 1 }
@@ -130,10 +139,16 @@ final class BridgeSimulation {
 
     /// The actions of one round. One that is listed twice is twice as likely.
     private func pickChoices() -> [BridgeAction] {
+        // What a database's fault does to native replication is not the bridge's doing.
+        if hasNativeReplica {
+            return BridgeAction.commands + BridgeFault.ofAgents.map(BridgeAction.fault)
+                + repeatElement(.command(.adopt), count: 4)
+        }
         let powerCuts: Int = focus == .powerCuts ? 50 : world.pick([0, 2])
         return BridgeAction.faults + BridgeAction.commands + Self.frequent
             + repeatElement(BridgeFault.powerCuts.map(BridgeAction.fault), count: powerCuts).joined()
-            + repeatElement(BridgeCommand.delayCommands.map(BridgeAction.command), count: focus == .delay ? 8 : 2).joined()
+            + repeatElement(BridgeCommand.delayCommands.map(BridgeAction.command), count: focus == .delay ? 8 : 2)
+            .joined()
     }
 
     private func performActions() async throws {
