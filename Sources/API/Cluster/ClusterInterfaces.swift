@@ -145,6 +145,9 @@ public enum AdminAPIOperation: Sendable {
     case importData(ImportRequest)
     /// Creates a temporary database account for a command that restores tables.
     case makeRestoreAccount(RestoreAccountRequest)
+    case renewRestoreAccount(user: String)
+    /// Drops a restore's account and its unfinished tables.
+    case releaseRestoreAccount(user: String)
 
     // MARK: Commands that are never forwarded to the leader
 
@@ -171,6 +174,8 @@ public enum AdminAPIOperation: Sendable {
     /// Starts replacing only what differs from the other site.
     case resyncSite(SiteReloadRequest)
     case showSiteReload
+    /// Stops the operation that has this node's bridge site.
+    case cancelSiteOperation
     case startDrill(DrillStartRequest)
     case endDrill(DrillEndRequest)
     case showDrill

@@ -128,7 +128,9 @@ final class SiteDataReload: SiteOperationSteps, GaleraSiteComponent {
     /// Lets the site follow or lead with the rows that it has.
     func abandon(because reason: String) async throws {
         if !site.isSource {
-            if !isOptional { continuity.raiseDoubt("it took over before it was resynchronised") }
+            if cluster.leadsForOwnSite || !isOptional {
+                continuity.raiseDoubt("it took over before it was resynchronised")
+            }
             try await continuity.save()
             if hasMarked || !isOptional { try await restorePosition() }
         }
@@ -145,12 +147,13 @@ final class SiteDataReload: SiteOperationSteps, GaleraSiteComponent {
         try await target.fence()
         var held: GTIDPosition = try await site.observe(target.endpoint, inSync: true).position
         if !held.covers(cluster.membership.galeraBaseline.position), cluster.leadsForOwnSite {
-            continuity.raiseDoubt("it took over before it was resynchronised")
             let first: LSN = try await readLog { [held] log in
                 if case .success(let start) = try log.retainedStart(for: held) { start } else { log.first }
             }
             try consensus.exportAbandoned(from: first)
-            for domain in site.otherDomains { continuity.record.mayLack(after: held.sequence(in: domain), in: domain) }
+            for domain in site.otherDomains {
+                continuity.noteThatSiteMayLack(after: held.sequence(in: domain), in: domain)
+            }
             held.advance(to: try await site.position(through: cluster.last))
         }
         try await target.begin(above: site.position(through: cluster.last).sequence(in: target.domain))
@@ -227,7 +230,7 @@ final class SiteDataReload: SiteOperationSteps, GaleraSiteComponent {
         try await awaitLog(position)
         progress.step = "finishing"
         try await finish(target, at: position)
-        (continuity.record.doubt, continuity.record.mayLackAfter) = (nil, [:])
+        continuity.clearDoubt()
         if cluster.membership[other.number]?.galera?.accepted != accepted {
             continuity.raiseDoubt(
                 "the primary site was repaired while its data was being read", mayHaveOwnWrites: false)

@@ -190,6 +190,9 @@ private struct FeatureTour {
         try column.command("restore", "--data-dir \(node.folder)/restored", at: primary, unless: "Use an empty cluster")
         try column.route(
             "POST /cluster/restore-account", #"{"password_hash": "*\#(String(repeating: "A", count: 40))"}"#)
+        let account: String = "wolfscale_restore_1_leased1"
+        try column.route("POST /cluster/restore-account/{user}", parameter: account, unless: "has no current lease")
+        try column.route("DELETE /cluster/restore-account/{user}", parameter: account)
         let backup = try #require(list.firstMatch(of: /"id":"([^"]+)"/))
         try column.command("backup delete", "\(backup.1) --yes")
         try column.route("POST /backup")
@@ -276,6 +279,8 @@ private struct FeatureTour {
         try column.route("POST /bridge/reload", #"{"dry_run": true}"#)
         for name in ["GET /bridge/reload", "GET /health/galera", "POST /bridge/retry"] { try column.route(name) }
         try column.command("bridge retry")
+        try column.command("bridge cancel", unless: "no operation is in progress")
+        try column.route("POST /bridge/cancel", unless: "no operation is in progress")
         for action in ["disable", "enable"] {
             try column.command("bridge " + action, "none", unless: "names no single node")
         }
