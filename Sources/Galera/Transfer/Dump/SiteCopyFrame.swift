@@ -31,7 +31,7 @@ extension SiteCopyFrame {
 
     /// A frame holds one statement, which MariaDB limits to 1 GiB.
     private static let bytesMax = 1 << 30
-    fileprivate static let format = DataTransferFraming<Kind>(
+    static let format = DataTransferFraming<Kind>(
         payloadBytesMax: bytesMax,
         unreadable:
             "the other site sends its data in a form that this release cannot read; run the same release at both")
