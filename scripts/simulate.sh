@@ -5,7 +5,9 @@
 #   scripts/simulate.sh --seeds N [--seed S]       N seeds
 #   scripts/simulate.sh --seed S [--only SYSTEM]   one seed, with its trace
 #   scripts/simulate.sh --sabotage                 checks that the simulator detects injected bugs; for bridges, see inject-bridge-bugs.sh
-#   scripts/simulate.sh --regressions              the seeds that once found a bug
+#   scripts/simulate.sh --regressions              the seeds and the pairs that once found a bug
+#   scripts/simulate.sh --pairs PATTERN            pairs of actions on a bridge, such as 'two:resync@b:*'; all of them: pairs.sh
+#   scripts/simulate.sh --pairs NAME --step N      one pair at one step, with its trace; step 0 lists the steps
 #   --no-build                                     runs what was built last
 set -euo pipefail
 # shellcheck source=scripts/lib/setup.sh

@@ -31,7 +31,9 @@ import Testing
 
     @Test func aDelayedSiteAppliesNothingEarlyAndStopsWhereItIsTold() async throws {
         for seed: UInt64 in 1...8 {
-            if try await BridgeSimulation.run(seed: seed, focus: .delay, rounds: 1).commands[.delayForward] != nil { return }
+            if try await BridgeSimulation.run(seed: seed, focus: .delay, rounds: 1).commands[.delayForward] != nil {
+                return
+            }
         }
         Issue.record("no seed rolled a delayed site forward")
     }

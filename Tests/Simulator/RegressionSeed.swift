@@ -37,7 +37,7 @@ struct RegressionSeed: Sendable {
     }
 
     static func allPass() async -> Bool {
-        var isClean = true
+        var isClean: Bool = await PairSuite.run(BridgePair.regressions)
         for regression in all {
             do {
                 try await regression.run(regression.seed)

@@ -13,7 +13,7 @@ struct SimulatorCommand: AsyncParsableCommand {
     @Option(help: "Run this many seeds of each system.") var seeds: UInt64?
     @Option(help: "Simulate only this system.") var only: SimulatedSystem?
     @Flag(help: "Inject each known bug, and fail unless some seed detects it.") var sabotage = false
-    @Flag(help: "Run the seeds that once found a bug.") var regressions = false
+    @Flag(help: "Run the seeds and the pairs that once found a bug.") var regressions = false
     @Option(help: "Run the pairs of actions on a bridge whose names match, such as 'two:resync@b:*'.")
     var pairs: String?
     @Option(help: "Run only this part of the pairs, such as 3/200.") var slice: PairSlice?

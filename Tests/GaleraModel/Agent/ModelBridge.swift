@@ -24,7 +24,10 @@ package final class ModelBridge {
         /// More members, which only store the log and vote.
         package var otherMembers: [Member] = []
 
-        package init(sizes: [Int] = [3, 3], hasWitness: Bool = false, ordinaryServers: Set<Int> = [], nativeReplicas: Set<Int> = []) {
+        package init(
+            sizes: [Int] = [3, 3], hasWitness: Bool = false, ordinaryServers: Set<Int> = [],
+            nativeReplicas: Set<Int> = []
+        ) {
             self.nativeReplicas = nativeReplicas
             self.sizes = sizes.enumerated().map { ordinaryServers.contains($0) ? 1 : $1 }
             (self.hasWitness, self.ordinaryServers) = (hasWitness, ordinaryServers)

@@ -115,7 +115,8 @@ final class ModelCopyReceiver: SiteCopyReceiver {
     private func snapshot(of other: Member) async throws -> (rows: [Int: Int], position: GTIDPosition) {
         guard let source = bridge.sites.first(where: { $0.id == other.id }), source.isResponsive
         else { throw AgentError("\(other.id) sends no copy") }
-        let address: PeerAddress = try await source.call { [backend = source.backend] in try await backend.copySource() }
+        let address: PeerAddress = try await source.call { [backend = source.backend] in try await backend.copySource()
+        }
         try await agent.sleep(for: .zero)
         let donor: ModelGaleraNode = source.galera.node(at: address)
         guard donor.canCommit, donor.catchUp() else { throw AgentError("\(donor.name) sends no copy") }

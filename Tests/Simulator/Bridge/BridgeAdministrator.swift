@@ -122,6 +122,10 @@ final class BridgeAdministrator {
             }
             return startCluster(of: site)
         }
+        // The member that would admit the host may lack its database, which status lists below its first cause.
+        for other in bridge.sites where other.isResponsive && other.backend.problem?.code == .noUsableNode {
+            startCluster(of: other)
+        }
         joinReadings += 1
         let advice: String = (obstacles + [step]).joined(separator: " ")
         guard joinReadings > Self.joinReadingsMax,

@@ -133,7 +133,8 @@ final class DelayCheck {
         commandsInFlight += 1
         defer { commandsInFlight -= 1 }
         do {
-            try await site.call { [commands = ApplyDelayCommands(site.node.environment)] in try await command(commands) }
+            try await site.call { [commands = ApplyDelayCommands(site.node.environment)] in try await command(commands)
+            }
         } catch let refusal as AdministrationError {
             orders = before
             throw refusal
@@ -169,7 +170,9 @@ final class DelayCheck {
             orders.awaitedRow = nil
             let lost: Set<Int> = backlog.subtracting(try rows(from: log.first, through: site.cluster.last))
             let others: [[Int: Int]] = bridge.sites.filter { $0 !== site }.map(\.galera.rows)
-            if let id = lost.subtracting(site.galera.rows.keys).filter({ id in others.allSatisfy { $0[id] != nil } }).min() {
+            if let id = lost.subtracting(site.galera.rows.keys).filter({ id in others.allSatisfy { $0[id] != nil } })
+                .min()
+            {
                 clients.report("the delayed site has lost row \(id) from its backlog")
             }
             backlog = []

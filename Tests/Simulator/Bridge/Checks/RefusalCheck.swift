@@ -32,7 +32,10 @@ final class RefusalCheck {
 
     private static let claims: [Claim] = [
         leads,
-        Claim(phrases: ["leads already", "works, so nothing has to be lost", "is the primary already"], isAboutOwnSite: false) {
+        Claim(
+            phrases: ["leads already", "works, so nothing has to be lost", "is the primary already"],
+            isAboutOwnSite: false
+        ) {
             $0.cluster.isLeader
         },
         Claim(phrases: ["is in a drill"], isAboutOwnSite: false) { $0.isInDrill },
@@ -52,7 +55,10 @@ final class RefusalCheck {
         Claim(phrases: ["a reload of this site is in", "a reload is in progress"], isAboutOwnSite: false) {
             $0.backend.reloadStatus.state == .running && $0.backend.reloadStatus.resync == nil
         },
-        Claim(phrases: ["a resynchronisation of this site is in", "a resynchronisation is in progress"], isAboutOwnSite: false) {
+        Claim(
+            phrases: ["a resynchronisation of this site is in", "a resynchronisation is in progress"],
+            isAboutOwnSite: false
+        ) {
             $0.backend.reloadStatus.state == .running && $0.backend.reloadStatus.resync != nil
         },
         Claim(phrases: ["data is being replaced"]) { $0.backend.reloadStatus.state == .running },

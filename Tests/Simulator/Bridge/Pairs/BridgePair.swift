@@ -40,6 +40,19 @@ struct BridgePair: Sendable {
         }
     }
 
+    /// The pairs that once found a bug.
+    static var regressions: [BridgePair] {
+        let names: Set<String> = [
+            "two:resync@b:reload@b", "two:resync@b:forcedFailover@b", "two:resync@b:replaceAgent@a",
+            "two:resync@b:agentKilled@b", "two:resync@b:disabledNodeDamaged@b",
+            "two:drillStart@b:disabledNodeDamaged@b",
+            "delayed:reload@b:delayHold@b",
+        ]
+        let pairs: [BridgePair] = all.filter { names.contains($0.name) }
+        precondition(pairs.count == names.count, "a pair that once found a bug has been renamed")
+        return pairs
+    }
+
     private static func exists(_ half: Half, in layout: BridgeLayout) -> Bool {
         switch half.action {
         case .command(let command) where BridgeCommand.delayCommands.contains(command):
