@@ -66,7 +66,7 @@ extension SiteOperations {
     private var adviceForStandby: String? {
         let others: [Member] = cluster.otherSites
         guard others.allSatisfy({ cluster.isDelayed($0) || $0.galera?.awaitsAdoption == true }),
-            let other = others.first
+            let other = others.first(where: { cluster.recentReport(of: $0.number) != nil })
         else { return nil }
         return other.galera?.awaitsAdoption == true
             ? "run `wolfscale bridge resync` on \(other.id), which can no longer be adopted without a comparison"
