@@ -213,7 +213,8 @@ final class SiteDataReload: SiteOperationSteps, GaleraSiteComponent {
         let accepted: String? = cluster.membership[other.number]?.galera?.accepted
         let seeded: GTIDPosition? = try await copies.seedPosition(at: target.endpoint.address)
         if seeded != nil || plan == nil { try commitToFinishing() }
-        let position: GTIDPosition =
+        let inherited: GTIDPosition = try await positionOfThirdSites(besides: other)
+        var position: GTIDPosition =
             if let seeded {
                 seeded
             } else if let plan {
@@ -226,6 +227,7 @@ final class SiteDataReload: SiteOperationSteps, GaleraSiteComponent {
                 try await copies.receive(
                     from: other, into: target.addresses, mayResume: clearance.source.sendsDifferences == true)
             }
+        if seeded == nil { position.advance(to: inherited) }
         progress.step = "waiting for the log"
         try await awaitLog(position)
         progress.step = "finishing"
@@ -245,6 +247,14 @@ final class SiteDataReload: SiteOperationSteps, GaleraSiteComponent {
         history.record(eventKind, "finished, at \(position)" + (seeded == nil ? "" : ", with the data of a seed"))
         progress.step = "this site follows the other one"
         if seeded != nil { await requestVerification() }
+    }
+
+    /// What the other sites wrote before `primary` took over. Its data has all of that, but the binlog from which a copy
+    /// gets its position may not, after a crash or a state transfer.
+    private func positionOfThirdSites(besides primary: Member) async throws -> GTIDPosition {
+        let domains: Set<UInt32> = site.otherDomains.filter { $0 != primary.galera?.domain }
+        return domains.isEmpty
+            ? GTIDPosition() : try await site.position(through: cluster.committed).restricted(to: domains)
     }
 
     /// The last point at which a cancellation takes effect.
