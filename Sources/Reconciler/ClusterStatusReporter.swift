@@ -109,18 +109,25 @@ package final class ClusterStatusReporter: NodeComponent {
         report.logAgeSeconds.map { max($0, report.lagSeconds ?? 0) }
     }
 
+    /// A witness gets no vote while a delay leaves its bridge without a site that could take over.
+    private func isIdleWitness(_ member: Member) -> Bool {
+        let sites: [Member] = cluster.membership.members.filter { $0.galera != nil }
+        return member.isWitness && sites.contains(where: \.isDelayed) && sites.count { !$0.isDelayed } < 2
+    }
+
     private func state(
         of member: Member, _ progress: PeerProgress?, _ report: ReceivedPeerReport?, _ contact: Duration?
     ) -> MemberHealthState {
         // A member of a standby site stays a learner by design, so it does not count as joining.
-        let isJoining = member.promoteTo != nil && !cluster.membership.isStandbySite(member.site)
+        let isJoining =
+            member.promoteTo != nil && !cluster.membership.isStandbySite(member.site) && !isIdleWitness(member)
         guard let report, let contact, contact < .milliseconds(2_500) else {
             return report == nil && isJoining ? .joining : .offline
         }
         if report.content.database == .rebuilding { return .rebuilding }
         if progress?.state == .needsProvision { return .needsProvision }
         if isJoining { return .joining }
-        if member.role == .witness { return .active }
+        if member.isWitness { return .active }
         let due: LSN = report.content.delay.flatMap { $0.state.isInForce ? $0.releasedLSN : nil } ?? cluster.committed
         return MemberHealthState(database: report.content.database, behind: due - report.content.applied)
     }
