@@ -190,11 +190,14 @@ package final class ClusterStatusReporter: NodeComponent {
                 ". If all other members are lost for good, see /usr/share/doc/wolfscale/docs/bridge/failover.md"
         }
         guard leads, !failsOver, let next = forcedSuccessor else { return condition }
-        condition.advice? += ". If only that host is lost, let a new one join as \(member.id)"
+        // Only the sole voter's host can be replaced without a majority.
+        let isReplaceable: Bool = voters == [member.number] || member.resumesAsPrimary == true
+        if isReplaceable { condition.advice? += ". If only that host is lost, let a new one join as \(member.id)" }
+        let loss: String = isReplaceable ? "the whole site" : "its host or the whole site"
         let suspension: String =
             cluster.report(of: next.number)?.delay?.state.isInForce == true ? "`wolfscale delay suspend` and then " : ""
         condition.advice? +=
-            ". If the whole site is lost, run \(suspension)`wolfscale switchover --force` on \(next.id)"
+            ". If \(loss) is lost, run \(suspension)`wolfscale switchover --force` on \(next.id)"
         return condition
     }
 
