@@ -1,4 +1,5 @@
 import APIModel
+import ClusterCore
 import ControlPlaneSupport
 import Galera
 import GaleraModel

@@ -44,13 +44,11 @@ struct SimulatorCommand: AsyncParsableCommand {
     }
 
     private func runPairs(matching pattern: String) async throws -> Bool {
-        let selected: [BridgePair] = BridgePair.all.filter { pair in
-            pair.matches(pattern) && slice.map { pair.slice(of: $0.count) == $0.number } != false
-        }
+        let selected: [BridgePair] = BridgePair.all.filter { $0.matches(pattern) }
         guard let first = selected.first else {
             throw ValidationError("no pair matches; a name has the form two:resync@b:reload@b")
         }
-        guard let step else { return await PairSuite.run(selected) }
+        guard let step else { return await PairSuite.run(selected.filter { slice?.contains($0) != false }) }
         guard selected.count == 1 else { throw ValidationError("--step needs the whole name of one pair") }
         return await PairSuite.trace(first, step: step)
     }
@@ -109,4 +107,6 @@ struct PairSlice: ExpressibleByArgument {
         self.number = number
         self.count = count
     }
+
+    func contains(_ pair: BridgePair) -> Bool { pair.slice(of: count) == number }
 }

@@ -85,9 +85,10 @@ final class ModelCopyReceiver: SiteCopyReceiver {
         } while bridge.sites.contains { $0.galera === site && $0.isComparisonStalled }
         guard target.canCommit, target.catchUp() else { throw AgentError("\(target.name) cannot be compared") }
         try export(target.rows.filter { rows[$0.key] != $0.value }, asOrphans: plan.mayHaveOwnWrites)
+        let hasComparedDamage: Bool = target.isDamaged
         try didExport()
         for contents in [target.rows.filter { rows[$0.key] == $0.value }, rows] {
-            try await write(contents, at: target)
+            try await write(contents, at: target, removesDamage: hasComparedDamage)
         }
         record(.resync)
         return position
@@ -123,10 +124,12 @@ final class ModelCopyReceiver: SiteCopyReceiver {
         return (donor.rows, donor.disk.binlog.state.position)
     }
 
-    private func write(_ contents: [Int: Int], at target: ModelGaleraNode) async throws {
+    /// - Parameter removesDamage: Whether the comparison has seen the node's damage. A full copy reads no old rows.
+    private func write(_ contents: [Int: Int], at target: ModelGaleraNode, removesDamage: Bool = false) async throws {
         try await agent.sleep(for: site.world.duration(upTo: .seconds(1)))
         target.catchUp()
-        let changes: [ModelChange] = Set(contents.keys).union(target.rows.keys).sorted().map {
+        let present: [Int] = target.rows.keys.filter { removesDamage || $0 != ModelGaleraNode.damagedRow }
+        let changes: [ModelChange] = Set(contents.keys).union(present).sorted().map {
             ModelChange(id: $0, before: target.rows[$0], after: contents[$0])
         }
         try target.commit(ModelWriteSet(changes.filter { $0.before != $0.after }))

@@ -57,7 +57,8 @@ final class BridgeAdministrator {
         for site in bridge.sites where site.isResponsive { await undoOrders(at: site) }
         let running = bridge.agents.filter(\.isResponsive)
         readings += 1
-        guard !running.isEmpty else { return }
+        // Without any agent, `wolfscale status` itself says to start one.
+        guard !running.isEmpty else { return try bridge.agents[readings % bridge.agents.count].start() }
         let status = running[readings % running.count].status
         guard let cause = status.overview?.cause, let agent = bridge.agents.first(where: { $0.id == cause.member })
         else { return lastStatus = status.summary }
