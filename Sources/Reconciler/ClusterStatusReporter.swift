@@ -109,18 +109,25 @@ package final class ClusterStatusReporter: NodeComponent {
         report.logAgeSeconds.map { max($0, report.lagSeconds ?? 0) }
     }
 
+    /// A witness gets no vote while a delay leaves its bridge without a site that could take over.
+    private func isIdleWitness(_ member: Member) -> Bool {
+        let sites: [Member] = cluster.membership.members.filter { $0.galera != nil }
+        return member.isWitness && sites.contains(where: \.isDelayed) && sites.count { !$0.isDelayed } < 2
+    }
+
     private func state(
         of member: Member, _ progress: PeerProgress?, _ report: ReceivedPeerReport?, _ contact: Duration?
     ) -> MemberHealthState {
         // A member of a standby site stays a learner by design, so it does not count as joining.
-        let isJoining = member.promoteTo != nil && !cluster.membership.isStandbySite(member.site)
+        let isJoining =
+            member.promoteTo != nil && !cluster.membership.isStandbySite(member.site) && !isIdleWitness(member)
         guard let report, let contact, contact < .milliseconds(2_500) else {
             return report == nil && isJoining ? .joining : .offline
         }
         if report.content.database == .rebuilding { return .rebuilding }
         if progress?.state == .needsProvision { return .needsProvision }
         if isJoining { return .joining }
-        if member.role == .witness { return .active }
+        if member.isWitness { return .active }
         let due: LSN = report.content.delay.flatMap { $0.state.isInForce ? $0.releasedLSN : nil } ?? cluster.committed
         return MemberHealthState(database: report.content.database, behind: due - report.content.applied)
     }
@@ -183,11 +190,14 @@ package final class ClusterStatusReporter: NodeComponent {
                 ". If all other members are lost for good, see /usr/share/doc/wolfscale/docs/bridge/failover.md"
         }
         guard leads, !failsOver, let next = forcedSuccessor else { return condition }
-        condition.advice? += ". If only that host is lost, let a new one join as \(member.id)"
+        // Only the sole voter's host can be replaced without a majority.
+        let isReplaceable: Bool = voters == [member.number] || member.resumesAsPrimary == true
+        if isReplaceable { condition.advice? += ". If only that host is lost, let a new one join as \(member.id)" }
+        let loss: String = isReplaceable ? "the whole site" : "its host or the whole site"
         let suspension: String =
             cluster.report(of: next.number)?.delay?.state.isInForce == true ? "`wolfscale delay suspend` and then " : ""
         condition.advice? +=
-            ". If the whole site is lost, run \(suspension)`wolfscale switchover --force` on \(next.id)"
+            ". If \(loss) is lost, run \(suspension)`wolfscale switchover --force` on \(next.id)"
         return condition
     }
 

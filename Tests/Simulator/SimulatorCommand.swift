@@ -13,7 +13,7 @@ struct SimulatorCommand: AsyncParsableCommand {
     @Option(help: "Run this many seeds of each system.") var seeds: UInt64?
     @Option(help: "Simulate only this system.") var only: SimulatedSystem?
     @Flag(help: "Inject each known bug, and fail unless some seed detects it.") var sabotage = false
-    @Flag(help: "Run the seeds that once found a bug.") var regressions = false
+    @Flag(help: "Run the seeds and the pairs that once found a bug.") var regressions = false
     @Option(help: "Run the pairs of actions on a bridge whose names match, such as 'two:resync@b:*'.")
     var pairs: String?
     @Option(help: "Run only this part of the pairs, such as 3/200.") var slice: PairSlice?
@@ -44,13 +44,11 @@ struct SimulatorCommand: AsyncParsableCommand {
     }
 
     private func runPairs(matching pattern: String) async throws -> Bool {
-        let selected: [BridgePair] = BridgePair.all.filter { pair in
-            pair.matches(pattern) && slice.map { pair.slice(of: $0.count) == $0.number } != false
-        }
+        let selected: [BridgePair] = BridgePair.all.filter { $0.matches(pattern) }
         guard let first = selected.first else {
             throw ValidationError("no pair matches; a name has the form two:resync@b:reload@b")
         }
-        guard let step else { return await PairSuite.run(selected) }
+        guard let step else { return await PairSuite.run(selected.filter { slice?.contains($0) != false }) }
         guard selected.count == 1 else { throw ValidationError("--step needs the whole name of one pair") }
         return await PairSuite.trace(first, step: step)
     }
@@ -109,4 +107,6 @@ struct PairSlice: ExpressibleByArgument {
         self.number = number
         self.count = count
     }
+
+    func contains(_ pair: BridgePair) -> Bool { pair.slice(of: count) == number }
 }

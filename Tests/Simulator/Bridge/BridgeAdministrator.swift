@@ -57,7 +57,8 @@ final class BridgeAdministrator {
         for site in bridge.sites where site.isResponsive { await undoOrders(at: site) }
         let running = bridge.agents.filter(\.isResponsive)
         readings += 1
-        guard !running.isEmpty else { return }
+        // Without any agent, `wolfscale status` itself says to start one.
+        guard !running.isEmpty else { return try bridge.agents[readings % bridge.agents.count].start() }
         let status = running[readings % running.count].status
         guard let cause = status.overview?.cause, let agent = bridge.agents.first(where: { $0.id == cause.member })
         else { return lastStatus = status.summary }
@@ -121,6 +122,10 @@ final class BridgeAdministrator {
                 node.isDiskHung = false
             }
             return startCluster(of: site)
+        }
+        // The member that would admit the host may lack its database, which status lists below its first cause.
+        for other in bridge.sites where other.isResponsive && other.backend.problem?.code == .noUsableNode {
+            startCluster(of: other)
         }
         joinReadings += 1
         let advice: String = (obstacles + [step]).joined(separator: " ")
