@@ -37,6 +37,8 @@ final class CommandOperator {
         let areSitesHealthy: Bool = found.isEmpty
         for agent in bridge.siteAgents {
             for problem in try agent.problems() where !Self.isAboutOptionFile(problem) {
+                // The delayed site may stay the primary, where its delay has no effect.
+                if problem.code == "delay_off", try agent.status().database.state == "primary" { continue }
                 found.append("\(agent.id): \(problem.code) | \(problem.text)")
                 // A delay that was suspended for a repair stays so until the repair is done.
                 guard areSitesHealthy || problem.code != "delay_off", let command = Self.command(in: problem.text)
