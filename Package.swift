@@ -249,7 +249,7 @@ let package = Package(
             dependencies: [
                 "APIModel", "ClusterCore", "Config", "ControlPlaneSupport", "DiskSimulation", "Galera", "GaleraModel",
                 "Jobs", "MariaDBClient", "MariaDBWire", "Orphans", "Platform", "Proxy", "Reconciler", "ReplicatedLog",
-                "Replication", "WANLink", "Statements", nioCore, nioEmbedded, logging, argumentParser,
+                "Replication", "WANLink", "Statements", "Verification", nioCore, nioEmbedded, logging, argumentParser,
             ], path: "Tests/Simulator", swiftSettings: strict),
         .testTarget(name: "SimulationTests", dependencies: ["Simulator"], swiftSettings: strict),
         .testTarget(
@@ -301,7 +301,7 @@ let package = Package(
             dependencies: [
                 "APIModel", "CZlib", "ClusterCore", "Config", "ControlPlaneSupport", "DiskSimulation", "Galera",
                 "MariaDBClient", "MariaDBWire", "Orphans", "Platform", "Probes", "Reconciler", "ReplicatedLog",
-                "Replication", "WANLink",
+                "Replication", "Verification", "WANLink",
             ], path: "Tests/GaleraModel", swiftSettings: strict),
         .target(
             name: "ControlPlaneSupport",
@@ -324,10 +324,11 @@ let package = Package(
             name: "PlatformTests", dependencies: ["ClusterCore", "Platform"],
             swiftSettings: strict),
         .testTarget(
-            name: "ConfigTests", dependencies: ["ClusterCore", "Config", "Cryptography", "LabSupport"],
+            name: "ConfigTests", dependencies: ["APIModel", "ClusterCore", "Config", "Cryptography", "LabSupport"],
             swiftSettings: strict),
         .testTarget(
-            name: "DataTransferTests", dependencies: ["ClusterCore", "DataTransfer", "LabSupport", "MariaDBClient"],
+            name: "DataTransferTests",
+            dependencies: ["ClusterCore", "Cryptography", "DataTransfer", "LabSupport", "MariaDBClient"],
             swiftSettings: strict),
         .testTarget(
             name: "ReplicationTests",

@@ -106,6 +106,7 @@ package final class GaleraBackend: DatabaseBackend, GaleraSiteComponent {
     package func reconcile() {
         applyDelay.reconcile(applied: appliedLSN)
         site.checkSettingsIfDue()
+        site.strictMode.reconcile()
         replacement.reconcile()
         capture.applyBackpressure()
         auditor.reconcile()
@@ -121,7 +122,7 @@ package final class GaleraBackend: DatabaseBackend, GaleraSiteComponent {
             apiAccount.reconcile(at: node, isWritable: writableNode == node.address)
         }
         // No other site needs the lost transactions, and the next base backup has them.
-        if cluster.isOnlyDatabase, starter.isStuck || continuity.doubt != nil && site.state.isRunning {
+        if cluster.isOnlyDatabase, starter.isStuck || continuity.unproven != nil && site.state.isRunning {
             skipping.startIfDue { try await self.starter.skipGap() }
         }
     }
@@ -191,19 +192,19 @@ package final class GaleraBackend: DatabaseBackend, GaleraSiteComponent {
         guard case .report(let peer) = event, let report = cluster.reports[peer]?.content else { return }
         monitor.readReports()
         if let topology = report.topology, let member = cluster.knownMembership[peer] {
-            site.rememberTopology(topology, of: member.id)
+            site.native.rememberTopology(topology, of: member.id)
         }
         guard peer == cluster.leader else { return }
         channel.primarySiteCommitted(through: report.applied)
         verification.adopt(report.verification)
-        if let events = report.siteEvents { site.events = events }
+        if let events = report.siteEvents { self.events.receive(events) }
     }
 
     package func fill(_ report: inout PeerStatusReport) {
         report.sql = writableNode?.description
         report.site = siteStatus
         report.delay = applyDelay.status
-        report.topology = site.topology
+        report.topology = site.native.topology
         report.atRiskSeconds = unshipped.atRiskSeconds
         report.captureWatermark = capture.watermark
         report.replicated =

@@ -1,6 +1,7 @@
 import ClusterCore
 import MariaDBClient
 import NIOCore
+import Orphans
 import Platform
 import Probes
 import Replication
@@ -111,9 +112,10 @@ package protocol NodeBinlogReading: AnyObject, Sendable {
     func sample(after start: NodeBinlogOffset, in domain: UInt32) async throws(SQLError) -> NumberedSeqno?
     /// Delivers the transactions after `start`, and each new one, until the stream is closed.
     func streamBinlog(after start: GTIDPosition, to receiver: BinlogDumpReceiver) async throws -> any BinlogStream
-    /// Writes the transactions after `start` to binlog files in `directory`, except those through `skipped`.
+    /// Writes the transactions after `start` to `store`, except those through `skipped`.
     /// If the binlog has a torn event, this writes what precedes it, and throws.
-    func exportBinlog(after start: GTIDPosition, skipping skipped: GTIDPosition, to directory: String) async throws
+    func exportBinlog(after start: GTIDPosition, skipping skipped: GTIDPosition, to store: any BinlogFileStore)
+        async throws
 }
 
 /// Commits the agent's own transactions, which reach the whole cluster. `read_only` does not stop them.
@@ -128,9 +130,9 @@ package protocol NodeWriting: AnyObject, Sendable {
     func commit(_ write: BookkeepingWrite, as sequence: UInt64) async throws(SQLError) -> UInt64
     /// Makes the node log its cluster's writes in the domain that `wsrep_gtid_domain_id` shows.
     func restoreGTIDDomain() async throws(SQLError)
-    /// Sets `gtid_strict_mode`, and returns whether that changed it.
-    @discardableResult
-    func setStrictGTIDs(_ isOn: Bool) async throws(SQLError) -> Bool
+    /// Reads `gtid_strict_mode`.
+    func hasStrictGTIDs() async throws(SQLError) -> Bool
+    func setStrictGTIDs(_ isOn: Bool) async throws(SQLError)
     /// The node's GTID counter, once it has applied everything certified.
     func lastSequence() async throws(SQLError) -> UInt64
     /// Returns when this node has all its commits on disk, in InnoDB and in its binlog. It starts a new binlog file.

@@ -284,14 +284,14 @@ package final class ModelSiteNode: SiteNode {
         return stream
     }
 
-    package func exportBinlog(after start: GTIDPosition, skipping skipped: GTIDPosition, to directory: String)
+    package func exportBinlog(after start: GTIDPosition, skipping skipped: GTIDPosition, to store: any BinlogFileStore)
         async throws
     {
         let binlog = try await run(in: dumps, deadline: Self.deadline) { _ in self.node.disk.binlog }
         let dump = try binlog.dump(after: start)
         let events = dump.transactions.filter { !skipped.covers($0.gtid) }.map(\.events)
         if !events.isEmpty {
-            try DurableFile.write(Array(buffer: BinlogFileBuilder.bytes(of: events)), to: directory + "/binlog.000001")
+            try store.write(Array(buffer: BinlogFileBuilder.bytes(of: events)), number: 1)
         }
         if dump.endsAtTornEvent { throw BinlogClientError.fatal(ModelDump.tornEvent) }
     }
@@ -330,8 +330,13 @@ package final class ModelSiteNode: SiteNode {
         try await run { [node] _ in node.disk.engine.lastGTID.domain = node.cluster.domain }
     }
 
-    /// The model has no strict mode.
-    package func setStrictGTIDs(_ isOn: Bool) -> Bool { false }
+    /// The model keeps the setting of a node whose option file has it, but does not enforce it.
+    package func hasStrictGTIDs() async throws(SQLError) -> Bool {
+        guard node.options.hasStrictGTIDs else { return false }
+        return try await run { $0.hasStrictGTIDs }
+    }
+
+    package func setStrictGTIDs(_ isOn: Bool) async throws(SQLError) { try await run { $0.hasStrictGTIDs = isOn } }
 
     package func lastSequence() async throws(SQLError) -> UInt64 {
         try await runInSync { _ in self.node.lastSequence }

@@ -25,6 +25,7 @@ final class BridgeClients {
     /// The rows that may end in an export, and those that may not even be there.
     private var mayBeOrphans: Set<Int> = []
     private var mayBeLost: Set<Int> = []
+    private var trustsConfirmations: Bool = true
     private(set) var violation: Violation?
     private(set) var exportedCount: Int = 0
 
@@ -108,6 +109,15 @@ final class BridgeClients {
         mayBeLost.formUnion(unsettled.filter { origins[$0] == galera.domain && rows[$0] == nil })
     }
 
+    /// With three sites, the one that takes over by force may not be the one that has confirmed a row. (B8)
+    func expectTakeoverByThirdSite() {
+        forgetRemoteConfirmations()
+        trustsConfirmations = false
+    }
+
+    /// A log that is lost with its host no longer protects the rows that it has confirmed.
+    func forgetRemoteConfirmations() { durable.subtract(unsettled) }
+
     private func insert(at node: ModelGaleraNode, _ commit: (Int) throws -> Void) {
         lastID += 1
         do { try commit(lastID) } catch { report("\(node.name) refuses row \(lastID): \(error)") }
@@ -119,13 +129,15 @@ final class BridgeClients {
     private func awaitRemoteSite(_ id: Int, _ position: GTIDPosition, at site: ModelSite) {
         let own = GTIDPosition([position[site.galera.domain]].compactMap { $0 })
         site.node.jobs.makeJob("a client's wait").start { [self, tracker = RemoteDurabilityTracker(site.backend)] in
-            if await tracker.waitForRemoteSite(toStore: own, timeout: .seconds(1)) == .confirmed { durable.insert(id) }
+            guard await tracker.waitForRemoteSite(toStore: own, timeout: .seconds(1)) == .confirmed else { return }
+            if trustsConfirmations { durable.insert(id) }
         }
     }
 
     // MARK: Checks
 
-    private func report(_ text: String) {
+    /// Records the first violation that any check has seen.
+    func report(_ text: String) {
         guard violation == nil else { return }
         world.transcript.record("clients", "VIOLATION \(text)")
         violation = Violation(text)
@@ -137,6 +149,9 @@ final class BridgeClients {
     }
 
     private func check(_ writeSet: ModelWriteSet, at node: ModelGaleraNode) {
+        if writeSet.changes.contains(where: { $0.id == ModelGaleraNode.damagedRow }) {
+            report("a disabled node's damage is written through Galera at \(node.name)")
+        }
         guard let gtid = writeSet.sourceGTID else { return }
         if writeSet.changes.contains(where: { $0.table == .application && $0.id < 0 }) {
             report("B10: \(node.name) applies \(gtid), which a drill has written")
@@ -166,6 +181,9 @@ final class BridgeClients {
         }
         exportedCount += missing.count
         durable.formUnion(unsettled.filter { rows[$0] != nil })
-        (unsettled, expectsFailover, expectsTwoWriters) = ([], false, false)
+        unsettled = []
+        expectsFailover = false
+        expectsTwoWriters = false
+        trustsConfirmations = true
     }
 }

@@ -1,0 +1,30 @@
+import ClusterCore
+import Orphans
+import Probes
+import ReplicatedLog
+import Replication
+
+extension SiteDataReload {
+    /// The plan for a resynchronisation that starts now. An interrupted one keeps its earlier plan.
+    func planResync() async throws -> Mode {
+        let endpoint: MonitoredGaleraNode = try await SiteDataReloadTarget.find(channel).endpoint
+        if try await endpoint.connection.hasReloadMarker() {
+            let unknown: SiteResyncPlan = SiteResyncPlan(held: GTIDPosition(), mayHaveOwnWrites: false)
+            return .resync(journal.latest ?? unknown, isIntact: false)
+        }
+        let seen: GaleraObservation = continuity.complete(try await endpoint.observe(inSync: true))
+        var held: GTIDPosition = seen.position.restricted(to: site.domains)
+        let known: GTIDPosition = try await site.position(through: cluster.committed)
+        var mayHaveOwnWrites: Bool =
+            continuity.record.standby == nil || seen.lastLogged > known.sequence(in: seen.domain)
+        if let export = try await awaitExport() { mayHaveOwnWrites = try await exporter.isIncomplete(export) }
+        for (domain, least) in continuity.record.mayLackAfter {
+            guard var gtid = held[domain] ?? known[domain] else { continue }
+            gtid.sequence = least
+            held = GTIDPosition(held.excluding(domain).gtids + [gtid])
+        }
+        let plan: SiteResyncPlan = SiteResyncPlan(
+            held: held, mayHaveOwnWrites: mayHaveOwnWrites || continuity.unproven?.mayHaveOwnWrites == true)
+        return .resync(plan, isIntact: true)
+    }
+}
