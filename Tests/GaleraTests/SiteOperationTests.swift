@@ -131,6 +131,19 @@ import Testing
         }
     }
 
+    @Test func aDrillThatCouldNotReserveItsGTIDsDoesNotBlockAFailover() async throws {
+        try await ModelBridge.with(ModelBridge.Layout(hasWitness: true)) { bridge, a, b in
+            try await bridge.commit(1, at: a)
+            try await bridge.expectRows([1])
+            _ = try await b.backend.startDrill(DrillStartRequest(compare: false))
+            a.kill()
+            try await bridge.insertWhenWritable(2, at: b)
+            #expect(b.backend.drillStatus.seconds.open == nil && b.backend.drillStatus.position != nil)
+            try a.start()
+            try await bridge.expectRows([1, 2])
+        }
+    }
+
     /// The standby site's agent is then the only voter, but its site has not taken over.
     @Test func leadingForAReplacedAgentDoesNotEndADrill() async throws {
         try await ModelBridge.with { bridge, a, b in

@@ -55,6 +55,26 @@ import Testing
         }
     }
 
+    @Test func onlyAnAdministratorReplacesTheDataOfADelayedMember() async throws {
+        let membership = TestCluster.voters(3).setting(TestCluster.member(4, .learner))
+        try await TestCluster.with(membership) { configuration in
+            if configuration.node.role == .learner { configuration.replication.delaySeconds = 100 }
+        } _: { cluster in
+            let node = try await cluster.startServers()
+            let members = cluster.nodes.map { FakeMember($0, in: cluster) }
+            defer { for member in members { member.cleanUp() } }
+            let leader = try #require(members.first { $0.node === node })
+            let delayed = members[3]
+            await cluster.clock.run(for: .seconds(1))
+            delayed.damage = "a page is corrupt"
+            await cluster.clock.run(for: .seconds(10))
+            #expect(delayed.rebuild.obstacle?.contains("is delayed") == true && delayed.roleState == .replica)
+            try leader.requestRebuild(of: delayed)
+            try await delayed.finishAttempt()
+            #expect(delayed.replacements == 1)
+        }
+    }
+
     /// `wolfscale rebuild` gives up as soon as the member reports a failure.
     @Test(arguments: [false, true])
     func anInterruptedCopyIsRetriedAndReportedOnlyIfItsDonorWasNamed(isNamed: Bool) async throws {

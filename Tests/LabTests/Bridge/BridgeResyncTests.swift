@@ -14,6 +14,35 @@ extension BridgeTests {
         }
     }
 
+    @Test func aResynchronisationCanBeCancelledAndAvoidsADisabledNode() throws {
+        try Self.withBridge("bridge-cancel", nodes: 2) { lab in
+            let (a1, b1, b2) = (lab.a.nodes[0], lab.b.nodes[0], lab.b.nodes[1])
+            try BridgeWorkload.prepare(lab.a)
+            try a1.client().query("INSERT INTO appends SELECT seq, 'a1', 'old' FROM seq_1_to_5")
+            try lab.waitUntilEqualPositions(from: lab.a)
+
+            // The comparison waits while the primary site's table is locked.
+            let locks = try lab.a.nodes.map { try $0.client() }
+            for lock in locks { try lock.query("LOCK TABLES appends WRITE") }
+            try Self.output(of: "bridge resync --yes --no-wait", at: lab.agentB)
+            try Lab.eventually("the sites are being compared") { try lab.agentB.warnings().contains("comparing") }
+            let refusal = try Self.output(of: "bridge reload --yes", at: lab.agentB, expecting: 1)
+            #expect(refusal.contains("a resynchronisation of this site is in progress"), "\(refusal)")
+            #expect(try Self.output(of: "bridge cancel", at: lab.agentB).contains("a resynchronisation is cancelled"))
+            for lock in locks { try lock.query("UNLOCK TABLES") }
+            try a1.client().query("INSERT INTO appends VALUES (6, 'a1', 'new')")
+            try lab.waitUntil(lab.agentB, is: "replica")
+            try lab.waitUntilEqualPositions(from: lab.a)
+            try lab.requireEqual()
+
+            try Self.output(of: "bridge disable \(b1.address)", at: lab.agentB)
+            try b1.execute("SET wsrep_on = OFF, sql_log_bin = 0", "DELETE FROM \(LabNode.schema).appends LIMIT 1")
+            let result = try Self.output(of: "bridge resync --yes", at: lab.agentB)
+            #expect(result.contains("rows removed: 0, rows written: 0"), "\(result)")
+            #expect(try b2.client().query("SELECT COUNT(*) FROM appends").scalar == "6")
+        }
+    }
+
     @Test func aResynchronisationGetsPastTablesThatAPowerCutHasDamaged() throws {
         try Self.withBridge("bridge-damaged", nodes: 1) { lab in
             let (a1, b1) = (lab.a.nodes[0], lab.b.nodes[0])
