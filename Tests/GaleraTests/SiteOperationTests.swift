@@ -136,11 +136,17 @@ import Testing
             try await bridge.commit(1, at: a)
             try await bridge.expectRows([1])
             _ = try await b.backend.startDrill(DrillStartRequest(compare: false))
+            // The witness gets a longer log than b, so that it is elected.
+            let repair = bridge.isolate(b)
+            try await bridge.commit(2, at: a)
             a.kill()
-            try await bridge.insertWhenWritable(2, at: b)
-            #expect(b.backend.drillStatus.seconds.open == nil && b.backend.drillStatus.position != nil)
+            try await bridge.wait("the snapshot is saved") { b.backend.drillStatus.position != nil }
+            repair()
+            try await bridge.wait("b takes over") { b.state == .primary }
+            #expect(b.backend.drillStatus.seconds.open == nil)
+            try await bridge.insertWhenWritable(3, at: b)
             try a.start()
-            try await bridge.expectRows([1, 2])
+            try await bridge.expectRows([1, 2, 3])
         }
     }
 

@@ -48,11 +48,11 @@ import Testing
     @Test func aReloadThatDidNotFinishIsNoSuccess() async {
         var abandoned: SiteDataReloadStatus = reload(.failed, "1")
         abandoned.abandoned = true
-        abandoned.failure = "this site has taken over"
+        abandoned.failure = "a reload was abandoned, because this site has taken over"
         let endings: [(SiteDataReloadStatus?, String)] = [
             (nil, "no agent answers"), (reload(.none, nil), "was restarted"),
             (reload(.finished, "2"), "another reload"),
-            (abandoned, "abandoned: this site has taken over"), (reload(.failed, "1"), "the copy failed"),
+            (abandoned, "abandoned, because"), (reload(.failed, "1"), "the copy failed"),
         ]
         for (ending, reason) in endings {
             let result = await follow([ending], outageMax: .milliseconds(5)) {
