@@ -39,7 +39,7 @@ struct CommandAudit {
         guard found == constantData else {
             throw LabError("data has changed that only drills write: \(GaleraNode.difference(constantData, found))")
         }
-        guard try nodes[0].execute("SELECT 1 FROM shop.appends WHERE note = 'drill'").rows.isEmpty else {
+        guard try nodes[0].execute(SiteEffects.drillRows).rows.isEmpty else {
             throw LabError("a drill's row has reached production")
         }
         _ = try BridgeAudit(lab: bridge, workload: workload).requireNothingLost()

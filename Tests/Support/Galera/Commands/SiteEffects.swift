@@ -121,6 +121,10 @@ struct SiteEffects {
 
     // MARK: Drills
 
+    /// Finds the rows that every drill writes.
+    static let drillRows: String =
+        "SELECT id FROM shop.appends WHERE note = 'drill' UNION SELECT id FROM shop.strays WHERE id = 0"
+
     /// Writes as the application. It connects first, and then checks that the drill is open. The end of a drill
     /// disconnects its clients, so no statement can arrive after it.
     func writeInDrill(_ writes: [DrillLab.Writes]) throws {
@@ -132,8 +136,9 @@ struct SiteEffects {
         defer { session.close() }
         guard try get("/drill")["state"] as? String == "open" else { throw LabError("the drill is not open") }
         // A second `drill start` only sets a new limit, and the first one's statements cannot be repeated.
-        try session.query("INSERT IGNORE INTO appends VALUES (0, 'test', 'drill')")
+        try session.query("INSERT IGNORE INTO strays VALUES (0)")
         guard try session.query("SELECT ROW_COUNT()").scalar == "1" else { return }
+        try session.query("INSERT INTO appends VALUES (0, 'test', 'drill')")
         let global: [String] = ["CREATE SERVER", "CREATE DATABASE", "CREATE USER"]
         for statement in writes.flatMap(\.statements) where !global.contains(where: statement.hasPrefix) {
             // The drill may have begun before production had written 20 more rows.
@@ -142,7 +147,7 @@ struct SiteEffects {
     }
 
     func requireNoDrill() throws {
-        try requireNoRow("SELECT id FROM shop.appends WHERE note = 'drill'")
+        try requireNoRow(Self.drillRows)
         for node in cluster.nodes where try !isReadOnly(node) {
             guard try agent.status().raft.state == "leader" else { throw LabError("\(node.name) is writable") }
         }
