@@ -1,5 +1,6 @@
 import APIModel
 import ClusterCore
+import DataTransfer
 import Foundation
 import MariaDBClient
 import Platform
@@ -11,7 +12,7 @@ package struct RestoreAccount: Sendable, Hashable {
     let createdAt: Date
     let isLeased: Bool
 
-    private static let prefix: String = "wolfscale_restore_"
+    private static let prefix: String = SystemSchemasAndAccounts.restoreAccountPrefix
 
     init(createdAt: Date, isLeased: Bool) {
         let seconds: Int = Int(createdAt.timeIntervalSince1970)

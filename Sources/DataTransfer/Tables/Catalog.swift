@@ -19,6 +19,9 @@ package enum SystemSchemasAndAccounts {
         }
     }
 
+    /// The user name of a table restore's temporary account begins with this.
+    package static let restoreAccountPrefix: String = "wolfscale_restore_"
+
     /// Whether an account is built in. The role `PUBLIC` does not count, because its privileges belong to the
     /// applications.
     package static func isLocalAccount(user: String, host: String) -> Bool {

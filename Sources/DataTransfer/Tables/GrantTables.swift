@@ -84,6 +84,18 @@ package struct GrantTables: Codable, Equatable, Sendable {
 
     // MARK: Writing
 
+    /// Drops the temporary accounts of table restores that a server has and these tables lack. The server would never get
+    /// their `DROP USER`, which precedes the copy.
+    package func dropEndedRestoreAccounts(_ session: SQLSession) throws(SQLError) {
+        let prefix: String = SystemSchemasAndAccounts.restoreAccountPrefix
+        let query: SQL =
+            "SELECT User, Host FROM mysql.global_priv WHERE INSTR(User, \(value: prefix)) = 1 AND Host = '%'"
+        for row in try session.query(query).rows {
+            guard let user = row[0], !accounts.contains(Account(user: user, host: "%")) else { continue }
+            try session.query("DROP USER IF EXISTS \(literal: user)@'%'")
+        }
+    }
+
     /// Makes these accounts, roles and servers the same on the session's server. Others that it has stay.
     ///
     /// - Parameters:

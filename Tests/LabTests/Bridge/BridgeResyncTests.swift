@@ -35,6 +35,15 @@ extension BridgeTests {
             try lab.waitUntilEqualPositions(from: lab.a)
             try lab.requireEqual()
 
+            // A site can have applied the CREATE USER of a table restore, but not its DROP USER.
+            for node in [b1, b2] {
+                try node.execute("SET wsrep_on = OFF, sql_log_bin = 0", "CREATE USER wolfscale_restore_1_2@'%'")
+            }
+            try Self.output(of: "bridge reload --yes", at: lab.agentB)
+            #expect(
+                try b2.execute("SELECT COUNT(*) FROM mysql.user WHERE User = 'wolfscale_restore_1_2'").scalar == "0")
+            try lab.waitUntil(lab.agentB, is: "replica")
+
             try Self.output(of: "bridge disable \(b1.address)", at: lab.agentB)
             try b1.execute("SET wsrep_on = OFF, sql_log_bin = 0", "DELETE FROM \(LabNode.schema).appends LIMIT 1")
             let result = try Self.output(of: "bridge resync --yes", at: lab.agentB)

@@ -264,6 +264,7 @@ final class SiteCopyWriter: Sendable {
     private func writeGrantTables() throws {
         guard let grantTables else { return }
         try administrator.query(Self.objectSettings)
+        try grantTables.dropEndedRestoreAccounts(administrator)
         let own = try GrantTables(readFrom: administrator, except: ownUser)
         try AccountsKeptOnReload.record(own.objects.subtracting(grantTables.objects), administrator)
         let written: GrantTables = progress.filter.apply(to: grantTables)
