@@ -27,7 +27,7 @@ struct SiteCopyHeader: Codable, Equatable, Sendable {
 }
 
 extension SiteCopyFrame {
-    fileprivate enum Kind: UInt8 { case beginning = 65, objects, rows, localRows, end, failed }
+    enum Kind: UInt8 { case beginning = 65, objects, rows, localRows, end, failed }
 
     /// A frame holds one statement, which MariaDB limits to 1 GiB.
     private static let bytesMax = 1 << 30
