@@ -117,7 +117,11 @@ package final class TestNode: NodeComponent, PeerMessengerDelegate {
     package func answer(_ request: PeerRequest) async -> PeerAnswer {
         if let answer = await onRequest(request) { return answer }
         if let answer = await backend?.answer(request) { return answer }
-        if case .baseline = request, let answer = try? consensus.answerBaseline() { return answer }
+        if case .baseline(_, let atOldestEntry) = request,
+            let answer = try? consensus.answerBaseline(atOldestEntry: atOldestEntry == true)
+        {
+            return answer
+        }
         return await consensus.members.answer(request)
     }
 }
