@@ -12,7 +12,7 @@ extension Problem {
     /// The problem may end soon, as with a long statement. Load balancers keep using the site meanwhile.
     var isBrief: Bool { [.applierSlow, .nodeStalled, .commitsStalled].contains(code) }
     /// A reload or a resynchronisation would wait for these nodes without end, so status names them instead.
-    var blocksReload: Bool { [.noUsableNode, .nodeStalled, .commitsStalled].contains(code) }
+    var blocksReload: Bool { [.noUsableNode, .nodeStalled, .commitsStalled, .applierStalled].contains(code) }
 }
 
 extension GaleraNodeAssessment {
