@@ -126,10 +126,7 @@ extension SiteContinuity {
     func checkStandby(_ readings: [Reading]) async throws {
         guard readings.haveAllCrashed, let resumePoint = readings.first?.resumePoint else { return }
         record.standby?.logEndAtCrash = cluster.last
-        let hasWritten = readings.contains {
-            max($1.seen.startPosition?.sequence ?? 0, $1.seen.lastLogged) > $1.end.sequence
-        }
-        if hasWritten || record.standby?.hasStrayWrites == true {
+        if readings.haveUnshippedWrites || record.standby?.hasStrayWrites == true {
             markUnproven("all its nodes crashed after somebody had written at this standby site")
         }
         if resumePoint.seen.isOrdinaryServer, resumePoint.seen.parallelThreads > 0,
@@ -176,9 +173,9 @@ extension SiteContinuity {
     /// Marks the site as unproven unless some node's binlog shows all that a former primary site has beyond the log.
     func checkFormerPrimary(_ readings: [Reading]) async throws {
         guard let end = readings.first?.resumePoint.end else { return }
-        // An earlier release kept no record. Its channel began at the site's last own transaction.
+        // An earlier release kept no record, and a new host has none. A channel began at the site's last own transaction.
         let hasFollowed = end.last.map { last in readings.contains { $1.seen.slavePosition.covers(last) } } ?? true
-        guard record.hasLed || !hasFollowed else { return }
+        guard record.hasLed || !hasFollowed || readings.haveUnshippedWrites else { return }
         if readings.haveAllCrashed, !readings.contains(where: \.resumePoint.showsAllWrites) {
             markUnproven("all its nodes crashed, so it may have commits that its binary logs have lost")
         }
@@ -222,6 +219,11 @@ extension [SiteContinuity.Reading] {
 
     /// The first node whose binlogs reach back to the end of the log.
     var firstUnpurged: Element? { first { $1.defect?.kind != .purged } }
+
+    /// Whether a node's binlog or its recovered position shows an own transaction after the end of the log.
+    var haveUnshippedWrites: Bool {
+        contains { Swift.max($1.seen.startPosition?.sequence ?? 0, $1.seen.lastLogged) > $1.end.sequence }
+    }
 
     /// Whether some node has crashed or may have, and none is known to have outlived that.
     var haveAllCrashed: Bool {
