@@ -74,6 +74,17 @@ import Testing
         }
     }
 
+    @Test func aCancellationDoesNotAcceptAWriteFromDuringTheResync() async throws {
+        try await ModelBridge.with { bridge, _, b in
+            _ = try await beginComparing(b, in: bridge)
+            try b.nodes[0].commit(ModelWriteSet([ModelChange(id: 2, after: 2)]))
+            _ = try await b.backend.cancelOperation()
+            b.isComparisonStalled = false
+            try await bridge.expectRows([])
+            #expect(try b.exportedRows() == [2])
+        }
+    }
+
     @Test func aResyncThatHasOwnWritesToExportCannotBeCancelled() async throws {
         try await ModelBridge.with { bridge, _, b in
             try b.nodes[0].commit(ModelWriteSet([ModelChange(id: 2, after: 2)]))

@@ -46,6 +46,8 @@ final class SiteDataReload: SiteOperationSteps, GaleraSiteComponent {
     private var isOptional: Bool = false
     /// Whether this run may have written the reload marker.
     private var hasMarked: Bool = false
+    /// The site as it was once it had the marker, with the GTID that its next write would get.
+    private var marked: (target: SiteDataReloadTarget, next: GTID)?
     private var exportDirectory: String?
 
     init(
@@ -110,6 +112,7 @@ final class SiteDataReload: SiteOperationSteps, GaleraSiteComponent {
         }
         if !resumes || site.memory.transferID == nil { site.memory.transferID = UUID().uuidString.lowercased() }
         hasMarked = false
+        marked = nil
         exportDirectory = nil
         copies.reset()
     }
@@ -130,6 +133,8 @@ final class SiteDataReload: SiteOperationSteps, GaleraSiteComponent {
         if !site.isSource {
             if cluster.leadsForOwnSite || !isOptional {
                 continuity.markUnproven("it took over before it was resynchronised")
+            } else if let marked, (try? await marked.target.lastWrite()) != marked.next {
+                continuity.markUnproven("a node restarted, or somebody wrote, during an operation that was cancelled")
             }
             try await continuity.save()
             if hasMarked || !isOptional { try await restorePosition() }
@@ -208,6 +213,7 @@ final class SiteDataReload: SiteOperationSteps, GaleraSiteComponent {
         site.memory.provenPosition = nil
         hasMarked = true
         try await advanceSequences(of: target, clearance)
+        if isOptional, marked == nil { marked = (target, try await target.lastWrite()) }
         try await register(target.identity(accepting: nil))
         progress.step = "copying"
         let accepted: String? = cluster.membership[other.number]?.galera?.accepted
