@@ -22,7 +22,8 @@ package enum EventSchedulerControl {
                 let (user, host) = definer.cut(atLast: "@"), isWanted("\(schema).\(name)", status)
             else { continue }
             // `ALTER EVENT` makes the current user the definer, unless the statement names one.
-            let account: SQL = "\(identifier: user)@\(identifier: host)"
+            // A role has no host, and an empty one would mean `%`.
+            let account: SQL = host.isEmpty ? "\(identifier: user)" : "\(identifier: user)@\(identifier: host)"
             do throws(SQLError) {
                 let event = TableName(schema: schema, name: name).quoted
                 try session.query("ALTER DEFINER = \(account) EVENT \(event) ENABLE")

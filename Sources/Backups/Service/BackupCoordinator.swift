@@ -83,7 +83,11 @@ package final class BackupCoordinator: NodeComponent {
         // A new leader keeps the member that is already taking backups.
         let current = chosen ?? cluster.reports.keys.first { cluster.recentReport(of: $0)?.backup != nil }
         if current == nil || candidates.contains(where: { $0.number == current }) { assigneeSeenAt = clock.now }
-        let isLost = clock.now - assigneeSeenAt > Self.reassignmentDelay
+        // A requested backup does not wait for a site that is in a drill, or is getting a copy.
+        let siteState: String? = current.flatMap { cluster.recentReport(of: $0)?.site?.state }
+        let isBusy: Bool = [BridgeRoleState.drillingName, DatabaseServingState.provisioning.rawValue].contains(
+            siteState)
+        let isLost = clock.now - assigneeSeenAt > Self.reassignmentDelay || isBusy && !requests.isEmpty
         chosen = BackupMemberSelector.choose(candidates, current: isLost ? nil : current)
     }
 

@@ -104,7 +104,7 @@ package final class BackupService: NodeComponent {
             baseBackup.job.skipBackoff()
         }
         if isRequested || isBaseBackupDue {
-            baseBackup.job.startIfDue({ try await self.takeBaseBackup(into: catalog) }, onFailure: failed)
+            baseBackup.job.startIfDue({ try await self.takeBaseBackup(into: catalog) }, onFailure: baseBackupFailed)
         }
         // A trial restore would slow down the primary, so it runs there only if there is no other database. A
         // bridge's agent usually has a host of its own, and may be the only one with a destination.
@@ -205,6 +205,12 @@ package final class BackupService: NodeComponent {
         logger.notice("the backup is complete", metadata: ["id": "\(record.id)", "stored_mb": "\(storedMB)"])
         for note in record.site?.notes ?? [] { logger.warning("the backup \(record.id): \(note)") }
         history.record("backup", "copy \(record.id), \(storedMB) MB")
+    }
+
+    /// A backup that has given way to an operation at its site has not failed. It is made later, or at another site.
+    private func baseBackupFailed(_ error: any Error) {
+        guard error is TransientCopyError, !database.isFitForBackup else { return failed(error) }
+        logger.notice("the backup is postponed: \(error)")
     }
 
     private func failed(_ error: any Error) {

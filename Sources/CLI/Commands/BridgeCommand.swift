@@ -1,5 +1,6 @@
 import APIModel
 import ArgumentParser
+import Config
 import Foundation
 import Platform
 
@@ -84,7 +85,7 @@ struct BridgeCommand: AsyncParsableCommand {
             if !yes, !dryRun {
                 try ConfirmationPrompt.ask(
                     "Whatever differs from the primary site will be exported and replaced. Until then, this site cannot take over."
-                )
+                        + (try delayWarning(options)))
             }
             let status: SiteDataReloadStatus = try await api.call(
                 .post, "/bridge/resync", body: SiteReloadRequest(dryRun: dryRun), timeout: surveyTimeout)
@@ -122,13 +123,19 @@ struct BridgeCommand: AsyncParsableCommand {
             if dryRun { return json ? try check.printAsJSON() : print(preview + "this site can be loaded") }
             if !yes {
                 try ConfirmationPrompt.ask(
-                    preview + "All databases of this site will be replaced by those of the other site.")
+                    preview + "All databases of this site will be replaced by those of the other site."
+                        + (try delayWarning(options)))
             }
             let body = try await api.send(
                 .post, "/bridge/reload", body: SiteReloadRequest(replace: replace), timeout: surveyTimeout)
             if noWait { return json ? body.printAsIs() : print("the copy has begun; see `wolfscale status`") }
             try await follow(api.decode(SiteDataReloadStatus.self, from: body), api, json: json)
         }
+    }
+
+    private static func delayWarning(_ options: ConfigFileOption) throws -> String {
+        guard try options.load().replication.delaySeconds > 0 else { return "" }
+        return " This site is delayed, and loses its older data: it gets every change that the delay holds back."
     }
 
     private static func follow(_ started: SiteDataReloadStatus, _ api: LocalAgentClient, json: Bool) async throws {

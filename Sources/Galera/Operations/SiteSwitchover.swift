@@ -278,8 +278,8 @@ final class SiteSwitchover: GaleraSiteComponent {
 
     private var mayDiffer: Bool { state.serving == .provisioning || cluster.sourceSite?.galera?.unproven != nil }
     private static let differenceRisk: String =
-        "\nThe sites have not been resynchronised since a crash, so this one may also lack writes from around that crash, and "
-        + "all later ones. See `wolfscale orphans list` at both sites afterwards."
+        "\nThe sites may differ, because a resynchronisation is due or has not finished. If a crash has made that necessary, "
+        + "this site may also lack all writes since that crash. See `wolfscale orphans list` at both sites afterwards."
 
     private var needsRepair: Bool { [.diverged, .faulted].contains(state.serving) }
 }

@@ -123,6 +123,8 @@ final class BridgeAdministrator {
             }
             return startCluster(of: site)
         }
+        // Status lists the other stopped agents below its first cause.
+        if obstacles.contains(where: { $0.contains("no leader") }) { for other in bridge.agents { try other.start() } }
         // The member that would admit the host may lack its database, which status lists below its first cause.
         for other in bridge.sites where other.isResponsive && other.backend.problem?.code == .noUsableNode {
             startCluster(of: other)

@@ -48,7 +48,11 @@ extension SiteOperationPolicy {
             let isWhole: Bool = facts.isWholeButUncompared || facts.state.serving != .provisioning
             return isWhole ? .replace : .refuse("\(running.name) is in progress, so its data is not complete")
         case .hold:
-            return facts.delay == .off ? .start : .refuse(Self.holdObstacle)
+            if facts.delay == .off { return .start }
+            guard phase == .optional else { return .refuse(Self.holdObstacle) }
+            return .refuse(
+                "\(running.name) is about to replace this site's delayed data. To keep that data, run `wolfscale bridge "
+                    + "cancel` at once, and then repeat this command")
         // The operation may be waiting for a node that these commands release.
         case .retry, .changeNodeService: return .start
         }

@@ -121,14 +121,14 @@ final class SiteBackupSource: BackupCapableDatabase, StreamedBackupSource, Galer
 
     /// - Returns: The value to pass to ``requireNoOperation(since:)`` when the copy has ended.
     private func admit() throws -> Int {
-        if case .refuse(let reason) = operations.policy.decide(.backUp) { throw DataTransferError(reason) }
+        if case .refuse(let reason) = operations.policy.decide(.backUp) { throw TransientCopyError(reason) }
         return operations.startCount
     }
 
     /// A copy must hold neither a drill's writes nor a part of a reload. (B10)
     private func requireNoOperation(since startCount: Int) throws {
         guard operations.startCount != startCount else { return }
-        throw DataTransferError("a drill, a reload or a resynchronisation has begun, so the backup is made again")
+        throw TransientCopyError("a drill, a reload or a resynchronisation has begun, so the backup is made again")
     }
 
     /// A repair writes outside the log, and nothing in a physical copy shows how far that had come.

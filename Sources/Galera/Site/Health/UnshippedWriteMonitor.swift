@@ -42,7 +42,7 @@ final class UnshippedWriteMonitor: GaleraSiteComponent {
                 let acknowledged = cluster.peers.map(\.match).max() ?? .zero
                 atRiskSeconds = max(lag, cluster.ageOfTransaction(after: acknowledged) ?? 0)
             }
-        } else if site.state.serving == .replica {
+        } else if site.state.serving == .replica || continuity.record.standby != nil {
             estimate.time = clock.date
         }
         guard abs(estimate.time.timeIntervalSince(savedTime)) >= Self.saveIntervalSeconds else { return }
