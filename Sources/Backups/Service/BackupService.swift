@@ -2,6 +2,7 @@ import APIModel
 import ClusterCore
 import Config
 import Cryptography
+import DataTransfer
 import Foundation
 import Jobs
 import Logging
