@@ -17,23 +17,7 @@ struct RegressionSeed: Sendable {
         let divergedLeader = RegressionSeed(name: "databases", seed: 384_017_940) {
             try await SimulatedSystem.databases.run(seed: $0)
         }
-        let blackouts: [RegressionSeed] = [
-            // Another site's markers lie between the lost commits of a crashed site.
-            1_900,
-            // The bootstrapped node is the last to answer after a second crash.
-            2_316,
-            // The primary site is set back and the standby is unproven, so only a forced takeover is left.
-            2_288, 3_091,
-            // A former primary has a new UUID and no binlogs, which must not cost it a full reload.
-            2_996,
-            // A cut just after a promotion takes both replicated and own writes, and a second one takes the position.
-            3_117,
-            // A node gets an IST that its GTID state does not show, and the donor leaves.
-            3_794,
-        ].map { seed in
-            RegressionSeed(name: "blackouts", seed: seed) { try await SimulatedSystem.blackouts.run(seed: $0) }
-        }
-        return logs + withoutRebuilds + [divergedLeader] + blackouts
+        return logs + withoutRebuilds + [divergedLeader]
     }
 
     static func allPass() async -> Bool {

@@ -8,9 +8,9 @@ extension Raft {
         return appendOwn(count: count, bytes: bytes, membership: nil)
     }
 
-    func checkProposable() throws(ProposeError) {
+    func checkProposable(allowsWitness: Bool = false) throws(ProposeError) {
         guard let leadership else { throw .notLeader(hint: leader) }
-        if ownRole == .witness { throw .caretaker }
+        if ownRole == .witness, !allowsWitness { throw .caretaker }
         if let transfer = leadership.transfer { throw .transferInProgress(to: transfer.target) }
     }
 

@@ -4,7 +4,8 @@ extension Raft {
     public mutating func propose(_ membership: Membership, bytes: Int, now: Instant) throws(ProposeError)
         -> RaftEffects
     {
-        try checkProposable()
+        // A site may be unable to lead until the membership has its Galera cluster's state, so a witness records that.
+        try checkProposable(allowsWitness: membership.differsOnlyInGaleraClusters(from: self.membership))
         guard noOpCommitted else { throw .termNotEstablished }
         guard membershipLSN <= committed else { throw .membershipChangePending(membershipLSN) }
         guard membership.isOneStep(from: self.membership) else { throw .notOneStep }
@@ -112,6 +113,17 @@ extension Raft {
         effects.committed = committed
         effects.note(.membershipChanged(record.membership, at: record.position.lsn))
         follower.newTerm(matched: committed)
+    }
+}
+
+extension Membership {
+    fileprivate func differsOnlyInGaleraClusters(from other: Membership) -> Bool {
+        self != other && members.count == other.members.count
+            && zip(members, other.members).allSatisfy { new, old in
+                var rest: Member = new
+                rest.galera = old.galera
+                return rest == old
+            }
     }
 }
 

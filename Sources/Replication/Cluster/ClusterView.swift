@@ -192,7 +192,13 @@ package final class ClusterView: @NodeLoop ReadOnlyRaftState {
 
     /// The other site of a bridge that leads, else one that votes, else any other site.
     package var sourceSite: Member? {
-        otherSites.first { $0.number == leader } ?? otherSites.first(where: \.role.votes) ?? otherSites.first
+        // A diverged log lacks a leader that has joined since.
+        if divergedAt != nil, let member = leader.flatMap({ knownMembership[$0] }), member.galera != nil,
+            member.number != node
+        {
+            return member
+        }
+        return otherSites.first { $0.number == leader } ?? otherSites.first(where: \.role.votes) ?? otherSites.first
     }
 
     package var areOtherSitesSilent: Bool { otherSites.allSatisfy { recentReport(of: $0.number) == nil } }

@@ -137,7 +137,7 @@ final class DrillSteps: GaleraSiteComponent {
     // MARK: Discarding
 
     func discard() async throws {
-        if record.status.seconds.open == nil { try await settleReservation() }
+
         if record.reserved != nil {
             // A client's lock would delay the fence, and all that waits behind it.
             if record.nodes != nil { try await disconnectClients() }
@@ -148,25 +148,6 @@ final class DrillSteps: GaleraSiteComponent {
         try commit { $0.advance(to: .catchingUp, at: clock.date) }
         site.reconciler.handle(.drillEnded)
         report("this site holds no test data any more, and applies the log again")
-    }
-
-    /// Drops the reservation of a drill that has not opened, once it is certain that the membership will never have it.
-    /// A witness that leads records nothing, and hands over only when this site has left the drill.
-    private func settleReservation() async throws {
-        guard let reserved = record.reserved, let domain = site.ownDomain else { return }
-        while site.galeraIdentity?.acceptedState.position.sequence(in: domain) ?? 0 < reserved {
-            // An entry of the witness's term is committed, so no earlier leader's proposal can be any more.
-            if cluster.leaderMember?.isWitness == true, cluster.term(at: cluster.committed) == cluster.term {
-                if try await awaitCluster().endpoint.connection.hasReloadMarker() { return }
-                return try commit {
-                    $0.reserved = nil
-                    $0.nodes = nil
-                }
-            }
-            // A site that leads grants the reservation in a later step.
-            if cluster.leaderMember?.isWitness == false, cluster.leader.flatMap(cluster.report(of:)) != nil { return }
-            try await clock.sleep(for: Self.pollInterval)
-        }
     }
 
     private func restore(_ target: SiteDataReloadTarget) async throws {

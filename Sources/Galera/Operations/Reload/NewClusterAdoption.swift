@@ -44,7 +44,7 @@ final class NewClusterAdoption: GaleraSiteComponent {
             history.record("bridge.retry", "the writes of the new cluster are exported to \(export.directory)")
             continuity.forgetSyncPoints()
         }
-        // A diverged log would never get the new membership, and a witness that leads cannot change it.
+        // A diverged log would never get the new membership, and an earlier release's witness cannot change it.
         let canRecord: Bool = cluster.divergedAt == nil && cluster.leaderMember?.isWitness != true
         switch match {
         // Only a primary site's rows can tell what it has.

@@ -260,7 +260,9 @@ final class CaptureStarter: GaleraSiteComponent {
                 try await recovery.runBeforeGap(readings)
             }
             defer { site.reconciler.handle(.captureLost(reason: "it restarts for a resynchronisation")) }
-            if isOpen, readings.haveAllCrashed {
+            // An older crash stays visible on a node that was offline during the recovery from it.
+            let isCrashNew: Bool = readings.mayHideCrash || readings.allSatisfy { $1.defect != nil }
+            if isOpen, readings.haveAllCrashed, isCrashNew {
                 throw ServerControlError.wrongState("the primary site has restarted; try again in a moment")
             }
             try await continuity.renumber(.inBaseline, above: renumberingFloor.take() ?? 0)
