@@ -15,7 +15,12 @@ package enum EventSchedulerControl {
         _ session: SQLSession, where isWanted: (ExactText, String) -> Bool
     ) throws(SQLError) -> [String] {
         // Under PAD_CHAR_TO_FULL_LENGTH, the names come with trailing spaces.
-        let events = try session.query("SELECT RTRIM(db), RTRIM(name), RTRIM(definer), status FROM mysql.event").rows
+        let events = try session.query(
+            """
+            SELECT RTRIM(db), RTRIM(name), RTRIM(definer), status, RTRIM(character_set_client), \
+            RTRIM(collation_connection) FROM mysql.event
+            """
+        ).rows
         var failures: [String] = []
         for event in events {
             guard let schema = event[0], let name = event[1], let definer = event[2], let status = event[3],
@@ -25,8 +30,10 @@ package enum EventSchedulerControl {
             // A role has no host, and an empty one would mean `%`.
             let account: SQL = host.isEmpty ? "\(identifier: user)" : "\(identifier: user)@\(identifier: host)"
             do throws(SQLError) {
-                let event = TableName(schema: schema, name: name).quoted
-                try session.query("ALTER DEFINER = \(account) EVENT \(event) ENABLE")
+                let quoted: SQL = TableName(schema: schema, name: name).quoted
+                try run(
+                    "ALTER DEFINER = \(account) EVENT \(quoted) ENABLE", characterSet: event[4] ?? "utf8mb4",
+                    collation: event[5] ?? "utf8mb4_general_ci", session)
             } catch {
                 failures.append(
                     "the event \(schema).\(name) does not run on this leader: \(error.message). Run ALTER EVENT … ENABLE"
@@ -34,5 +41,25 @@ package enum EventSchedulerControl {
             }
         }
         return failures
+    }
+
+    /// `ALTER EVENT` stores the session's character set and collation, in which the server then reads the event's body.
+    /// The statement goes through a variable, so that the server converts its names to that character set.
+    private static func run(_ statement: SQL, characterSet: String, collation: String, _ session: SQLSession)
+        throws(SQLError)
+    {
+        try session.query(
+            """
+            SET @wolfscale_client = @@character_set_client, @wolfscale_collation = @@collation_connection, \
+            @wolfscale_statement = \(value: statement.text)
+            """)
+        var failure: SQLError?
+        do throws(SQLError) {
+            try session.query(
+                "SET character_set_client = \(literal: characterSet), collation_connection = \(literal: collation)")
+            try session.query("EXECUTE IMMEDIATE @wolfscale_statement")
+        } catch { failure = error }
+        try session.query("SET character_set_client = @wolfscale_client, collation_connection = @wolfscale_collation")
+        if let failure { throw failure }
     }
 }

@@ -30,6 +30,7 @@ import Testing
                 "CREATE EVENT s.tick ON SCHEDULE EVERY 1 SECOND DO INSERT INTO s.ticks VALUES ()",
                 create("cleanup", "DISABLE"), create("mail", "DISABLE"), create("old", "DISABLE"),
                 create("report", "ENABLE"), "CREATE ROLE jobs", "GRANT ALL ON s.* TO jobs",
+                "SET NAMES latin1 COLLATE latin1_bin",
                 "ALTER DEFINER = jobs EVENT s.tick ENABLE")
             try Lab.eventually("the agent has polled event_scheduler", within: .seconds(60)) {
                 try b[0].execute("SELECT COUNT(*) > 6 FROM s.ticks").scalar == "1"
@@ -43,7 +44,8 @@ import Testing
             try a[1].execute("ALTER EVENT s.MAIL ENABLE", "ALTER EVENT s.report DISABLE")
             try lab.switchOver(to: lab.agentB, at: lab.agentA)
             #expect(try enabledEvents(afterPromotionOf: lab.b) == ["MAIL", "tick"])
-            #expect(try b[0].execute("SELECT definer FROM mysql.event WHERE name = 'tick'").scalar == "jobs@")
+            let stored = "SELECT CONCAT_WS(' ', definer, collation_connection) FROM mysql.event WHERE name = 'tick'"
+            #expect(try b[0].execute(stored).scalar == "jobs@ latin1_bin")
 
             try Lab.eventually("the standby site has no enabled event") { try events("ENABLED", at: lab.a).isEmpty }
             try Lab.eventually("the bridge is healthy") { try BridgeMoveTests.words(lab.agentA).hasPrefix("Healthy") }

@@ -63,10 +63,12 @@ struct SiteDataReloadTarget {
         }
         let size = cluster.members?.count { !$0.isArbitrator } ?? cluster.clusterSize
         guard seen.count >= size, seen.count == usable.count else {
+            let unready: String = seen.filter { node in !usable.contains { $0.endpoint === node.endpoint } }
+                .map { "; \($0.endpoint.name) is \($0.observation.localStateComment)" }.joined()
             throw ServerControlError.wrongState(
                 """
-                the cluster has \(size) nodes, and \(usable.count) are ready. All are needed: wait until each is \
-                Synced, and check that the agent can reach it
+                the cluster has \(size) nodes, and \(usable.count) are ready\(unready). All are needed: wait until each \
+                is Synced, and check that the agent can reach it and that wsrep_desync is off
                 """)
         }
         if let known = site.galeraIdentity, known.domain != cluster.domain {
