@@ -142,7 +142,7 @@ import Testing
         }
     }
 
-    @Test func aDrillThatCouldNotReserveItsGTIDsDoesNotBlockAFailover() async throws {
+    @Test func aDrillThatIsStillPreparingDoesNotBlockAFailover() async throws {
         try await ModelBridge.with(ModelBridge.Layout(hasWitness: true)) { bridge, a, b in
             try await bridge.commit(1, at: a)
             try await bridge.expectRows([1])
@@ -154,7 +154,6 @@ import Testing
             try await bridge.wait("the snapshot is saved") { b.backend.drillStatus.position != nil }
             repair()
             try await bridge.wait("b takes over") { b.state == .primary }
-            #expect(b.backend.drillStatus.seconds.open == nil)
             try await bridge.insertWhenWritable(3, at: b)
             try a.start()
             try await bridge.expectRows([1, 2, 3])

@@ -78,7 +78,8 @@ final class StandbyWriteDetector: GaleraSiteComponent {
         else { return }
         job.startIfDue { [self] in
             job.postpone(by: Self.retryPause)
-            let (folder, through) = try await exporter.currentExport()
+            // Only a harmless export is brought up to date, so that this job never exports beside `wolfscale orphans`.
+            let folder: OrphanExportFolder = OrphanExportFolder(directory: latest.directory)
             let effect: Effect = try await threads.runIfActive { [domain = site.ownDomain] in
                 let manifest: OrphanExportManifest = try folder.manifest()
                 let isComplete: Bool = manifest.obstacle == nil && manifest.site?.isIncomplete == false
@@ -86,7 +87,9 @@ final class StandbyWriteDetector: GaleraSiteComponent {
                 return try Self.effect(of: folder.reader(), in: domain, ignoresOthers: false)
             }
             guard case .access(let statements) = effect else { return harmfulExport = folder.directory }
-            guard try await areSitesEqual(in: statements), case .diverged = site.state else { return }
+            let (current, through) = try await exporter.currentExport()
+            guard current.name == folder.name, try await areSitesEqual(in: statements), case .diverged = site.state
+            else { return }
             try await exporter.accept(through: through)
             try await threads.runIfActive {
                 try folder.setState(.accepted)
