@@ -185,7 +185,7 @@ slow_tests_beside_build() {
     job "alert rules" promtool test rules dashboards/alerts*.test.yml
     job "the seeds that once found a bug" "$quick_build/Simulator" --regressions
     job "simulated bridges" "$quick_build/Simulator" --only bridges --seed 2 --seeds 8
-    job "simulated bridges with a witness" "$quick_build/Simulator" --only leases --seed 3 --seeds 2
+    job "simulated bridges with a witness" "$quick_build/Simulator" --only leases --seed 2 --seeds 3
     job "simulated power cuts of bridges" "$quick_build/Simulator" --only blackouts --seed 2 --seeds 6
     job "simulated bridges with ordinary servers" "$quick_build/Simulator" --only servers --seed 1 --seeds 3
     job "simulated drills" "$quick_build/Simulator" --only drills --seed 1 --seeds 3
