@@ -177,7 +177,8 @@ struct BridgeCommand: AsyncParsableCommand {
         case .failed:
             throw CLIError(
                 (status.failure ?? "the copy failed").addingRemedy(
-                    "See the agent's log (`journalctl -u wolfscale`), fix the cause, and run this command again"))
+                    "Run this command again when you have corrected that. The error logs of the nodes and "
+                        + "`journalctl -u wolfscale` at both sites have the details"))
         case .finished: return .ended(status)
         case .running: return .running(status.description + (status.failure.map { " (tried again: \($0))" } ?? ""))
         }

@@ -8,6 +8,8 @@ import Replication
 extension SiteOperations {
     /// A survey fails for a few seconds while the nodes of either site are still joining.
     private static let quietSurveyFailures: Int = 20
+    /// An attempt can fail because of DDL or a restart. An error that repeats usually needs an administrator.
+    private static let quietAttemptFailures: Int = 3
 
     /// A problem that takes precedence over those of the site's role.
     var urgentProblem: Problem? { drill.problem ?? resyncProblem }
@@ -25,7 +27,7 @@ extension SiteOperations {
         if policy.facts.hasTransferFailed, let failure = reload.progress.failure {
             return Problem(
                 .needsCopy, reason: "the other site's data could not be loaded: \(failure)",
-                advice: "fix that, and run `wolfscale bridge \(reload.command)` there")
+                advice: Self.adviceToRepeat(reload.command))
         }
         if policy.transferObstacle == nil, let failure = automatic.failure(of: .load) {
             return Problem(.needsCopy, reason: "this site cannot be loaded yet: \(failure)")
@@ -85,12 +87,22 @@ extension SiteOperations {
             ? "this site is being compared with the primary site" : nil
     }
 
-    /// The sentence that ends the reason, if the agent has given up.
+    private static func adviceToRepeat(_ command: String) -> String {
+        "run `wolfscale bridge \(command)` there when you have corrected what the cause names. "
+            + "The error logs of the nodes and `journalctl -u wolfscale` at both sites have the details"
+    }
+
+    /// The sentence that ends the reason, if the agent has given up or keeps failing.
     private func lastingFailure(_ policy: SiteOperationPolicy) -> String? {
-        guard reload.progress.outcome != .running, policy.transferObstacle == nil else { return nil }
+        guard policy.transferObstacle == nil else { return nil }
         let failure: String? =
-            policy.facts.hasTransferFailed
-            ? reload.progress.failure : automatic.failure(of: .resync, attempts: Self.quietSurveyFailures)
+            if reload.progress.outcome == .running {
+                reload.progress.consecutiveFailures >= Self.quietAttemptFailures ? reload.progress.failure : nil
+            } else if policy.facts.hasTransferFailed {
+                reload.progress.failure
+            } else {
+                automatic.failure(of: .resync, attempts: Self.quietSurveyFailures)
+            }
         return failure.map { ". It cannot be resynchronised: \($0)" }
     }
 
@@ -98,6 +110,7 @@ extension SiteOperations {
         let id: String = identity.nodeID
         let isRunning: Bool = reload.progress.outcome == .running
         if isRunning, policy.continuation == .proceed {
+            if lastingFailure(policy) != nil { return ("trying again", Self.adviceToRepeat("resync")) }
             return ("resynchronising" + (reload.progress.failure.map { " again, after: \($0)" } ?? ""), nil)
         }
         if policy.facts.delay == .held || policy.facts.delay == .scheduled && !isRunning {
@@ -108,7 +121,7 @@ extension SiteOperations {
             )
         }
         if let obstacle = policy.sourceObstacle { return ("waiting, because \(obstacle)", nil) }
-        if lastingFailure(policy) != nil { return (nil, "fix that, and run `wolfscale bridge resync` there") }
+        if lastingFailure(policy) != nil { return (nil, Self.adviceToRepeat("resync")) }
         guard policy.facts.isPaused else { return ("preparing to resynchronise", nil) }
         return ("waiting, because repairs are paused", "run `wolfscale resume`, or `wolfscale bridge resync` on \(id)")
     }

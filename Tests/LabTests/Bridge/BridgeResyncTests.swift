@@ -73,6 +73,17 @@ extension BridgeTests {
                 try a1.restoreSystemTable("proc", from: b1)
             }
 
+            // A cut inside CREATE TABLE can leave an empty .frm file.
+            try a1.execute("CREATE TABLE \(LabNode.schema).torn (id INT PRIMARY KEY)", "FLUSH LOCAL TABLES")
+            try Lab.run("truncate", ["-s0", "\(a1.data)/\(LabNode.schema)/torn.frm"])
+            let resync = try Child([Lab.agent, "bridge", "resync", "--yes", "--config", lab.agentB.configuration])
+            defer { resync.end() }
+            try Lab.eventually("status names the table, and does not say to wait", every: .milliseconds(300)) {
+                let status = try Self.output(of: "status", at: lab.agentB, expecting: nil)
+                return status.contains("torn is damaged on") && status.contains("Next step   Run")
+            }
+            try a1.dropDamagedTable("\(LabNode.schema).torn")
+
             try Self.output(of: "bridge resync --yes", at: lab.agentB)
             try lab.waitUntil(lab.agentB, is: "replica")
             try lab.requireEqual()

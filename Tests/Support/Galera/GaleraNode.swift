@@ -196,6 +196,16 @@ public final class GaleraNode: Sendable {
         }
     }
 
+    /// Follows "A table is damaged" in the bridge's runbook, for a table that no node can read.
+    public func dropDamagedTable(_ table: String) throws {
+        do { try execute("CREATE OR REPLACE TABLE \(table) (id INT PRIMARY KEY)") } catch let error as SQLError
+            where error.errno == 1_050
+        {
+            // The statement has removed a broken .frm file, and InnoDB still has the table.
+        }
+        try execute("DROP TABLE IF EXISTS \(table)")
+    }
+
     /// Runs `mariadb` or another client program as the administrator, and returns its output.
     @discardableResult
     public func runClient(_ program: String, _ arguments: [String]) throws -> String {

@@ -203,7 +203,8 @@ final class SiteDrill: SiteOperationSteps, GaleraSiteComponent {
         guard isStuck, let failure else { return nil }
         return Problem(
             .drill, reason: "the drill's writes cannot be discarded: \(failure)", action: "trying again",
-            advice: "fix that, or run `wolfscale bridge resync` there to take the primary site's data instead")
+            advice: "run `wolfscale bridge resync` there to take the primary site's data instead, unless you can "
+                + "correct that error")
     }
 
     var warning: Problem? {

@@ -121,7 +121,7 @@ final class SiteDataReload: SiteOperationSteps, GaleraSiteComponent {
 
     func didFail(_ error: any Error) {
         let message: String = "the other site's data could not be loaded: \(error)".addingRemedy(
-            "The agent makes up to \(attemptsMax) attempts; after that, fix the cause and run `wolfscale bridge \(command)` again"
+            "The agent makes up to \(attemptsMax) attempts; if all fail, `wolfscale status` names the next step"
         )
         logger.error("\(message)", metadata: ["attempt": "\(progress.consecutiveFailures)"])
         history.record(eventKind, "failed: \(error)")

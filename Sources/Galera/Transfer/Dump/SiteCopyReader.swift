@@ -87,9 +87,9 @@ final class SiteCopyReader: @unchecked Sendable {
                 try snapshot.query("ROLLBACK TO SAVEPOINT unlocked")
             } catch let error as SQLError {
                 volatile.insert(table.tableName)
-                let reason: String = "cannot copy the table \(table.description): \(error)"
-                if error.isDamage { throw DataTransferError(reason) }
-                throw TransientCopyError(reason)
+                let prefix: String = "cannot copy the table \(table.description): "
+                if error.isDamage { throw DataTransferError(prefix + "\(error.advisingRepair(of: table, session))") }
+                throw TransientCopyError(prefix + "\(error)")
             }
         }
     }

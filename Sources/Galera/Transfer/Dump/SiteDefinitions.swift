@@ -39,13 +39,7 @@ struct SiteDefinitions: Equatable {
         creations = try tables.filter { !$0.isView }.map { table throws(SQLError) in
             do throws(SQLError) { return try Self.creation(of: table, session) } catch {
                 guard error.isUnreadableTable else { throw error }
-                guard toleratesDamage else {
-                    let advice: String =
-                        "\(table.description) is damaged on \(session.configuration.address). If another node of that site "
-                        + "can read it, stop the damaged node, delete its grastate.dat, and start it to get an SST; see "
-                        + "/usr/share/doc/wolfscale/docs/bridge/runbook.md#a-table-is-damaged"
-                    throw SQLError(kind: error.kind, errno: error.errno, message: "\(error.message). \(advice)")
-                }
+                guard toleratesDamage else { throw error.advisingRepair(of: table, session) }
                 return NonTableSchemaObject(name: "table \(table.description)", statement: "")
             }
         }
@@ -186,6 +180,15 @@ extension NonTableSchemaObject {
 }
 
 extension SQLError {
+    /// Adds what to do about a damaged table at the node of `session`.
+    func advisingRepair(of table: TableCatalogEntry, _ session: SQLSession) -> SQLError {
+        let advice: String =
+            "\(table.description) is damaged on \(session.configuration.address). If another node of that site "
+            + "can read it, stop the damaged node, delete its grastate.dat, and start it to get an SST; see "
+            + "/usr/share/doc/wolfscale/docs/bridge/runbook.md#a-table-is-damaged"
+        return SQLError(kind: kind, errno: errno, message: "\(message). \(advice)")
+    }
+
     /// Whether a table that the catalog lists is damaged, or lacks a file or a part of one, as after a power cut.
     var isUnreadableTable: Bool {
         let isTruncated: Bool = errno == 1030 && ["error 175 ", "error 176 "].contains { message.contains($0) }

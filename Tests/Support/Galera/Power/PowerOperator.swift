@@ -171,22 +171,21 @@ public final class PowerOperator {
         try intervene("orphans discard --yes", at: agent)
     }
 
-    /// A cut inside `DROP TABLE` can leave the `.frm` file. This follows "A table is damaged" in the runbook.
+    /// A cut inside DDL can leave the `.frm` file at odds with InnoDB. This follows "A table is damaged" in the runbook.
     private func repairTable(namedIn warnings: String) throws {
-        guard let table = warnings.firstMatch(of: /Table '([^']+)' doesn't exist in engine/)?.1,
+        guard let table = warnings.firstMatch(of: /(shop\.\w+) is damaged on/)?.1,
             let primary = try? bridge.primary().cluster
         else { return }
         let nodes: [GaleraNode] = primary.synced
         let damaged: [GaleraNode] = nodes.filter { node in
             do { try node.execute("SELECT 1 FROM \(table) LIMIT 0") } catch {
-                return (error as? SQLError)?.errno == 1_932
+                return (error as? SQLError)?.isDamage == true
             }
             return false
         }
         if let node = damaged.first, damaged.count == nodes.count {
             count("dropped damaged table", at: node.name)
-            try node.execute("CREATE OR REPLACE TABLE \(table) (id INT PRIMARY KEY)", "DROP TABLE \(table)")
-            return
+            return try node.dropDamagedTable(String(table))
         }
         // None of them may be a donor.
         for node in damaged { try node.stop() }
@@ -233,7 +232,7 @@ public final class PowerOperator {
         let condition: [String: Any]? =
             members.first { $0["id"] as? String == agent.id }?["condition"] as? [String: Any]
         return condition.map { fields in
-            ["code", "advice", "reason"].compactMap { fields[$0] as? String }.joined(separator: " | ")
+            ["code", "advice", "reason", "action"].compactMap { fields[$0] as? String }.joined(separator: " | ")
         }
     }
 
