@@ -73,14 +73,15 @@ public final class ReplicatedLog {
     }
 
     /// The newest membership known from the local log or from peers. While catching up, it may be ahead of the log.
-    public var membership: Membership {
-        guard let told = metadata.told, told.position.lsn > raft.membershipLSN || raft.membership.members.isEmpty else {
-            return raft.membership
-        }
-        return told.membership
-    }
+    public var membership: Membership { toldMembership?.membership ?? raft.membership }
+    public var membershipLSN: LSN { max(raft.membershipLSN, toldMembership?.position.lsn ?? .zero) }
 
-    public var membershipLSN: LSN { max(raft.membershipLSN, metadata.told?.position.lsn ?? .zero) }
+    /// The membership that a peer has sent; nil unless it is newer than the one in the log.
+    private var toldMembership: MembershipRecord? {
+        guard let told = metadata.told else { return nil }
+        guard let own = raft.membershipRecords.last, !own.membership.members.isEmpty else { return told }
+        return told.supersedes(own) ? told : nil
+    }
 
     /// The newest membership known to be committed.
     public var committedMembership: MembershipRecord? {
@@ -221,7 +222,8 @@ public final class ReplicatedLog {
     /// voting still follows the local log.
     /// - Returns: Whether it is newer than the known membership.
     public func updateMembership(_ record: MembershipRecord) -> Bool {
-        guard failure == nil, record.position.lsn > membershipLSN else { return false }
+        let known: MembershipRecord? = toldMembership ?? raft.membershipRecords.last
+        guard failure == nil, known.map(record.supersedes) ?? (record.position.lsn > .zero) else { return false }
         metadata.told = record
         unwritten.metadata = true
         return true
@@ -378,5 +380,12 @@ extension AppendEntriesPlan {
     /// The subset of `batches`, which follow ``prev``, that this append may include.
     public func carried(of batches: [LogBatch]) -> [LogBatch] {
         forwardsThrough == nil ? batches : batches.filter { mayCarry($0.last) }
+    }
+}
+
+extension MembershipRecord {
+    /// A forced takeover begins a new era, and the log that it abandons may have gone further.
+    fileprivate func supersedes(_ other: MembershipRecord) -> Bool {
+        (position.term.era, position.lsn) > (other.position.term.era, other.position.lsn)
     }
 }

@@ -222,6 +222,16 @@ import Testing
         #expect(again.membership == five && again.raft.membership == Self.members)
     }
 
+    @Test func aMembershipFromBeforeAForcedTakeoverIsOutdatedWhateverItsLSN() throws {
+        let log = try open(try disk())
+        let five = Self.members.setting(Member(id: "n5", number: NodeNumber(5), role: .voter, address: "n5:1"))
+        let abandoned = MembershipRecord(position: RaftLogPosition(lsn: LSN(70), term: Term(2)), membership: five)
+        let forced = MembershipRecord(
+            position: RaftLogPosition(lsn: LSN(9), term: Term(2).nextEra), membership: Self.members)
+        #expect(log.updateMembership(abandoned) && log.updateMembership(forced))
+        #expect(!log.updateMembership(abandoned) && log.membership == Self.members)
+    }
+
     /// It used to know nobody until its first append, and took every certificate of the authority for a member's.
     @Test func aNodeKnowsTheMembersFromTheMomentItJoined() throws {
         let disk = SimulatedDisk()
