@@ -116,9 +116,12 @@ package final class BackupService: NodeComponent {
         }
     }
 
+    /// Nothing after a gap in the log can be restored until there is a new base backup.
+    private var hasGapAfterNewest: Bool { archiver.timeline?.gaps.last ?? .zero > newest?.position.lsn ?? .limit }
+
     /// A base backup is due on schedule, and when the last one and the log no longer add up to the database.
     private var isBaseBackupDue: Bool {
-        guard let newest, archiver.timeline?.gaps.last ?? .zero <= newest.position.lsn else { return true }
+        guard let newest, !hasGapAfterNewest else { return true }
         if case .streamed(let source) = database.backupMethod, newest.node == identity.nodeID,
             newest.site?.unloggedWrites != source.unloggedWrites
         {
@@ -177,7 +180,7 @@ package final class BackupService: NodeComponent {
         let now = clock.date
         do {
             guard let end = try await archiver.run(catalog, disabledEvents: database.disabledEvents) else { return }
-            if let time = end.time, status.restorableSince != nil {
+            if let time = end.time, status.restorableSince != nil, !hasGapAfterNewest {
                 status.restorableUntil = max(status.restorableUntil ?? "", time.formatted(.iso8601))
             }
             // On a bridge, the first restorable moment comes a little after the first base backup.

@@ -21,6 +21,7 @@ struct BackupCommand: AsyncParsableCommand {
         func run() async throws {
             let api = try LocalAgentClient(options.load())
             var before: BackupStatus = try await api.call(.post, "/backup")
+            let asked: String = before.member
             let askedAt = Date()
             if !json { print("\(before.member) makes the backup; it continues if you interrupt this command") }
             var status: BackupStatus = try await follow(api, after: before)
@@ -30,6 +31,7 @@ struct BackupCommand: AsyncParsableCommand {
                 status = try await follow(api, after: before)
             }
             if json { return try status.printAsJSON() }
+            if status.member != asked { print("\(status.member) has made it instead, because \(asked) could not") }
             for note in status.notes ?? [] { print("about this backup: \(note)") }
             print("\(status.lastCopy ?? "the backup") is complete")
         }
@@ -54,7 +56,8 @@ struct BackupCommand: AsyncParsableCommand {
                 if status?.copyingMB == nil, let failure = status?.failure,
                     Self.counts(failure, before: before.failure, hasBegun: hasBegun, after: .now - asked)
                 {
-                    throw CLIError(failure.addingRemedy("Fix the cause, and run `wolfscale backup now` again"))
+                    throw CLIError(
+                        failure.addingRemedy("When you have corrected that, run `wolfscale backup now` again"))
                 }
                 if !hasBegun, .now - asked > .seconds(60) {
                     throw CLIError(

@@ -84,14 +84,16 @@ struct BridgeCommand: AsyncParsableCommand {
             let api: LocalAgentClient = try LocalAgentClient(options.load())
             if !yes, !dryRun {
                 try ConfirmationPrompt.ask(
-                    "Whatever differs from the primary site will be exported and replaced. Until then, this site cannot take over."
-                        + (try delayWarning(options)))
+                    try delayWarning(options)
+                        + "Whatever differs from the primary site will be exported and replaced. Until then, this site cannot take over."
+                )
             }
             let status: SiteDataReloadStatus = try await api.call(
                 .post, "/bridge/resync", body: SiteReloadRequest(dryRun: dryRun), timeout: surveyTimeout)
             guard dryRun || noWait else { return try await follow(status, api, json: json) }
             if json { return try status.printAsJSON() }
-            print(dryRun ? "this site can be resynchronised" : "the comparison has begun; see `wolfscale status`")
+            guard dryRun else { return print("the comparison has begun; see `wolfscale status`") }
+            print(try delayWarning(options) + "this site can be resynchronised")
         }
     }
 
@@ -119,12 +121,11 @@ struct BridgeCommand: AsyncParsableCommand {
             let check: SiteDataReloadStatus = try await api.call(
                 .post, "/bridge/reload", body: SiteReloadRequest(dryRun: true, replace: replace), timeout: surveyTimeout
             )
-            let preview = check.preview?.text ?? ""
+            let preview: String = try (check.preview?.text ?? "") + delayWarning(options)
             if dryRun { return json ? try check.printAsJSON() : print(preview + "this site can be loaded") }
             if !yes {
                 try ConfirmationPrompt.ask(
-                    preview + "All databases of this site will be replaced by those of the other site."
-                        + (try delayWarning(options)))
+                    preview + "All databases of this site will be replaced by those of the other site.")
             }
             let body = try await api.send(
                 .post, "/bridge/reload", body: SiteReloadRequest(replace: replace), timeout: surveyTimeout)
@@ -135,7 +136,7 @@ struct BridgeCommand: AsyncParsableCommand {
 
     private static func delayWarning(_ options: ConfigFileOption) throws -> String {
         guard try options.load().replication.delaySeconds > 0 else { return "" }
-        return " This site is delayed, and loses its older data: it gets every change that the delay holds back."
+        return "This site is delayed, and loses its older data: it gets every change that the delay holds back.\n"
     }
 
     private static func follow(_ started: SiteDataReloadStatus, _ api: LocalAgentClient, json: Bool) async throws {
