@@ -229,6 +229,7 @@ import Testing
             }
             try await bridge.clock.sleep(for: .seconds(200))
             #expect(b.ids == [1] && b.backend.problem?.code == .needsResync)
+            #expect(a.backend.problem == nil, "the primary site ships again, so that backups continue")
             _ = try await b.delay.suspend()
             try await bridge.expectRows([1, 2])
             _ = try await b.delay.resume()
@@ -343,6 +344,37 @@ import Testing
             try await bridge.wait("b is just before the mistake") { b.ids == [1] }
             _ = try await b.delay.resume()
             try await bridge.wait("b has caught up", within: .seconds(150)) { b.ids == [1, 2, 4] }
+        }
+    }
+
+    @Test func aResumeDoesNotClaimToHoldBackWhatASuspensionHasReleased() async throws {
+        try await withDelay { bridge, a, b in
+            try await bridge.commit(1, at: a)
+            try await bridge.clock.sleep(for: .seconds(1))
+            b.nodes[0].channelDelay = .seconds(5)
+            _ = try await b.delay.suspend()
+            try await bridge.clock.sleep(for: .milliseconds(100))
+            #expect(try await b.delay.resume().next == nil && b.ids == [])
+        }
+    }
+
+    /// The site was the primary, and its abandoned log was longer than the one that replaces it.
+    @Test func aFormerPrimaryKeepsItsDelayAfterAReload() async throws {
+        try await withDelay { bridge, a, b in
+            _ = try await b.delay.suspend()
+            try await bridge.clock.sleep(for: .seconds(2))
+            try await bridge.switchOver(SwitchoverRequest(), at: b)
+            try await bridge.settle()
+            let repair = try await bridge.lose(a)
+            for id in 1...200 { try await bridge.commit(id, at: b) }
+            try await bridge.switchOver(SwitchoverRequest(force: true), at: a)
+            repair()
+            try await bridge.wait("b has diverged") { b.state == .diverged && b.backend.orphans != nil }
+            _ = try await b.delay.resume()
+            _ = try await b.backend.reloadSite(SiteReloadRequest())
+            try await bridge.wait("b follows") { b.state == .replica }
+            try await bridge.commit(201, at: a)
+            #expect(try await !bridge.clock.wait(upTo: .seconds(30)) { b.ids != [] })
         }
     }
 }

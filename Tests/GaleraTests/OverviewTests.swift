@@ -126,4 +126,36 @@ import Testing
             try await bridge.settle()
         }
     }
+
+    @Test func aRestoredPrimaryFirstNeedsAStandbyThatRuns() async throws {
+        try await ModelBridge.with(ModelBridge.Layout(sizes: [1, 1])) { bridge, a, b in
+            let backup: ModelDisk = a.nodes[0].disk
+            try await bridge.commit(1, at: a)
+            try await bridge.settle()
+            b.nodes[0].shutDown()
+            a.galera.restore(backup)
+            try await bridge.wait("the primary site needs a copy") { a.backend.problem?.code == .needsCopy }
+            try await bridge.wait("status names the standby site") { a.status.overview?.cause?.member == b.id }
+            b.galera.bootstrap()
+            try await bridge.wait("status names the switchover") {
+                a.status.overview?.cause?.nextStep.contains("switchover --to db2") == true
+            }
+        }
+    }
+
+    @Test func aPrimaryThatLacksBinlogsNamesTheNodeThatMayHaveThem() async throws {
+        try await ModelBridge.with(ModelBridge.Layout(sizes: [3, 1])) { bridge, a, _ in
+            a.kill()
+            try a.insert(1)
+            for node in a.nodes.dropFirst() where node.catchUp() { node.purgeBinlogs() }
+            a.nodes[0].shutDown()
+            try a.start()
+            try await bridge.wait("status names the node") {
+                a.status.overview?.cause?.nextStep.hasPrefix("Start MariaDB on \(a.nodes[0].address), which may")
+                    == true
+            }
+            a.nodes[0].start()
+            try await bridge.expectRows([1])
+        }
+    }
 }

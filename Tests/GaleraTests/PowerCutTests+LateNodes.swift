@@ -171,6 +171,19 @@ extension PowerCutTests {
             try await bridge.waitForInconsistentNode(at: b)
         }
     }
+
+    /// The stopped node has synced more than the others, so the runbook bootstraps it. Its binlog shows no crash.
+    @Test func aNodeThatWasStoppedJustBeforeTheCutDoesNotLookLikeARestore() async throws {
+        try await ModelBridge.with { bridge, a, _ in
+            try await bridge.sync(a, binlog: false, engine: false)
+            for id in 1...3 { try await bridge.commit(id, at: a) }
+            try #require(a.nodes.first { $0 !== a.nodeInUse }).shutDown()
+            try await bridge.commit(4, at: a)
+            try await bridge.cyclePower(of: a)
+            try await bridge.insertWhenWritable(5, at: a)
+            try await bridge.expectRows([1, 2, 3, 4, 5])
+        }
+    }
 }
 
 extension ModelBridge {

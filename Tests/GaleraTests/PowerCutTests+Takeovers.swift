@@ -115,6 +115,36 @@ extension PowerCutTests {
             try await bridge.expectRows(Array(1...6))
         }
     }
+
+    /// The repair after the cut hides the crash, and with it the hole in the binlog.
+    @Test func aSiteThatRecoveredAfterAForcedFailoverExportsWhatItsBinlogLost() async throws {
+        try await ModelBridge.with(.init(sizes: [1, 1])) { bridge, a, b in
+            try await bridge.sync(a, binlog: false, engine: true)
+            let repair = try await bridge.lose(a)
+            for id in 1...2 { try await bridge.commit(id, at: a) }
+            a.nodes[0].syncEngine()
+            try await bridge.cyclePower(of: a)
+            try await bridge.insertWhenWritable(3, at: a)
+            try await bridge.switchOver(SwitchoverRequest(force: true), at: b)
+            repair()
+            try await bridge.wait("a has diverged") { a.state == .diverged && a.backend.orphans != nil }
+            _ = try await a.backend.reloadSite(SiteReloadRequest())
+            try await bridge.expectRows([])
+            #expect(try a.exportedRows().isSuperset(of: [1, 2, 3]))
+        }
+    }
+
+    @Test func aStandbysWriteUnderAUsedGTIDIsFoundAfterARestart() async throws {
+        try await ModelBridge.with(.init(sizes: [1, 1])) { bridge, _, b in
+            b.kill()
+            b.nodes[0].disk.engine.lastGTID.sequence = 0
+            try b.nodes[0].commit(ModelWriteSet([ModelChange(id: 1, after: 1)]))
+            b.nodes[0].shutDown()
+            b.galera.bootstrap()
+            try b.start()
+            try await bridge.expectRows([])
+        }
+    }
 }
 
 extension ModelBridge {

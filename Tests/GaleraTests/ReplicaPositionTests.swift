@@ -141,4 +141,24 @@ import Testing
         try site.start()
         try await bridge.wait("both nodes run") { lost.isMember }
     }
+
+    @Test func aSiteThatHasOnlyAnEstimateOfItsPositionIsNotElected() async throws {
+        try await ModelBridge.with(.init(sizes: [1, 1], hasWitness: true)) { bridge, a, b in
+            b.galera.dropsPositionRows = true
+            try await bridge.sync(b, binlog: true, engine: false)
+            for id in 1...3 { try await bridge.commit(id, at: a) }
+            try await bridge.expectRows([1, 2, 3])
+            a.kill()
+            b.cutPower()
+            b.galera.cutPower()
+            b.nodes[0].disk.engine.replicaPosition = GTIDPosition()
+            b.nodes[0].disk.engine.positions = ModelPositionTable()
+            b.galera.bootstrap(withNewUUID: true)
+            try b.start()
+            try #require(b.galera.rows[3] == nil)
+            #expect(try await !bridge.clock.wait(upTo: .seconds(30)) { b.isWritable })
+            try a.start()
+            try await bridge.expectRows([1, 2, 3])
+        }
+    }
 }

@@ -174,4 +174,51 @@ import Testing
             #expect(b.cluster.authority == .interim && b.backend.drillStatus.state == .open)
         }
     }
+
+    @Test func aHalfLoadedSiteIsNotForcedToTakeOverJustAfterARestart() async throws {
+        try await ModelBridge.with(ModelBridge.Layout(sizes: [1, 1])) { bridge, a, b in
+            _ = try await b.backend.reloadSite(SiteReloadRequest())
+            try await bridge.catchMoment { b.nodes[0].hasReloadMarker }
+            a.kill()
+            b.kill()
+            try b.start()
+            await bridge.expectRefusal(
+                "holds only a part of the other site's data", SwitchoverRequest(force: true), at: b)
+        }
+    }
+
+    @Test func aDrillDoesNotSaveANodeThatIsDisabledMeanwhile() async throws {
+        try await ModelBridge.with(ModelBridge.Layout(sizes: [1, 3])) { bridge, _, b in
+            _ = try await b.backend.startDrill(DrillStartRequest(seconds: 60, compare: false))
+            try await bridge.clock.sleep(for: .milliseconds(100))
+            try #require(b.drillSnapshot == nil)
+            _ = try await b.backend.setService(NodeServiceRequest(node: "\(b.nodes[0].address)", inService: false))
+            b.nodes[0].isDamaged = true
+            try await bridge.wait("the drill is open") { b.backend.drillStatus.state == .open }
+            #expect(b.drillSnapshot == b.nodes[1].rows)
+        }
+    }
+
+    /// On its own, this reload would become a resynchronisation.
+    @Test func aReloadOfAnUnprovenSiteDoesNotJoinAResync() async throws {
+        try await ModelBridge.with { bridge, _, b in
+            b.isComparisonStalled = true
+            b.backend.site.continuity.markUnproven("a test says so")
+            try await bridge.wait("the sites are being compared") { b.backend.reloadStatus.step == "copying" }
+            let reason = await refusal { try await b.backend.reloadSite(SiteReloadRequest()) }
+            #expect(reason.hasPrefix("a resynchronisation of this site is in progress"))
+        }
+    }
+
+    @Test func aDrillDiscardsItsWritesAgainIfARestoreBringsThemBack() async throws {
+        try await ModelBridge.with(ModelBridge.Layout(sizes: [1, 1])) { bridge, _, b in
+            _ = try await b.backend.startDrill(DrillStartRequest(seconds: 60, compare: false))
+            try await bridge.insertWhenWritable(1, at: b)
+            let backup: ModelDisk = b.nodes[0].disk
+            _ = try b.backend.endDrill(DrillEndRequest())
+            try await bridge.catchMoment { b.backend.drillStatus.discarded != nil }
+            b.galera.restore(backup)
+            try await bridge.expectRows([])
+        }
+    }
 }

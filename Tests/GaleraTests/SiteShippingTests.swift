@@ -93,4 +93,21 @@ import Testing
             try await bridge.expectRows([1, 2, 3])
         }
     }
+
+    @Test func failedDDLAtAStandbyIsNoWriteOfItsOwnAfterAnSST() async throws {
+        try await ModelBridge.with(ModelBridge.Layout(sizes: [1, 3])) { bridge, a, b in
+            let used: ModelGaleraNode = try #require(b.nodeInUse)
+            let other: ModelGaleraNode = try #require(b.nodes.first { $0 !== used })
+            try used.commit(ModelWriteSet(statement: "CREATE TABLE shop.t", failsAt: Set(b.nodes.map(\.name))))
+            other.shutDown()
+            other.forgetState()
+            other.start()
+            try await bridge.clock.sleep(for: .seconds(5))
+            _ = try await b.backend.setService(NodeServiceRequest(node: "\(used.address)", inService: false))
+            try await bridge.commit(1, at: a)
+            try await bridge.clock.sleep(for: .seconds(15))
+            try await bridge.expectRows([1])
+            #expect(b.nodeInUse === other && !bridge.hasLogged("was written at this site"))
+        }
+    }
 }

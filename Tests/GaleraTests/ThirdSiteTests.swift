@@ -54,4 +54,78 @@ import Testing
             #expect(a.status.overview?.cause?.nextStep.contains("let a new one join") == false)
         }
     }
+
+    @Test func aSiteThatHasReceivedAFormerPrimarysOrphansIsNotAdopted() async throws {
+        try await ModelBridge.simulate(ModelBridge.Layout(sizes: [1, 1, 1], nativeReplicas: [1])) { bridge in
+            let (a, b, c) = (bridge.sites[0], bridge.sites[1], bridge.sites[2])
+            for agent in bridge.agents { try agent.start() }
+            try await bridge.wait("c follows") { c.state == .replica }
+            a.kill()
+            try a.insert(1)
+            try await bridge.clock.sleep(for: .seconds(15))
+            try await bridge.switchOver(SwitchoverRequest(force: true), at: c)
+            _ = c.node.peers.setPause(seconds: 3_600)
+            try await bridge.wait("b does not adopt itself") { b.cluster.isPaused }
+            b.nodes[0].removeNativeChannel()
+            try a.start()
+            try await bridge.wait("a has exported its orphan") { a.state == .diverged && a.backend.orphans != nil }
+            try await bridge.clock.sleep(for: .seconds(2))
+            _ = try await a.discardOrphans()
+            _ = c.node.peers.setPause(seconds: 0)
+            try await bridge.wait("status names the orphan") {
+                b.backend.problem?.reason.contains("which the bridge has never shipped") == true
+            }
+            _ = try await b.backend.resyncSite(SiteReloadRequest())
+            try await bridge.expectRows([])
+        }
+    }
+
+    /// The lost site's snapshot has a row that never reaches the log.
+    @Test func aReloadBeginsAgainWhenAThirdSiteTakesOver() async throws {
+        try await ModelBridge.with(ModelBridge.Layout(sizes: [1, 1, 1])) { bridge, a, b in
+            let c: ModelSite = bridge.sites[2]
+            a.nodes[0].dumpDelayMax = .seconds(3_600)
+            _ = try await c.backend.reloadSite(SiteReloadRequest())
+            try await bridge.catchMoment { c.backend.reloadStatus.step == "copying" }
+            try a.insert(1)
+            try await bridge.catchMoment { c.backend.reloadStatus.step == "waiting for the log" }
+            a.kill()
+            try await bridge.clock.sleep(for: .seconds(15))
+            try await bridge.switchOver(SwitchoverRequest(force: true), at: b)
+            try await bridge.wait("c is reloaded") { c.backend.reloadStatus.state == .finished }
+            #expect(c.galera.rows == b.galera.rows)
+        }
+    }
+
+    @Test func aSiteThatAwaitsItsAdoptionHasNoOrphansAfterAForcedFailover() async throws {
+        try await ModelBridge.simulate(ModelBridge.Layout(sizes: [1, 1, 1], nativeReplicas: [1])) { bridge in
+            let (a, b, c) = (bridge.sites[0], bridge.sites[1], bridge.sites[2])
+            for agent in bridge.agents { try agent.start() }
+            try await bridge.wait("c follows") { c.state == .replica }
+            c.kill()
+            try await bridge.commit(1, at: a)
+            try await bridge.wait("b has stored that") { b.cluster.committed == a.cluster.committed }
+            for site in [a, b] { site.kill() }
+            try c.start()
+            try await bridge.clock.sleep(for: .seconds(10))
+            try await bridge.switchOver(SwitchoverRequest(force: true), at: c)
+            try b.start()
+            try await bridge.wait("b follows the new log") { b.cluster.lastTerm == c.cluster.lastTerm }
+            #expect(b.state == .provisioning)
+        }
+    }
+
+    @Test func aThirdSiteCanBeForcedAfterTheLeaderHasLostItsMajority() async throws {
+        try await ModelBridge.with(ModelBridge.Layout(sizes: [1, 1, 1])) { bridge, a, b in
+            let c: ModelSite = bridge.sites[2]
+            let switchover = Task { try await bridge.switchOver(SwitchoverRequest(to: b.id), at: a) }
+            try await bridge.catchMoment { a.voters.count == 2 }
+            b.kill()
+            _ = await switchover.result
+            try await bridge.wait("a has stepped down") { a.state == .fencing }
+            try await bridge.clock.sleep(for: .seconds(5))
+            try await bridge.switchOver(SwitchoverRequest(force: true), at: c)
+            try await bridge.insertWhenWritable(1, at: c)
+        }
+    }
 }

@@ -36,6 +36,7 @@ extension GaleraBackend: SiteRepairOperations {
     package func setService(_ request: NodeServiceRequest) async throws(AdministrationError) -> GaleraNodeStatus {
         try operations.runner.admit(.changeNodeService)
         let node: MonitoredGaleraNode = try site.service.set(request)
+        if !request.inService { try await refusing { try await operations.release(node) } }
         try await administer {
             _ = try await clock.wait(upTo: Self.serviceChangeTimeout) {
                 guard node.isReachable else { return true }

@@ -58,7 +58,7 @@ extension GaleraBackend {
 
     package var problem: Problem? {
         if let problem = environment.logProblem(leads: false) { return problem }
-        if let problem = monitor.problem, problem.blocksReload { return problem }
+        if let problem = monitor.problem, problem.code.blocksOperations { return problem }
         return operations.urgentProblem ?? monitor.problem.map(operations.explain)
     }
 

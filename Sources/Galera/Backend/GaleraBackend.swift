@@ -99,6 +99,7 @@ package final class GaleraBackend: DatabaseBackend, GaleraSiteComponent {
     package var environment: NodeEnvironment { site.environment }
 
     package func start() {
+        continuity.noteUnrecordedGap()
         executor.start()
         operations.start()
     }
@@ -121,10 +122,15 @@ package final class GaleraBackend: DatabaseBackend, GaleraSiteComponent {
         if site.state.isRunning, let node = readableNode ?? site.chosen {
             apiAccount.reconcile(at: node, isWritable: writableNode == node.address)
         }
+        if skipsGapAutomatically { skipping.startIfDue { try await self.starter.skipGap() } }
+    }
+
+    /// Whether no other site will ask for a resynchronisation, until which nothing would be shipped or backed up.
+    private var skipsGapAutomatically: Bool {
         // No other site needs the lost transactions, and the next base backup has them.
-        if cluster.isOnlyDatabase, starter.isStuck || continuity.unproven != nil && site.state.isRunning {
-            skipping.startIfDue { try await self.starter.skipGap() }
-        }
+        if starter.isStuck { return cluster.isOnlyDatabase }
+        return continuity.unproven != nil && site.isSource && site.state.isRunning
+            && cluster.otherSites.allSatisfy(cluster.isDelayed)
     }
 
     /// Keeps this site the primary while its agent restarts.
@@ -188,7 +194,7 @@ package final class GaleraBackend: DatabaseBackend, GaleraSiteComponent {
 
     private func handle(_ event: ClusterEvent) {
         handover.handle(event)
-        if case .raft(.membershipChanged(_, let lsn)) = event { continuity.noteMembership(at: lsn) }
+        if case .raft(.membershipChanged(let membership, let lsn)) = event { continuity.note(membership, at: lsn) }
         guard case .report(let peer) = event, let report = cluster.reports[peer]?.content else { return }
         monitor.readReports()
         if let topology = report.topology, let member = cluster.knownMembership[peer] {

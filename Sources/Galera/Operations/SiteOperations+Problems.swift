@@ -32,6 +32,11 @@ extension SiteOperations {
         if policy.transferObstacle == nil, let failure = automatic.failure(of: .load) {
             return Problem(.needsCopy, reason: "this site cannot be loaded yet: \(failure)")
         }
+        // Without advice here, status names what keeps the other site from being the primary.
+        if !cluster.isLeader, case .answers(let id, let state) = policy.facts.primary, state != .primary {
+            return Problem(
+                problem.code, reason: problem.reason, action: "waiting until the site of \(id) is the primary")
+        }
         guard site.awaitsAdoption else { return problem }
         return Problem(
             .awaitingAdoption, reason: automatic.failure(of: .adopt) ?? adoption.progress.failure ?? need.description)
@@ -45,7 +50,7 @@ extension SiteOperations {
             return Problem(
                 .diverged, reason: "this site cannot undo its orphans", advice: "run `wolfscale bridge resync` there")
         }
-        if facts.isWholeButUncompared, cluster.areOtherSitesSilent {
+        if runner.needsForcedTakeover {
             return Problem(
                 .needsResync, reason: "this site must be compared with the primary site, whose agent does not answer",
                 action: "waiting for that agent",
@@ -68,12 +73,9 @@ extension SiteOperations {
     private var adviceForStandby: String? {
         let others: [Member] = cluster.otherSites
         guard others.allSatisfy({ cluster.isDelayed($0) || $0.galera?.awaitsAdoption == true }),
-            let other = others.first(where: { cluster.recentReport(of: $0.number) != nil })
+            let other = others.first(where: { $0.galera?.awaitsAdoption == true })
         else { return nil }
-        return other.galera?.awaitsAdoption == true
-            ? "run `wolfscale bridge resync` on \(other.id), which can no longer be adopted without a comparison"
-            : "run `wolfscale delay suspend` on \(other.id) when you no longer need its older data, and "
-                + "`wolfscale delay resume` once it is resynchronised"
+        return "run `wolfscale bridge resync` on \(other.id), which can no longer be adopted without a comparison"
     }
 
     private func reasonToResync(_ facts: SiteFacts) -> String? {

@@ -19,6 +19,7 @@ final class SiteOperations: GaleraSiteComponent {
     /// How long a command waits for nodes that have missed a few probes.
     private static let nodeWait: Duration = .seconds(3)
     private static let adoptionWait: Duration = .seconds(30)
+    private static let releaseWait: Duration = .seconds(10)
     private static let cancelWait: Duration = .seconds(30)
     /// How long an agent that has just joined may take to receive the log, and to probe its nodes.
     private static let startWait: Duration = .seconds(5)
@@ -47,6 +48,7 @@ final class SiteOperations: GaleraSiteComponent {
         {
             site.retry()
         }
+        if reload.hasLostSource { runner.interrupt() }
         automatic.reconcile()
         runner.reconcile()
     }
@@ -58,6 +60,7 @@ final class SiteOperations: GaleraSiteComponent {
         if site.chosen != nil, !site.state.isRunning, !cluster.isLeader, runner.policy.facts.running == nil {
             _ = try await continuity.checkFencedSite(through: cluster.committed)
         }
+        if case .resync? = runner.policy.facts.running { try runner.admit(.reload) }
         let mustExport: Bool = continuity.unproven?.mayHaveOwnWrites == true && request.replace == nil
         return try await transfer(mustExport ? .resync : .reload, request)
     }
@@ -125,6 +128,17 @@ final class SiteOperations: GaleraSiteComponent {
             runner.start(adoption, isAutomatic: false)
         }
         return adoption.status
+    }
+
+    /// Makes the running operation continue through another node, because an administrator may now change this one.
+    func release(_ node: MonitoredGaleraNode) async throws {
+        guard site.referenceNode == node.id, let name = runner.policy.facts.running?.name,
+            try await !runner.interrupt(waitingUpTo: Self.releaseWait)
+        else { return }
+        throw AdministrationError.unavailable(
+            reason:
+                "\(node.label) is out of service, but \(name) still uses it; repeat this command before you work on it",
+            retryAfterSeconds: 5)
     }
 
     func cancel() async throws -> SiteCancellation {

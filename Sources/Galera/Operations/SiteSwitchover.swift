@@ -34,9 +34,11 @@ final class SiteSwitchover: GaleraSiteComponent {
     var site: GaleraSite { monitor.site }
     private var state: BridgeRoleState { site.state }
 
-    /// Whether this site's data is whole, but no other site is left to compare it with. With a witness there may be a
-    /// leader, but only an administrator may let it take writes as it is.
-    private var needsForcedTakeover: Bool { runner.policy.facts.isWholeButUncompared && cluster.areOtherSitesSilent }
+    /// Whether another member leads, and answers. An agent without a vote is not told when the leader steps down.
+    private var hasLeaderToAsk: Bool {
+        guard let report = cluster.leader.flatMap(cluster.recentReport) else { return false }
+        return report.database != .fencing || cluster.leaderKnownUntil.map { clock.now < $0 } == true
+    }
 
     /// Why a member of the Galera cluster cannot be fenced; nil if all can.
     private var fencingObstacle: String? {
@@ -84,16 +86,18 @@ final class SiteSwitchover: GaleraSiteComponent {
             request.to = member.id
         }
         await cluster.awaitFirstReports()
-        let leads = cluster.leadsForOwnSite && !needsForcedTakeover
-        if !leads, !needsForcedTakeover, let leader = cluster.leader, cluster.recentReport(of: leader) != nil {
-            return nil
-        }
+        let unnoticedNeed: CopyNeed? = request.force == true ? try await unnoticedNeed() : nil
+        let leads = cluster.leadsForOwnSite && !runner.needsForcedTakeover
+        if !leads, !runner.needsForcedTakeover, hasLeaderToAsk { return nil }
         let isForced = request.force == true
         let target = try moveTarget(request.to, leads: leads, isForced: isForced)
         if target.number == identity.number ? applyDelay.isInForce : cluster.isDelayed(target) {
             throw .refused(reason: target.delayObstacle)
         }
-        let move = siteMove(to: target, leads: leads)
+        var move = siteMove(to: target, leads: leads)
+        if let unnoticedNeed, target.number == identity.number, case .ready = move.target {
+            move.target = .troubled(reason: unnoticedNeed.description)
+        }
         if isForced, move.source == .running, move.target == .silent {
             throw .refused(
                 reason: "the site of \(move.from) is the primary already, and takes writes; nothing has to move")
@@ -114,6 +118,20 @@ final class SiteSwitchover: GaleraSiteComponent {
                         + "\(target.id), and is exported when the old site comes back." : nil)
         }
         return try await leadership.move(to: target.number, abandoning: isAbandoned)
+    }
+
+    /// Why this site's data is not complete. An agent that has had no leader since it started has not checked that yet.
+    private func unnoticedNeed() async throws(AdministrationError) -> CopyNeed? {
+        if site.awaitsAdoption { return .notAdopted }
+        guard !cluster.isLeader, !state.isRunning, let node = site.chosen else { return nil }
+        let facts: SiteFacts = runner.policy.facts
+        switch facts.running {
+        case .drill?, .reload(.optional)?, .resync(.optional)?, .resync(.required)?: return nil
+        case .reload?, .resync?, .adoption?, nil: if facts.unfinishedResync == .required { return nil }
+        }
+        do { return try await node.connection.hasReloadMarker() ? .partlyLoaded : nil } catch {
+            throw .unavailable(reason: "cannot check this site's data on \(node.name): \(error)", retryAfterSeconds: 1)
+        }
     }
 
     private func moveTarget(_ id: String?, leads: Bool, isForced: Bool) throws(AdministrationError) -> Member {

@@ -57,6 +57,8 @@ final class GaleraSite: NodeComponent {
     private(set) var choice = GaleraNodeChoice(id: nil, reason: "no endpoint has been probed yet")
     /// The cluster UUID and GTID domain that each node must report.
     var expected: GaleraClusterIdentity?
+    /// The node that an operation has last chosen to compare and to write through.
+    var referenceNode: GaleraNodeID?
     var memory = PersistedSiteState() { didSet { if memory != oldValue { saveState(memory, as: Self.memoryKey) } } }
     /// The primary site's scheduled events; nil if never reported. They are stored, since this site may be promoted.
     var events: SiteEventSchedulerState? {

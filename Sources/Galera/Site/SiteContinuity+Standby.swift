@@ -30,7 +30,7 @@ extension SiteContinuity {
         }
         try await site.syncToDisk(site.usableNodes)
         let baseline = record.standby?.baseline ?? cluster.membership.galeraBaseline
-        record.standby = .init(own: own, baseline: baseline)
+        record.standby = .init(own: own, baseline: baseline, gap: record.standby?.gap)
         (record.syncPoints, record.idle, record.replayStart) = ([:], nil, nil)
         record.syncedSeqno = readings[0].resumePoint.seen.lastCommitted
         record.syncedPosition = GTIDState(held.restricted(to: site.otherDomains).gtids)
@@ -86,7 +86,8 @@ extension SiteContinuity {
         let nodes = site.usableNodes
         for node in nodes {
             guard let seen = node.observationSinceSyncPoint else { continue }
-            if isInStep(node), let syncPoint = record.syncPoints[node.name], seen.lastLogged != syncPoint.nodeSequence,
+            if let syncPoint = record.syncPoints[node.name], syncPoint.describes(seen),
+                seen.lastLogged != syncPoint.nodeSequence,
                 seen.lastLogged <= syncPoint.sequence
             {
                 markUnproven("somebody has written at this standby site, under a GTID that was used before")
@@ -102,11 +103,15 @@ extension SiteContinuity {
 
     /// Records where the log has a gap, so that the site applies its backlog up to there and no further. Call this with
     /// each change of the membership.
-    func noteMembership(at lsn: LSN) {
+    func note(_ membership: Membership, at lsn: LSN) {
         guard let standby = record.standby else { return }
-        let baseline: GTIDPosition = cluster.membership.galeraBaseline.position.excluding(site.ownDomain)
+        let baseline: GTIDPosition = membership.galeraBaseline.position.excluding(site.ownDomain)
         record.standby?.gap = standby.baseline.position.covers(baseline) ? nil : min(standby.gap ?? lsn, lsn)
+        saveIfChanged()
     }
+
+    /// Call this when the agent starts. If it has stopped before it could record a gap, the site applies nothing more.
+    func noteUnrecordedGap() { if record.standby?.gap == nil { note(cluster.membership, at: .zero) } }
 
     /// What a site must hold before it applies the log. A delayed site that stops at a gap need not hold the gap.
     var requiredBaseline: GTIDPosition {
@@ -170,12 +175,24 @@ extension SiteContinuity {
         }
     }
 
+    /// Whether a standby site may lack transactions that its position includes. It must then neither apply the next ones,
+    /// nor be elected. (B3)
+    var hasEstimatedPosition: Bool {
+        record.standby != nil && unproven != nil && record.mayLackAfter.keys.contains(where: site.otherDomains.contains)
+    }
+
     /// Marks the site as unproven unless some node's binlog shows all that a former primary site has beyond the log.
     func checkFormerPrimary(_ readings: [Reading]) async throws {
         guard let end = readings.first?.resumePoint.end else { return }
         // An earlier release kept no record, and a new host has none. A channel began at the site's last own transaction.
         let hasFollowed = end.last.map { last in readings.contains { $1.seen.slavePosition.covers(last) } } ?? true
-        guard record.hasLed || !hasFollowed || readings.haveUnshippedWrites else { return }
+        // It may have been promoted since, and a crash may have taken all its new writes from the binlogs.
+        let hasFollowedSinceCrash: Bool = readings.allSatisfy { _, resumePoint in
+            resumePoint.crashes.last.map(resumePoint.seen.logged(since:))?.contains {
+                site.otherDomains.contains($0.domain)
+            } ?? true
+        }
+        guard record.hasLed || !hasFollowed || !hasFollowedSinceCrash || readings.haveUnshippedWrites else { return }
         if readings.haveAllCrashed, !readings.contains(where: \.resumePoint.showsAllWrites) {
             markUnproven("all its nodes crashed, so it may have commits that its binary logs have lost")
         }

@@ -87,8 +87,8 @@ package final class ApplyDelay {
     /// The last entry that the relay may send; nil if it may send all.
     package var limit: LSN? {
         if isInForce { return min(orderedLimit, gap ?? .limit) }
-        // A site that takes over must apply all that it has, and is unproven afterwards.
-        return cluster.leadsForOwnSite ? nil : gap
+        // A site that is forced to take over must apply all that it has, and is unproven afterwards.
+        return cluster.authority == .sole ? nil : gap
     }
 
     private var orderedLimit: LSN {
@@ -116,7 +116,7 @@ package final class ApplyDelay {
     func status(in state: ApplyDelayStatus.State) -> ApplyDelayStatus {
         var status: ApplyDelayStatus = ApplyDelayStatus(
             state: state, delaySeconds: configuration.replication.delaySeconds, appliedLSN: applied,
-            releasedLSN: max(released, min(applied, cluster.committed)),
+            releasedLSN: max(released, min(passed, cluster.committed)),
             storedLSN: min(cluster.durable, cluster.committed))
         switch record {
         case .held(_, let since), .suspended(let since): status.since = since.formatted(.iso8601)
@@ -137,7 +137,8 @@ package final class ApplyDelay {
         forgetReplacedEntries()
         noteArrivals()
         guard state == .scheduled else { return }
-        release(through: passed)
+        // Until a diverged member is reloaded, its position counts the entries of another log.
+        release(through: min(passed, cluster.committed))
         guard due < cluster.committed else { return }
         search.startIfDue { [self] in
             while state == .scheduled, try await searchOnce() {}

@@ -271,8 +271,10 @@ package final class ModelGaleraNode {
 
     func receive(_ writeSets: [ModelWriteSet]) {
         if receiveQueue.isEmpty { server?.process.schedule(after: applyDelay) { self.catchUp() } }
-        // The server commits such a transaction's `gtid_slave_pos` before its rows.
-        if receiveQueue.isEmpty, let next = writeSets.first, next.beginsWithSequence, let gtid = next.sourceGTID {
+        // A node without the channel commits such a transaction's `gtid_slave_pos` before its rows.
+        if receiveQueue.isEmpty, let next = writeSets.first, next.origin != name, next.beginsWithSequence,
+            let gtid = next.sourceGTID
+        {
             disk.engine.replicaPosition = disk.engine.replicaPosition.setting(gtid)
         }
         receiveQueue += writeSets

@@ -76,10 +76,22 @@ final class SiteAdoption: SiteOperationSteps, GaleraSiteComponent {
 
     /// The standby site is surveyed first, so that a running channel cannot make it seem ahead of the primary site.
     private func plan(_ request: SiteAdoptionRequest) async throws -> SiteAdoptionPlan {
-
         let standby = try await site.summary()
         let primary = try await site.askPrimary(.survey(withSizes: false))
-        return try SiteAdoptionPlan(standby: standby, primary: primary, request, isNew: site.awaitsAdoption)
+        let plan = try SiteAdoptionPlan(standby: standby, primary: primary, request, isNew: site.awaitsAdoption)
+        if site.awaitsAdoption { try await requireNoOrphans(in: standby.position) }
+        return plan
+    }
+
+    /// A native channel may have brought a former primary site's orphans, which that site has undone since.
+    private func requireNoOrphans(in held: GTIDPosition) async throws {
+        let accepted: GTIDPosition = cluster.membership.galeraKnown.position
+        let shipped: GTIDPosition = try await site.requiredPosition(through: cluster.committed)
+        let received: [GTID] = held.restricted(to: site.otherDomains).gtids
+        guard let orphan = received.first(where: { accepted.covers($0) && !shipped.covers($0) }) else { return }
+        throw AgentError(
+            "this site has received \(orphan), which the bridge has never shipped, so it cannot be adopted as it is. "
+                + "Run `wolfscale bridge resync` here")
     }
 
     /// Whether the log has, or will get, everything after the standby site's position.
@@ -108,7 +120,7 @@ final class SiteAdoption: SiteOperationSteps, GaleraSiteComponent {
 
     func didFail(_ error: any Error) {
         let message: String = "this site is not adopted: \(error)".addingRemedy(
-            "Fix the cause, and run `wolfscale bridge adopt` again")
+            "When you have corrected that, run `wolfscale bridge adopt` again")
         logger.error("\(message)")
         history.record("site.adoption", "failed: \(error)")
     }

@@ -137,12 +137,14 @@ final class DrillSteps: GaleraSiteComponent {
     // MARK: Discarding
 
     func discard() async throws {
-
         if record.reserved != nil {
             // A client's lock would delay the fence, and all that waits behind it.
             if record.nodes != nil { try await disconnectClients() }
             let target: SiteDataReloadTarget = try await awaitCluster()
-            if record.nodes != nil { try await restore(target) }
+            // Since an earlier attempt, the site may have been restored from a backup that has the drill's writes.
+            let isRepeated: Bool =
+                record.status.discarded == nil ? false : try await target.endpoint.connection.hasReloadMarker()
+            if record.nodes != nil || isRepeated { try await restore(target) }
             try await rejoin(target)
         }
         try commit { $0.advance(to: .catchingUp, at: clock.date) }
@@ -153,7 +155,6 @@ final class DrillSteps: GaleraSiteComponent {
     private func restore(_ target: SiteDataReloadTarget) async throws {
         try await target.fence()
         // A client may have reconnected, and its open transaction would delay the restore.
-
         try await disconnectClients()
         try await disownForeignGTIDs()
         let binlog: TemporaryBinlog? = try await copyBinlog(of: target.endpoint)
@@ -162,7 +163,9 @@ final class DrillSteps: GaleraSiteComponent {
         // This throws if a crash may have taken back a part of the restore.
         _ = try await target.lastWrite()
         try commit {
-            ($0.nodes, $0.status.discarded) = (nil, counts)
+            $0.nodes = nil
+            guard $0.status.discarded == nil else { return }
+            $0.status.discarded = counts
             $0.status.notes += notes.map { "not restored: \($0)" }
         }
     }
@@ -269,7 +272,6 @@ final class DrillSteps: GaleraSiteComponent {
 
     /// The primary site's agent compares the sites, and its reports bring the result.
     private func runVerification() async throws -> DataVerificationStatus {
-
         if let obstacle = runner.policy.sourceObstacle { throw AgentError(obstacle) }
         let previous: String? = verification.status.finishedAt
         try await site.askPrimary(.verifyNow)

@@ -49,6 +49,8 @@ final class SiteDataReload: SiteOperationSteps, GaleraSiteComponent {
     /// The site as it was once it had the marker, with the GTID that its next write would get.
     private var marked: (target: SiteDataReloadTarget, next: GTID)?
     private var exportDirectory: String?
+    /// The site whose data the attempt in flight is waiting for.
+    private var source: NodeNumber?
 
     init(
         _ channel: BridgeReplicaChannel, _ exporter: SiteOrphanExporter, _ truncatedLog: TruncatedLogKeeper,
@@ -90,6 +92,13 @@ final class SiteDataReload: SiteOperationSteps, GaleraSiteComponent {
         guard progress.outcome == .running else { return nil }
         let activity: String = isResync ? "resynchronising with the other site" : "loading the other site's data"
         return "\(activity): \(status.description)" + (progress.failure.map { " (again: \($0))" } ?? "")
+    }
+
+    /// Whether a third site has taken over from the one that is being copied. That one may never answer again, and its
+    /// snapshot may have transactions that never reach the log.
+    var hasLostSource: Bool {
+        guard let source, let leader = cluster.leaderMember else { return false }
+        return leader.galera != nil && ![source, identity.number].contains(leader.number)
     }
 
     // MARK: What the runner calls
@@ -169,6 +178,8 @@ final class SiteDataReload: SiteOperationSteps, GaleraSiteComponent {
 
     func run() async throws {
         guard let other = cluster.sourceSite else { throw AgentError("there is no other site") }
+        source = other.number
+        defer { source = nil }
         let plan: SiteResyncPlan? = isResync ? journal.latest : nil
         let isSeeded: Bool = await hasSeed()
         if isSeeded {
@@ -236,6 +247,8 @@ final class SiteDataReload: SiteOperationSteps, GaleraSiteComponent {
         if seeded == nil { position.advance(to: inherited) }
         progress.step = "waiting for the log"
         try await awaitLog(position)
+        if hasLostSource { throw AgentError("the site of \(other.id) is no longer the primary") }
+        source = nil
         progress.step = "finishing"
         try await finish(target, at: position)
         continuity.markProven()

@@ -77,6 +77,7 @@ struct SiteDataReloadTarget {
             )
         }
         let nodes: [MonitoredGaleraNode] = try ReferenceNodeChoice.forWriting(among: seen.map(\.endpoint), at: site)
+        site.referenceNode = nodes[0].id
         return SiteDataReloadTarget(
             channel: channel, endpoint: nodes[0], endpoints: nodes, stateID: cluster.stateID, domain: cluster.domain,
             nodeID: seen.first { $0.endpoint === nodes[0] }?.observation.nodeID ?? "")
@@ -172,8 +173,9 @@ struct SiteDataReloadTarget {
                 state.advance(to: seen.binlogState.restricted(to: [domain]))
             }
         }
-        return GaleraClusterIdentity(
-            stateID: stateID, domain: domain, baseline: "", accepted: state.description)
+        // The baseline stays, because it shows a third site that the log has a gap.
+        let baseline: String = site.galeraIdentity?.baseline ?? ""
+        return GaleraClusterIdentity(stateID: stateID, domain: domain, baseline: baseline, accepted: state.description)
     }
 
     /// The GTID that the removal of the reload marker will get: the next one, because the site is fenced.

@@ -52,6 +52,7 @@ final class SiteOperationRunner: NodeComponent {
     /// Starts when ``current`` has been abandoned.
     private var successor: Run?
     private var hasTransferFailed: Bool = false
+    private var attemptCount: Int = 0
     /// How many operations have started. A job that only reads the site compares this to notice a change of its data.
     private(set) var startCount: Int = 0
     /// Called before an operation starts.
@@ -72,6 +73,13 @@ final class SiteOperationRunner: NodeComponent {
         facts.hasTransferFailed = hasTransferFailed
         facts.hasDrillExpired = owner?.steps.deadline.map { clock.date >= $0 } == true
         return SiteOperationPolicy(facts)
+    }
+
+    /// Whether this site's data is whole, but no other site is left to compare it with. With a witness there may be a
+    /// leader, but only an administrator may let it take writes as it is.
+    var needsForcedTakeover: Bool {
+        let stopsAtGap: Bool = applyDelay.gap != nil && cluster.authority != .sole
+        return (policy.facts.isWholeButUncompared || stopsAtGap) && cluster.areOtherSitesSilent
     }
 
     /// Throws if the policy refuses the request.
@@ -115,6 +123,13 @@ final class SiteOperationRunner: NodeComponent {
         current?.steps.interrupt()
     }
 
+    /// Ends the attempt in flight, and returns whether it has stopped within `limit`.
+    func interrupt(waitingUpTo limit: Duration) async throws -> Bool {
+        let interrupted: Int = attemptCount
+        interrupt()
+        return try await clock.wait(upTo: limit) { !job.isRunning || attemptCount != interrupted }
+    }
+
     func abandon(because reason: String) {
         successor?.abandonReason = reason
         guard let run = current, run.abandonReason == nil else { return }
@@ -150,6 +165,7 @@ final class SiteOperationRunner: NodeComponent {
         _ steps: any SiteOperationSteps, endingAs outcome: OperationProgress.Outcome, _ work: @escaping Job.Work
     ) {
         job.startIfDue { [self] in
+            attemptCount += 1
             try await work()
             conclude(steps, as: outcome)
         } onFailure: { [self] error in

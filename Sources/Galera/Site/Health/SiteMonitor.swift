@@ -20,6 +20,8 @@ final class SiteMonitor: GaleraSiteComponent {
     private var stallTimer = StallTimer()
     let bootstrap: BootstrapCandidateTracker
     let stalls: GaleraStallMonitor
+    /// Whether the capture has found no node whose binlogs continue the log.
+    var lacksBinlogs: Bool = false
 
     /// A problem is reported only once it has lasted this long.
     private static let transientMax = Duration.seconds(1)
@@ -72,7 +74,11 @@ final class SiteMonitor: GaleraSiteComponent {
         -> SiteProblem.HealthFacts
     {
         let membership = cluster.membership
-        let other = cluster.undelayedDatabases.first ?? cluster.others.first(where: \.role.hasDatabase)
+        let other: Member? =
+            (cluster.leadsForOwnSite ? cluster.succession.nextSite : nil) ?? cluster.undelayedDatabases.first
+            ?? cluster.others.first(where: \.role.hasDatabase)
+        let report: PeerStatusReport? = other.flatMap { cluster.recentReport(of: $0.number) }
+        let held: GTIDPosition = site.chosen?.observation?.position ?? GTIDPosition()
         return SiteProblem.HealthFacts(
             state: site.state, isSource: cluster.leadsForOwnSite,
             noNodeReason: site.choice.id == nil
@@ -87,16 +93,18 @@ final class SiteMonitor: GaleraSiteComponent {
             outOfService: site.endpoints.filter { $0.isReachable && site.service.isOutOfService($0) }.map(\.name),
             isLeftReadOnly: site.endpoints.contains(where: site.service.isLeftReadOnly),
             other: other?.id ?? "the other site",
-            canOtherTakeOver: other.flatMap { cluster.recentReport(of: $0.number) }.map { $0.database != .provisioning }
-                == true,
+            canOtherTakeOver: report.map { $0.database != .provisioning } == true,
+            isOtherDown: other != nil && (report.map { $0.condition?.code?.blocksOperations == true } ?? true),
             hasWitness: membership.members.contains { $0.role == .witness },
-            awaitedLease: site.lease.awaited, lastFailure: lastFailure, otherCluster: otherCluster.map(\.name),
+            awaitedLease: site.lease.awaited, lastFailure: lastFailure, lacksBinlogs: lacksBinlogs,
+            unreachable: site.endpoints.filter { !$0.isReachable }.map(\.name), otherCluster: otherCluster.map(\.name),
             quarantined: site.quarantine.nodesWithLostBinlog.map(\.name),
             inconsistent: site.quarantine.inconsistentNodes.map(\.name),
             filters: filters, unshipped: unshipped,
             strayWrite: strayWrite, hasCorrections: site.memory.isApplierStopped == true,
             hasLostRows: channel.hasLostRows,
-            hasSharedData: continuity.record.hasLed || continuity.record.standby != nil,
+            hasSharedData: continuity.record.hasLed || continuity.record.standby != nil
+                || site.galeraIdentity?.baseline.isEmpty == false || !held.restricted(to: site.otherDomains).isEmpty,
             isOrdinaryServer: site.galeraIdentity?.isOrdinaryServer == true)
     }
 

@@ -1,6 +1,5 @@
 import APIModel
 import ClusterCore
-import Foundation
 import Probes
 
 extension Problem {
@@ -11,89 +10,15 @@ extension Problem {
     }
     /// The problem may end soon, as with a long statement. Load balancers keep using the site meanwhile.
     var isBrief: Bool { [.applierSlow, .nodeStalled, .commitsStalled].contains(code) }
-    /// A reload or a resynchronisation would wait for these nodes without end, so status names them instead.
-    var blocksReload: Bool { [.noUsableNode, .nodeStalled, .commitsStalled, .applierStalled].contains(code) }
 }
 
-extension GaleraNodeAssessment {
-    /// Whether the node runs, but refuses the agent's account.
-    var refusesLogin: Bool {
-        verdict == .unreachable && ["Access denied", "is not allowed to connect"].contains(where: reason.contains)
-    }
+extension ProblemCode {
+    /// A reload, a resynchronisation or a switchover would wait for these nodes without end, so status names them instead.
+    var blocksOperations: Bool { [.noUsableNode, .nodeStalled, .commitsStalled, .applierStalled].contains(self) }
 }
 
 /// Finds why a site of a bridge is unhealthy: applications cannot write there, or their writes do not cross the bridge.
 enum SiteProblem {
-    /// The facts about a site from which its problem is diagnosed.
-    struct HealthFacts {
-        var state: BridgeRoleState
-        /// Whether this is the primary site.
-        var isSource: Bool
-        /// Why no Galera node can be used; nil when one can.
-        var noNodeReason: String?
-        var hasNonPrimaryNode = false
-        /// Whether some node runs in the cluster's primary component, so that a bootstrap would split the cluster.
-        var hasPrimaryComponent: Bool = false
-        var isLoginRefused: Bool = false
-        /// Nodes that run without the settings of `wolfscale bridge prepare`.
-        var unprepared: [String] = []
-        var bootstrapCandidate: BootstrapCandidate?
-        /// Whether some node takes writes.
-        var isWritable = true
-        var mayTakeUnseenWrites: Bool = false
-        /// The stage of replication that makes no progress although it has work.
-        var stall: ReplicationStall?
-        var clusterStall: GaleraStall?
-        /// Running nodes that an administrator has taken out of service.
-        var outOfService: [String] = []
-        /// Whether an administrator has made a node read-only during a pause.
-        var isLeftReadOnly: Bool = false
-        /// The `node.id` of the other site's agent.
-        var other: String
-        /// Whether the other site's agent answers, and its site has the data.
-        var canOtherTakeOver: Bool = true
-        /// Whether the bridge has a witness, which makes failover automatic.
-        var hasWitness = false
-        var awaitedLease: (site: String, seconds: Int)?
-        /// Why the state machine's last action failed.
-        var lastFailure: String?
-        /// Nodes that form a cluster with another UUID.
-        var otherCluster: [String] = []
-        /// Nodes whose binary log turned itself off.
-        var quarantined: [String] = []
-        /// Running nodes that Galera has admitted although their rows may differ.
-        var inconsistent: [String] = []
-        var filters: [(node: String, setting: ReplicationFilter)] = []
-        /// The last transaction of each GTID domain that the other site does not get.
-        var unshipped: [GTID] = []
-        /// The last transaction that was written at this site while it was the standby.
-        var strayWrite: GTID?
-        /// Whether the site's orphans were written while its applier was stopped.
-        var hasCorrections = false
-        /// Whether the applier has stopped at a transaction whose rows only a resynchronisation can bring.
-        var hasLostRows: Bool = false
-        /// Whether the site has had the bridge's data, so that comparing is cheaper than copying.
-        var hasSharedData: Bool = false
-        var isOrdinaryServer: Bool = false
-    }
-
-    enum ReplicationStall: Sendable, Equatable {
-        /// Nothing arrives from the node's binary log.
-        case capture
-        /// The log is full, so the agent reads no more.
-        case fullLog
-        /// The node can't fetch the log from its agent.
-        case fetching(reason: String)
-        /// The channel was restarted, and has applied nothing since.
-        case restarting(reason: String)
-        /// The channel runs and has applied nothing for a few seconds.
-        case applierPaused
-        /// The channel runs and has applied nothing for a minute.
-        case applierStalled
-        /// The channel is stopped, and repairs are paused until this time.
-        case leftStopped(until: String)
-    }
-
     /// - Returns: Nil while the site is healthy.
     static func find(_ view: HealthFacts) -> Problem? {
         let retry = "trying again"
@@ -138,6 +63,8 @@ enum SiteProblem {
                 (problem.reason, problem.advice) = ("\(problem.reason): \(cause.reason)", cause.advice)
             }
             return problem
+        case .sourcing where view.lacksBinlogs, .promoting(.connecting, _) where view.lacksBinlogs:
+            return lostBinlogs(view)
         case .sourcing(.searching(let reason), _):
             return Problem(
                 .captureInterrupted, reason: "what is written at this site does not reach \(view.other): \(reason)",
@@ -171,6 +98,10 @@ enum SiteProblem {
                 advice:
                     "run `wolfscale orphans show` there, then `wolfscale orphans apply` or `wolfscale orphans discard`"
             )
+        // Without advice here, status names the other site's problem as the next step.
+        case .needsCopy(let need) where view.isSource && view.isOtherDown:
+            return Problem(
+                .needsCopy, reason: need.description, action: "waiting for the site of \(view.other) to come back")
         case .needsCopy(let need) where view.isSource:
             return Problem(
                 .needsCopy, reason: need.description,
@@ -252,111 +183,9 @@ enum SiteProblem {
                 "stop that channel and run \(reload). To keep the channel, let both sites replicate from its source")
     }
 
-    private static func quarantineReason(_ view: HealthFacts) -> String {
+    static func quarantineReason(_ view: HealthFacts) -> String {
         "the binary log of \(view.quarantined.joined(separator: ", ")) turned itself off, so its last writes may have "
             + "reached no other node"
-    }
-
-    /// Lists unusable nodes, as in "a1 and a2 are unreachable; a3 is mismatched: …". Connection errors add little, and
-    /// are omitted, except a refused login.
-    static func list(_ nodes: [(name: String, assessment: GaleraNodeAssessment)]) -> String {
-        var (silent, reasons): ([String], [String]) = ([], [])
-        for (name, assessment) in nodes {
-            if assessment.verdict != .unreachable {
-                reasons.append("\(name) is \(assessment.verdict.rawValue): \(assessment.reason)")
-            } else if assessment.refusesLogin {
-                reasons.append("\(name) runs, but refuses the agent's login: \(assessment.reason)")
-            } else {
-                silent.append(name)
-            }
-        }
-        guard let last = silent.last else { return reasons.joined(separator: "; ") }
-        let names = silent.count == 1 ? "\(last) is" : silent.dropLast().joined(separator: ", ") + " and \(last) are"
-        return (["\(names) unreachable"] + reasons).joined(separator: "; ")
-    }
-
-    private static func lostSettings(_ view: HealthFacts) -> Problem {
-        let effect: String =
-            switch (view.isSource, view.isWritable) {
-            case (false, _): "nothing arrives at this site"
-            case (true, false): "applications cannot write"
-            case (true, true): "the nodes take writes that do not reach \(view.other), and the proxy cannot use them"
-            }
-        return Problem(
-            .noUsableNode,
-            reason:
-                "\(effect), because the bridge's settings are missing on \(view.unprepared.joined(separator: ", ")), "
-                + "as after a restart without the option file",
-            action: view.isSource && view.hasWitness ? "handing over to \(view.other)" : nil,
-            advice: "run `wolfscale bridge prepare` there, and copy its option file to all nodes")
-    }
-
-    private static func lostDatabases(_ noNodeReason: String, _ view: HealthFacts) -> Problem {
-        let noNodeReason = view.quarantined.isEmpty ? noNodeReason : "\(noNodeReason); \(quarantineReason(view))"
-        let repair =
-            if let node = view.outOfService.first, view.hasPrimaryComponent {
-                "run `wolfscale bridge enable \(node)` there, to put that node back in service"
-            } else if !view.inconsistent.isEmpty {
-                "stop \(view.inconsistent.joined(separator: ", ")), and bootstrap the other node with the highest "
-                    + "seqno. Delete grastate.dat on the stopped node before you start it. If all other nodes are lost, make "
-                    + "the remaining one the primary component. Once the other site is the primary, run "
-                    + "`wolfscale bridge retry --accept-orphans` at this one"
-            } else if view.hasPrimaryComponent, view.quarantined.isEmpty {
-                "wait for a joining node, or correct the setting that makes a node reject queries; the cluster is running"
-            } else if view.isLoginRefused {
-                RefusedAgentLogin.advice
-            } else if view.hasNonPrimaryNode {
-                "start the nodes that are missing. If they are lost, run `SET GLOBAL wsrep_provider_options = 'pc.bootstrap=YES'` on the "
-                    + "node that is furthest ahead. If the wsrep-provider plugin is loaded, as on MariaDB 11.8, run "
-                    + "`SET GLOBAL wsrep_provider_pc_bootstrap = ON` instead"
-            } else if !view.quarantined.isEmpty {
-                "fix the cause (see the error log), restart MariaDB on the nodes, and run `wolfscale bridge retry` at that site. "
-                    + "Then run `wolfscale verify`, and if the sites differ, `wolfscale bridge reload` at the standby site"
-            } else if view.isOrdinaryServer {
-                "start MariaDB on this site's server, or restore the network to it"
-            } else {
-                bootstrapAdvice(view.bootstrapCandidate)
-            }
-        guard view.isSource else {
-            return Problem(
-                .noUsableNode,
-                reason:
-                    "nothing arrives at this site, because \(view.isOrdinaryServer ? "its server cannot" : "no Galera node can") be used: \(noNodeReason)",
-                advice: repair)
-        }
-        if view.mayTakeUnseenWrites, !view.hasNonPrimaryNode {
-            let force: String = "stop the applications there, and run `wolfscale switchover --force` on \(view.other)"
-            return Problem(
-                .noUsableNode,
-                reason:
-                    "the Galera nodes of the primary site may still take writes, but none is shipped: \(noNodeReason)",
-                action: view.hasWitness && view.canOtherTakeOver ? "handing over to \(view.other)" : nil,
-                advice: "check the nodes' hosts, and the network between them and their agent"
-                    + (view.hasWitness || !view.canOtherTakeOver ? "" : ". If the nodes are lost, \(force)"))
-        }
-        let reason =
-            "applications cannot write, because \(view.isOrdinaryServer ? "the server of the primary site cannot" : "no Galera node of the primary site can") be used: \(noNodeReason)"
-        guard view.canOtherTakeOver else { return Problem(.noUsableNode, reason: reason, advice: repair) }
-        if view.hasWitness {
-            return Problem(.noUsableNode, reason: reason, action: "handing over to \(view.other)", advice: repair)
-        }
-        return Problem(
-            .noUsableNode, reason: reason,
-            advice: repair
-                + ". To let the other site take the writes, run `wolfscale switchover --force` on \(view.other)")
-    }
-
-    /// An unreachable node may still run, and may have committed more since the last poll. So the advice always has the
-    /// nodes confirm the candidate. (I21)
-    private static func bootstrapAdvice(_ candidate: BootstrapCandidate?) -> String {
-        let lastSeen = candidate.map {
-            "\($0.name) (\($0.endpoint)) was last seen furthest ahead, with seqno \($0.seqno) at "
-                + "\($0.seenAt.formatted(.iso8601)), but another node may have committed more since. "
-        }
-        return "bootstrap the cluster if MariaDB is stopped on every node. \(lastSeen ?? "")"
-            + "Run `galera_recovery` on each node. On the one with the highest seqno, set `safe_to_bootstrap: 1` in "
-            + "grastate.dat and run `galera_new_cluster`. Then start the others. If you could not check a node, "
-            + "copy its data directory and delete its grastate.dat before you start it"
     }
 
     private static func stalled(_ stall: ReplicationStall, _ view: HealthFacts) -> Problem {

@@ -89,10 +89,12 @@ final class SiteOrphanExporter: GaleraSiteComponent {
 
     /// A node whose binlog shows the site's orphans under the right GTIDs. Without one, the site is unproven.
     private func trustedNode(preferring preferred: MonitoredGaleraNode) async throws -> MonitoredGaleraNode {
-        if let shared = lastSharedEntry?.membership.membership[identity.number]?.galera, let own = site.galeraIdentity,
-            shared.baseline != own.baseline || shared.accepted != own.accepted
+        // The membership at the last shared entry is known only if it has not changed since.
+        let shared: GaleraClusterIdentity? = lastSharedEntry?.membership.membership[identity.number]?.galera
+        if lastSharedLSN != nil, let own = site.galeraIdentity,
+            shared?.baseline != own.baseline || shared?.accepted != own.accepted
         {
-            continuity.markUnproven("its GTIDs were repaired after the other site had last heard from it")
+            continuity.markUnproven("its GTIDs may have been repaired after the other site had last heard from it")
         }
         let readings = try await continuity.checkFencedSite(through: sharedLSN)
         let isPreferredUsable = readings.contains { $0.node === preferred }

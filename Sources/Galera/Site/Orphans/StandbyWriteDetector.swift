@@ -104,7 +104,7 @@ final class StandbyWriteDetector: GaleraSiteComponent {
 
     /// - Returns: false if one of the site's own transactions may have made the sites differ.
     private func acceptIfHarmless(through own: GTID) async throws -> Bool {
-        if examined?.through.position.covers(own) != true { examined = try await examine(own.domain) }
+        if examined?.through.position.covers(own) != true { examined = try await examine(through: own) }
         guard case (.access(let statements), let through)? = examined, try await areSitesEqual(in: statements),
             case .following(.running) = site.state
         else { return false }
@@ -119,22 +119,35 @@ final class StandbyWriteDetector: GaleraSiteComponent {
         return true
     }
 
-    private func examine(_ domain: UInt32) async throws -> (effect: Effect, through: GTIDState) {
-        guard let endpoint = site.chosen else { throw ServerControlError.wrongState("no node of this site is usable") }
-        let seen = try await site.observe(endpoint, inSync: true)
-        var start = seen.binlogState.position.excluding(domain)
-        if let known = try await site.position(through: cluster.committed)[domain] { start.advance(to: known) }
-        guard site.need(after: start).missing(whenLogsBeginAfter: seen.binlogStart) == nil else {
-            return (.data, seen.binlogState)
+    private func examine(through own: GTID) async throws -> (effect: Effect, through: GTIDState) {
+        guard var endpoint = site.chosen else { throw ServerControlError.wrongState("no node of this site is usable") }
+        var seen: GaleraObservation = try await site.observe(endpoint, inSync: true)
+        var through: GTIDState = seen.binlogState
+        let domain: UInt32 = own.domain
+        let known: GTIDPosition = try await site.position(through: cluster.committed).restricted(to: [domain])
+        func start(at seen: GaleraObservation) -> GTIDPosition {
+            GTIDPosition(seen.binlogState.position.excluding(domain).gtids + known.gtids)
+        }
+        func reachesBack(_ seen: GaleraObservation) -> Bool {
+            site.need(after: start(at: seen)).missing(whenLogsBeginAfter: seen.binlogStart) == nil
+        }
+        if !reachesBack(seen) {
+            // After an SST, the binlog begins at the GTID counter, which also counts DDL that has failed.
+            let other: SiteContinuity.Reading? = try await continuity.survey(to: continuity.logEnd()).first {
+                $1.showsAllWrites && $1.seen.counter.sequence >= own.sequence && reachesBack($1.seen)
+            }
+            guard let other else { return (.data, through) }
+            (endpoint, seen) = (other.node, other.resumePoint.seen)
+            through = GTIDState(seen.binlogState.gtids + [own])
         }
         let draft: TemporaryBinlog = TemporaryBinlog(in: configuration.node.dataDirectory)
-        try await exporter.read(endpoint, seen, after: start, to: draft)
+        try await exporter.read(endpoint, seen, after: start(at: seen), to: draft)
         let effect: Effect = try await threads.runIfActive {
             try Self.effect(of: draft.reader(), in: domain, ignoresOthers: true)
         }
         // If a power cut undid accepted transactions, a later write would get one of their GTIDs and go unnoticed.
         if case .access = effect { try await site.syncToDisk([endpoint]) }
-        return (effect, seen.binlogState)
+        return (effect, through)
     }
 
     /// - Parameter ignoresOthers: Skips the transactions of other domains, which the replica channel has applied.

@@ -87,6 +87,7 @@ final class CaptureStarter: GaleraSiteComponent {
     private func leaveStandby(at node: MonitoredGaleraNode, _ end: LogEnd) async throws -> Progress {
         let readings = try await continuity.survey(to: end)
         try await continuity.checkStandby(readings)
+        if continuity.hasEstimatedPosition, cluster.authority != .sole { return .behind(.needsCopy(.unproven)) }
         let seen = try readings.resumePoint(of: node).seen
         if let lack = try await lack(of: seen.position, end) { return .behind(lack) }
         try await continuity.correctReplicaPositions(readings)

@@ -26,6 +26,7 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
     private lazy var strayWrites = StandbyWriteDetector(exporter)
 
     private lazy var measuring = jobs.makeJob("finding the applied position")
+    private lazy var restartingLog: Job = jobs.makeJob("restarting a diverged log")
     private var attempts = BridgeRetryPolicy()
     private var retriedTerm: Term?
     private var lastNotice: BridgeNotice?
@@ -65,6 +66,8 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
         continuity.saveIfChanged()
         if cluster.isLeader, site.state == .needsCopy(.unproven) { promoteIfNoOtherSiteCan() }
         fenceIfLeftBehind()
+        if site.awaitsAdoption, cluster.divergedAt != nil { restartUnappliedLog() }
+        monitor.lacksBinlogs = starter.isStuck
         monitor.update(lastFailure: attempts.lastReason, strayWrite: strayWrites.strayWrite)
     }
 
@@ -78,6 +81,16 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
         else { return }
         let detail: String = "the log no longer reaches back to what this site has. Run `wolfscale bridge resync` here"
         site.reconciler.handle(.needsCopy(.logPurged(detail: detail)))
+    }
+
+    /// A site that awaits its adoption has applied nothing of its log, so a forced failover leaves it no orphans.
+    private func restartUnappliedLog() {
+        if case .needsCopy(.beingReplaced) = site.state { return }
+        restartingLog.startIfDue { [self] in
+            try await exporter.awaitLeaderReport()
+            try exporter.exportDivergedLog(unlessIn: GTIDPosition())
+            try await consensus.restartLog(atOldestEntry: true)
+        }
     }
 
     /// There is no primary site to compare with after a forced takeover, or after all sites crashed during a switchover.
@@ -112,8 +125,10 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
     // MARK: Executing the state machine's effects
 
     var vetoesLeadership: Bool {
-        // A delayed site may still lead on behalf of a primary site whose agent is being replaced.
-        site.lease.awaitsRestart || applyDelay.isInForce && cluster.resumingPrimary == nil
+        if site.lease.awaitsRestart { return true }
+        // Such a site may still lead on behalf of a primary site whose agent is being replaced.
+        let lacksEntries: Bool = applyDelay.isInForce || applyDelay.gap != nil && cluster.authority != .sole
+        return lacksEntries && cluster.resumingPrimary == nil
     }
     func handOver(to target: NodeNumber?) { handover.handOver(to: target) }
     func willApply(_ effects: BridgeEffects) { if site.state.isRunning { attempts = BridgeRetryPolicy() } }

@@ -29,7 +29,7 @@ final class LeadershipHandover: GaleraSiteComponent {
     func handle(_ event: ClusterEvent) {
         guard case .raft(let notice) = event else { return }
         if case .transferAborted(_, let obstacle) = notice { reconciler.handle(.handOverFailed(reason: obstacle.text)) }
-        if case .diverged(let lsn, _) = notice { reconciler.handle(.logDiverged(at: lsn)) }
+        if case .diverged(let lsn, _) = notice, !site.awaitsAdoption { reconciler.handle(.logDiverged(at: lsn)) }
     }
 
     /// Fails the switchover in progress if the site could not be drained.

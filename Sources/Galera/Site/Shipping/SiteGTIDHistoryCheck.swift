@@ -68,7 +68,10 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
         let wanted = try await site.position(through: lsn == .zero ? committed : lsn)
         let wroteLast =
             try await readLog { try Self.lastDomain($0.state(through: committed).position, $0) ?? domain } == domain
-        let needsRecovery = !isStandby && (continuity.unproven != nil || readings.haveAllCrashed)
+        // A node that was stopped before the others crashed may be the furthest ahead afterwards, and shows no crash.
+        let hasLostInCrash: Bool =
+            readings.contains { !$1.crashes.isEmpty } && !readings.contains { $1.seen.lastLogged >= end.sequence }
+        let needsRecovery = !isStandby && (continuity.unproven != nil || readings.haveAllCrashed || hasLostInCrash)
         let ledLast: Bool = continuity.record.ledFrom?.position.covers(wanted.excluding(domain)) == true
         if needsRecovery, lsn > .zero, wasLastPrimary || wroteLast || ledLast,
             seen.position.covers(baseline.excluding(domain))
@@ -79,6 +82,8 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
         if needsRecovery { try await continuity.checkFormerPrimary(readings) }
         let isUnproven = !isStandby && continuity.unproven != nil
         let leadsAlone = lsn > .zero && cluster.authority == .sole
+        let needsResync: Bool = continuity.unproven != nil
+        let mustBeCompared: Bool = continuity.hasEstimatedPosition && cluster.authority != .sole
         let own = (isUnproven ? end.position : writer.position).restricted(to: [domain])
         seen.provenPosition.advance(to: own)
         if lsn > .zero, !isStandby, !readings.isEmpty, let last = end.position[domain], !seen.position.covers(last) {
@@ -111,7 +116,12 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
             } else if lsn > .zero, wroteLast {
                 orphans = orphans.filter { $0.domain != domain }
             }
+            // Another site's orphans cannot be undone here, and the binlog of an unproven site may not even show them.
+            if needsResync, !orphans.isEmpty, orphans.allSatisfy({ $0.domain != domain }), !leadsAlone {
+                return .needsCopy(.unproven)
+            }
             if !orphans.isEmpty { return .orphans(orphans.sorted { $0.sequence < $1.sequence }) }
+            if mustBeCompared { return .needsCopy(.unproven) }
             if isUnproven { return leadsAlone ? .contained(complete: true) : .needsCopy(.unproven) }
             if case .failure(let error) = try log.retainedStart(for: from) {
                 return .needsCopy(.logPurged(detail: "\(error)"))
