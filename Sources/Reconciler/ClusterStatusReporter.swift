@@ -22,16 +22,21 @@ package final class ClusterStatusReporter: NodeComponent {
         (self.environment, self.hasMoved, self.backup) = (environment, hasMoved, backup)
     }
 
-    package var members: [MemberStatus] { cluster.membership.members.map(memberStatus) }
+    /// A member that has just joined knows the others before its log does.
+    private var membership: Membership {
+        cluster.membership.members.isEmpty ? cluster.knownMembership : cluster.membership
+    }
+
+    package var members: [MemberStatus] { membership.members.map(memberStatus) }
 
     package var status: ClusterStatus {
         var status: ClusterStatus = ClusterStatus(
-            leaderID: cluster.leader.flatMap { cluster.membership[$0]?.id }, term: cluster.term,
-            members: members, bridge: cluster.membership.isBridge ? true : nil,
+            leaderID: cluster.leader.flatMap { membership[$0]?.id }, term: cluster.term,
+            members: members, bridge: membership.isBridge ? true : nil,
             primaryID: cluster.capabilities.outlivesAgent ? primaryMember?.id : nil,
-            arbiter: cluster.membership.arbiter.flatMap { cluster.membership[$0]?.id })
+            arbiter: membership.arbiter.flatMap { membership[$0]?.id })
         var details: [String: ClusterOverview.MemberDetails] = [:]
-        for member in cluster.membership.members {
+        for member in membership.members {
             details[member.id] = report(of: member).map {
                 ClusterOverview.MemberDetails(
                     site: $0.site, lagSeconds: $0.lagSeconds, atRiskSeconds: $0.atRiskSeconds, warning: $0.warning,
@@ -47,7 +52,7 @@ package final class ClusterStatusReporter: NodeComponent {
     /// The longest time from the loss of the primary's host until its successor may take writes.
     private var failoverTime: Duration {
         let election: Duration = .milliseconds(configuration.cluster.electionTimeoutMaxMs)
-        guard cluster.membership.isBridge else { return election }
+        guard membership.isBridge else { return election }
         let lease: SiteWriteLease = SiteWriteLease(
             electionTimeout: .milliseconds(configuration.cluster.electionTimeoutMinMs))
         return election + lease.duration + SiteWriteLease.fencingTime
@@ -60,8 +65,8 @@ package final class ClusterStatusReporter: NodeComponent {
 
     /// The member of a bridge whose site is the primary. A site that holds the lease stays so, whoever leads meanwhile.
     private var primaryMember: Member? {
-        return cluster.membership.members.first { $0.lease != nil }
-            ?? cluster.membership.members.first { $0.number == cluster.leader && $0.role.hasDatabase }
+        return membership.members.first { $0.lease != nil }
+            ?? membership.members.first { $0.number == cluster.leader && $0.role.hasDatabase }
     }
 
     package func memberStatus(_ member: Member) -> MemberStatus {
@@ -111,7 +116,7 @@ package final class ClusterStatusReporter: NodeComponent {
 
     /// A witness gets no vote while a delay leaves its bridge without a site that could take over.
     private func isIdleWitness(_ member: Member) -> Bool {
-        let sites: [Member] = cluster.membership.members.filter { $0.galera != nil }
+        let sites: [Member] = membership.members.filter { $0.galera != nil }
         return member.isWitness && sites.contains(where: \.isDelayed) && sites.count { !$0.isDelayed } < 2
     }
 
@@ -120,9 +125,11 @@ package final class ClusterStatusReporter: NodeComponent {
     ) -> MemberHealthState {
         // A member of a standby site stays a learner by design, so it does not count as joining.
         let isJoining =
-            member.promoteTo != nil && !cluster.membership.isStandbySite(member.site) && !isIdleWitness(member)
+            member.promoteTo != nil && !membership.isStandbySite(member.site) && !isIdleWitness(member)
         guard let report, let contact, contact < .milliseconds(2_500) else {
-            return report == nil && isJoining ? .joining : .offline
+            // A bridge's witness also lacks its vote for a while after a takeover, long after it has joined.
+            let hasJoined: Bool = report != nil || membership.isBridge && member.isWitness
+            return isJoining && !hasJoined ? .joining : .offline
         }
         if report.content.database == .rebuilding { return .rebuilding }
         if progress?.state == .needsProvision { return .needsProvision }
@@ -164,7 +171,7 @@ package final class ClusterStatusReporter: NodeComponent {
     }
 
     private var offlineAdvice: String {
-        if cluster.membership.members.count > 2, cluster.answeringMembers.count == 1 {
+        if membership.members.count > 2, cluster.answeringMembers.count == 1 {
             return "run `wolfscale status` there; if that shows a leader, check the network of \(identity.nodeID)"
         }
         return "run `systemctl status wolfscale` there if its host is up, and check the network; "
@@ -182,8 +189,8 @@ package final class ClusterStatusReporter: NodeComponent {
         guard member.role.hasDatabase else { return condition }
         condition.reason += leads ? ", so nothing new comes from its site" : ", so its site receives nothing"
         // Automatic failover needs a majority.
-        let voters = Set(cluster.membership.voters.map(\.number))
-        let failsOver = voters.intersection(cluster.answeringMembers).count >= cluster.membership.quorum
+        let voters = Set(membership.voters.map(\.number))
+        let failsOver = voters.intersection(cluster.answeringMembers).count >= membership.quorum
         if !failsOver, primaryMember?.number == identity.number {
             // The other site may be reading its own status, and must not be matched by a second forced takeover.
             condition.advice? +=
@@ -203,8 +210,8 @@ package final class ClusterStatusReporter: NodeComponent {
 
     /// The answering site that has the most of the log; nil if none has data. All agents that reach it name the same one.
     private var forcedSuccessor: Member? {
-        let baseline: GTIDPosition = cluster.membership.galeraBaseline.position
-        let sites: [(member: Member, last: LSN)] = cluster.membership.members.compactMap { member in
+        let baseline: GTIDPosition = membership.galeraBaseline.position
+        let sites: [(member: Member, last: LSN)] = membership.members.compactMap { member in
             guard member.galera != nil, let report = cluster.report(of: member.number),
                 report.database != .provisioning, report.applied > .zero,
                 report.site?.nodes.contains(where: { GTIDPosition($0.gtid)?.covers(baseline) == true }) == true

@@ -65,6 +65,7 @@ final class BridgeAdministrator {
         lastStatus = "\(status.summary) \(cause.member): \(cause.reason). Next step: \(cause.nextStep)"
         if cause.nextStep.hasPrefix("Wait") { return }
         world.transcript.record("ADMIN", cause.nextStep)
+        defer { commands.refusals.noteDisturbance() }
         do { try await follow(cause, at: agent) } catch let violation as Violation { throw violation } catch {
             world.transcript.record("ADMIN", "the command at \(agent.id) fails: \(error)")
         }
@@ -73,7 +74,7 @@ final class BridgeAdministrator {
     private func follow(_ cause: ClusterOverview.Cause, at agent: ModelAgent) async throws {
         let step = cause.nextStep.hasPrefix("Do what this warning says") ? cause.reason : cause.nextStep
         let command = step.split(separator: "`").dropFirst().first ?? ""
-        if command == "systemctl start wolfscale" {
+        if ["systemctl start wolfscale", "systemctl status wolfscale"].contains(command) {
             try agent.start()
             return try await helpToJoin(agent, step)
         }
@@ -81,7 +82,7 @@ final class BridgeAdministrator {
         let nodes = site.nodes.filter { step.contains(" \($0.name)") || step.contains("\($0.address)") }
         switch command {
         case "" where step.hasPrefix("Start MariaDB on this site's server"): site.nodes[0].start()
-        case "" where step.hasPrefix("Start MariaDB"): for node in nodes { node.start() }
+        case _ where step.hasPrefix("Start MariaDB"): for node in nodes { node.start() }
         case "" where step.contains("If the disk hangs, kill mariadbd"):
             for node in nodes where node.isDiskHung {
                 node.kill()
@@ -90,10 +91,14 @@ final class BridgeAdministrator {
         case _ where step.hasPrefix("Bootstrap the cluster") || step.hasPrefix("Start the nodes that are missing"):
             startCluster(of: site)
         case "wolfscale bridge retry": try await retry(at: site)
-        case "wolfscale orphans show": await commands.run(.discardOrphans, at: site)
-        case "wolfscale bridge resync": await resync(named(in: step, after: "`wolfscale bridge resync` on ") ?? site)
-        case "wolfscale bridge reload": await commands.run(.reload, at: site)
-        case "wolfscale bridge adopt": await commands.run(.adopt, at: site)
+        case "wolfscale orphans show": await run(.discardOrphans, at: site)
+        case "wolfscale bridge resync":
+            await run(.resync, at: named(in: step, after: "`wolfscale bridge resync` on ") ?? site)
+        case "wolfscale bridge reload": await run(.reload, at: site)
+        case "wolfscale bridge adopt":
+            // The source of the native channel may be down.
+            for node in bridge.sites.flatMap(\.nodes) where step.contains("from \(node.address)") { node.start() }
+            await run(.adopt, at: site)
         case "wolfscale delay suspend": await commands.run(.delaySuspend, at: commands.delay?.site ?? site)
         case _ where command.hasPrefix("wolfscale switchover --to"): try await handOver(from: site)
         case "wolfscale bridge conflict": throw Violation("I10: the applier of \(site.id) has stopped: \(cause.reason)")
@@ -113,9 +118,12 @@ final class BridgeAdministrator {
         }
     }
 
-    /// Reads why a new host is not admitted. If that lasts, the only way left is the forced failover that status offers.
+    /// Reads why a new host is not admitted. If that lasts, or if nobody leads although the agent runs, the only way left
+    /// is the forced failover that status offers.
     private func helpToJoin(_ agent: ModelAgent, _ step: String) async throws {
-        guard let site = agent as? ModelSite, let obstacles = site.admission?.obstacles else { return joinReadings = 0 }
+        let obstacles: [String] = agent.admission?.obstacles ?? []
+        let hasLeader: Bool = bridge.agents.contains { $0.isResponsive && $0.cluster.isLeader }
+        guard let site = agent as? ModelSite, site.admission != nil || !hasLeader else { return joinReadings = 0 }
         if obstacles.contains(where: { $0.contains("no healthy Galera node") }) {
             for node in site.nodes where node.isDiskHung {
                 node.kill()
@@ -124,7 +132,9 @@ final class BridgeAdministrator {
             return startCluster(of: site)
         }
         // Status lists the other stopped agents below its first cause.
-        if obstacles.contains(where: { $0.contains("no leader") }) { for other in bridge.agents { try other.start() } }
+        if obstacles.contains(where: { $0.contains("no leader") || $0.hasSuffix("start it") }) {
+            for other in bridge.agents { try other.start() }
+        }
         // The member that would admit the host may lack its database, which status lists below its first cause.
         for other in bridge.sites where other.isResponsive && other.backend.problem?.code == .noUsableNode {
             startCluster(of: other)
@@ -139,13 +149,17 @@ final class BridgeAdministrator {
         try await commands.takeOver(at: other, whileOldSiteRuns: true)
     }
 
-    /// The refusal has the statement that removes a native channel.
-    private func resync(_ site: ModelSite) async {
-        guard case .refused(let reason) = await commands.run(.resync, at: site), reason.contains("RESET SLAVE") else {
-            return
+    /// A refusal may name a node to start, or have the statement that removes a native channel.
+    private func run(_ command: BridgeCommand, at site: ModelSite) async {
+        guard case .refused(let reason) = await commands.run(command, at: site) else { return }
+        let nodes: [ModelGaleraNode] = bridge.sites.flatMap(\.nodes)
+        if reason.lowercased().contains("start it") {
+            for node in nodes where reason.contains("\(node.address)") { node.start() }
+            if reason.contains("agent does not answer") { for agent in bridge.agents { try? agent.start() } }
         }
-        for node in site.nodes { node.removeNativeChannel() }
-        await commands.run(.resync, at: site)
+        guard reason.contains("STOP SLAVE") else { return }
+        for node in nodes { node.removeNativeChannel() }
+        await commands.run(command, at: site)
     }
 
     /// A refusal names the command to run instead.
@@ -180,7 +194,7 @@ final class BridgeAdministrator {
         guard case .refused(let reason) = await commands.run(.switchover, at: site) else { return }
         if reason.contains("wolfscale delay suspend"), let delayed = commands.delay?.site {
             await commands.run(.delaySuspend, at: delayed)
-        } else if reason.contains("may differ from the others") {
+        } else if reason.contains("If neither site can be repaired") {
             try await forceTakeover(from: site)
         }
     }

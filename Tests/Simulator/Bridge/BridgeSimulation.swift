@@ -214,6 +214,7 @@ final class BridgeSimulation {
         let backup: ModelDisk = site.nodes[0].disk
         try await scenario.advance(by: world.duration(upTo: .seconds(3)))
         world.transcript.record("FAULT", "the site of \(site.id) is restored from a backup")
+        if bridge.witness != nil { scenario.clients.expectsFailover = true }
         for node in site.nodes { node.kill() }
         try await scenario.advance(by: .seconds(2) + world.duration(upTo: .seconds(5)))
         site.galera.restore(backup)

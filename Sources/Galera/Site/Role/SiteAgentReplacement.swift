@@ -9,9 +9,9 @@ import Replication
 
 /// Lets a new host take the place of a site's lost agent, while the site keeps its data. (Decision 49)
 ///
-/// Usually the leader admits the new agent. Without a witness, the primary site's agent was the only voter. Then a standby
-/// site's agent becomes the interim leader: it keeps its own site read-only, sends its log to the new agent, and transfers
-/// leadership to it. The new agent captures the rest from its nodes' binlogs.
+/// Usually the leader admits the new agent. But the primary site's agent may have been the only voter, or no other site may
+/// be able to take over. Then a standby site's agent becomes the interim leader: it keeps its own site read-only, sends its
+/// log to the new agent, and transfers leadership to it. The new agent captures the rest from its nodes' binlogs.
 @NodeLoop
 final class SiteAgentReplacement: NodeComponent {
     private let consensus: Consensus
@@ -49,7 +49,11 @@ final class SiteAgentReplacement: NodeComponent {
             return run { [self] in try await consensus.restartLog(atOldestEntry: true) }
         }
         guard cluster.isLeader, cluster.noOpCommitted, let primary = cluster.resumingPrimary else { return }
-        if primary.number == identity.number { finish() } else { handOver(to: primary) }
+        if hasBeenCompared(primary) {
+            finish(for: primary)
+        } else if primary.number != identity.number {
+            handOver(to: primary)
+        }
     }
 
     private func run(_ step: @escaping @NodeLoop () async throws -> Void) {
@@ -62,7 +66,7 @@ final class SiteAgentReplacement: NodeComponent {
 
     // MARK: On the interim leader
 
-    /// Becomes the interim leader if `applicant` replaces the only voter.
+    /// Becomes the interim leader if `applicant` replaces the agent of a site that must stay the primary.
     ///
     /// - Returns: The answer to the applicant; nil to continue with the ordinary admission.
     func prepareToAdmit(_ applicant: PeerRequest.JoinRequest) async -> PeerAnswer? {
@@ -77,19 +81,30 @@ final class SiteAgentReplacement: NodeComponent {
                 reason: "\(old.id) is the primary site, but its Galera cluster has a new UUID. If the old cluster is "
                     + "lost, run `wolfscale switchover --force` on \(identity.nodeID)")
         }
-        guard cluster.isLeader else { return await becomeInterimLeader(for: applicant) }
+        if !cluster.isLeader || rebuilt == nil && hasNoSuccessor(old) {
+            return await becomeInterimLeader(for: applicant)
+        }
         // A new leader counts every member as running for one election timeout, and would refuse the name as taken.
         guard !cluster.isSilent(old.number), cluster.recentReport(of: old.number) == nil else { return nil }
         return .tryLater(reason: "waiting until the old agent \(old.id) is certain to be gone")
     }
 
+    /// Whether `primary` took writes last, and a witness has let a member lead that cannot replace it.
+    private func hasNoSuccessor(_ primary: Member) -> Bool {
+        guard primary.lease != nil, primary.resumesAsPrimary != true, !cluster.mayLead,
+            cluster.isLeader || cluster.leaderMember?.isWitness == true
+        else { return false }
+        return !cluster.otherSites.contains { cluster.recentReport(of: $0.number)?.mayLead == true }
+    }
+
     private func becomeInterimLeader(for applicant: PeerRequest.JoinRequest) async -> PeerAnswer? {
         await cluster.awaitFirstReports()
         let membership = cluster.membership
-        guard !cluster.isLeader, cluster.divergedAt == nil, ["", identity.clusterName].contains(applicant.clusterName),
-            let own = membership[identity.number], let lost = membership.predecessor(of: applicant), lost != own,
-            membership.voters == [lost] || lost.resumesAsPrimary == true && lost.role.votes
+        guard cluster.divergedAt == nil, ["", identity.clusterName].contains(applicant.clusterName),
+            let own = membership[identity.number], let lost = membership.predecessor(of: applicant), lost != own
         else { return nil }
+        let hadOnlyVote: Bool = membership.voters == [lost] || lost.resumesAsPrimary == true && lost.role.votes
+        guard hadOnlyVote && !cluster.isLeader || hasNoSuccessor(lost) else { return adviceWithoutLeader(lost) }
 
         let timeout = Duration.milliseconds(configuration.cluster.electionTimeoutMaxMs)
         guard cluster.recentReport(of: lost.number) == nil,
@@ -99,15 +114,41 @@ final class SiteAgentReplacement: NodeComponent {
         if let silent = standbys.first(where: { cluster.recentReport(of: $0.number) == nil }) {
             return .tryLater(reason: "\(silent.id) does not answer, and may have taken over; start it")
         }
-        if let ahead = cluster.memberAhead(among: standbys) { return .askLeader(address: ahead.address) }
+        if !cluster.isLeader, let better = cluster.memberAhead(among: standbys) ?? standbys.first(where: winsTie) {
+            return .askLeader(address: better.address)
+        }
+        if !hadOnlyVote, let witness = cluster.memberAhead(among: cluster.others.filter(\.isWitness)) {
+            return .tryLater(reason: "\(own.id) is still fetching the log from \(witness.id)")
+        }
 
-        do { try consensus.forceMembership(membership.takenOver(by: own, onBehalfOf: lost)) } catch {
+        // The lost agent may itself have been an interim leader.
+        let primary: Member = membership.members.first { $0.resumesAsPrimary == true } ?? lost
+        do { try consensus.forceMembership(membership.takenOver(by: own, onBehalfOf: primary)) } catch {
             return .tryLater(reason: "\(error)")
         }
-        let text = "\(lost.id) has a new host; this agent leads until that one has the log"
+        let text: String =
+            "\(lost.id) has a new host; this agent leads"
+            + (primary == lost ? " until that one has the log" : " instead")
         logger.notice("\(text)")
         history.record("member", text)
         return .tryLater(reason: "\(own.id) leads until this agent has the log")
+    }
+
+    /// Of the sites with equal logs, only the one that joined first leads, because the applicant may ask them all at once.
+    private func winsTie(_ other: Member) -> Bool {
+        guard other.number < identity.number, let report = cluster.recentReport(of: other.number) else { return false }
+        return report.lastTerm == cluster.lastTerm && report.last == cluster.last
+    }
+
+    /// The lost agent may have been the only one that knew of its forced takeover. No leader is ever elected then.
+    private func adviceWithoutLeader(_ lost: Member) -> PeerAnswer? {
+        guard [nil, lost.number].contains(cluster.leader), cluster.mayLead,
+            cluster.others.allSatisfy({ $0 == lost || cluster.recentReport(of: $0.number) != nil })
+        else { return nil }
+        let best: String = cluster.memberAhead(among: cluster.otherSites.filter { $0 != lost })?.id ?? identity.nodeID
+        return .tryLater(
+            reason: "the bridge has no leader, although all other agents answer. If that lasts for a minute, run "
+                + "`wolfscale switchover --force` on \(best)")
     }
 
     private func handOver(to primary: Member) {
@@ -117,18 +158,24 @@ final class SiteAgentReplacement: NodeComponent {
         run { [self] in try await consensus.lendVoteAndTransferLeadership(to: primary.number) }
     }
 
-    // MARK: On the new agent
+    // MARK: Ending the replacement
 
-    /// Ends the replacement once the site has been compared with the log.
-    private func finish() {
-        switch reconciler.machine.state {
-        case .waiting, .fenced, .promoting(.comparing, _), .drilling, .stopped: return
-        case .following, .promoting, .sourcing, .draining, .diverged, .needsCopy: break
+    /// Whether the new agent has compared its site with the log. If the site cannot serve, leadership has come back.
+    private func hasBeenCompared(_ primary: Member) -> Bool {
+        guard primary.number == identity.number else {
+            return [.provisioning, .diverged].contains(cluster.recentReport(of: primary.number)?.database)
         }
+        switch reconciler.machine.state {
+        case .waiting, .fenced, .promoting(.comparing, _), .drilling, .stopped: return false
+        case .following, .promoting, .sourcing, .draining, .diverged, .needsCopy: return true
+        }
+    }
+
+    private func finish(for primary: Member) {
         run { [self] in
-            guard var own = cluster.membership[identity.number] else { return }
-            own.resumesAsPrimary = nil
-            try await consensus.members.change(to: cluster.membership.setting(own))
+            guard var member = cluster.membership[primary.number] else { return }
+            member.resumesAsPrimary = nil
+            try await consensus.members.change(to: cluster.membership.setting(member))
         }
     }
 }

@@ -45,7 +45,7 @@ final class RefusalCheck {
         Claim(phrases: ["has no drill"]) { $0.backend.drillStatus.state == .none },
         Claim(phrases: [" is held"], isAboutOwnSite: false) { $0.node.applyDelay.isHeld },
         Claim(phrases: [" is delayed"], isAboutOwnSite: false) {
-            $0.node.applyDelay.isInForce || $0.cluster.membership[$0.number]?.isDelayed == true
+            $0.node.applyDelay.isInForce || $0.cluster.membership.members.contains(where: \.isDelayed)
         },
         Claim(phrases: ["has no older data"]) { !$0.node.applyDelay.isInForce },
         Claim(phrases: ["has already applied"]) { $0.node.applyDelay.isInForce },
@@ -78,12 +78,15 @@ final class RefusalCheck {
     /// When each claim last held, by its first phrase and the site.
     private var lastHeld: [[String]: ClusterCore.Instant] = [:]
     private var lastDisturbance: ClusterCore.Instant = .zero
-    var faultsInProgress: Int = 0 { didSet { lastDisturbance = bridge.clock.now } }
+    var faultsInProgress: Int = 0 { didSet { noteDisturbance() } }
 
     init(_ bridge: ModelBridge, _ clients: BridgeClients) {
         self.bridge = bridge
         self.clients = clients
     }
+
+    /// Call this when something changes that the agents learn only from their next probes and reports.
+    func noteDisturbance() { lastDisturbance = bridge.clock.now }
 
     /// Notes which claims hold. The last one is too costly for that, and is judged only when a command is issued.
     func poll() { note(Self.claims.dropLast()) }

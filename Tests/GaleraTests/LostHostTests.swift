@@ -1,0 +1,152 @@
+import APIModel
+import ClusterCore
+import ControlPlaneSupport
+import GaleraModel
+import Platform
+import Reconciler
+import Replication
+import Testing
+
+@testable import Galera
+
+/// A new host replaces a site's agent while the other sites have troubles of their own.
+@NodeLoop @Suite struct LostHostTests {
+    private func replaceHost(of site: ModelSite) throws {
+        try site.loseHost()
+        try site.start()
+    }
+
+    /// Of the witness and the half-loaded site's agent, the one with the longer log is elected.
+    @Test(arguments: [false, true])
+    func aSiteStaysThePrimaryIfNoOtherCanTakeOver(witnessLeads: Bool) async throws {
+        try await ModelBridge.with(ModelBridge.Layout(sizes: [1, 1], hasWitness: true)) { bridge, a, b in
+            let witness: ModelAgent = try #require(bridge.witness)
+            let (leader, other): (ModelAgent, ModelAgent) = witnessLeads ? (witness, b) : (b, witness)
+            _ = try await b.backend.reloadSite(SiteReloadRequest())
+            try await bridge.catchMoment { b.nodes[0].hasReloadMarker }
+            b.nodes[0].isCutOffFromAgent = true
+            other.kill()
+            try await bridge.commit(1, at: a)
+            try a.loseHost()
+            try a.insert(2)
+            try other.start()
+            b.nodes[0].isCutOffFromAgent = false
+            try await bridge.wait("\(leader.id) leads") { leader.cluster.isLeader }
+            try await bridge.wait("b cannot take over") { b.state == .provisioning }
+            try a.start()
+            try await bridge.expectRows([1, 2])
+            #expect(bridge.primary === a)
+            #expect(try a.exportedRows().isEmpty)
+        }
+    }
+
+    @Test func onlyOneOfTwoStandbySitesLeadsOnBehalfOfThePrimary() async throws {
+        try await ModelBridge.with(ModelBridge.Layout(sizes: [1, 1, 1])) { bridge, a, _ in
+            try await bridge.commit(1, at: a)
+            try await bridge.settle()
+            bridge.network.latency = .milliseconds(100)
+            try replaceHost(of: a)
+            try await bridge.expectRows([1])
+            #expect(bridge.world.transcript.lines.count { $0.contains("this agent leads until that one") } == 1)
+        }
+    }
+
+    @Test func aNewAgentAtACrashedFormerPrimaryExportsWhatTheBinlogHasLost() async throws {
+        try await ModelBridge.with(ModelBridge.Layout(sizes: [1, 1], hasWitness: true)) { bridge, a, b in
+            try await bridge.commit(1, at: a)
+            try await bridge.sync(a, binlog: false, engine: true)
+            try a.loseHost()
+            try a.insert(2)
+            try a.insert(3)
+            a.galera.cutPower()
+            try await bridge.insertWhenWritable(4, at: b)
+            a.galera.bootstrap()
+            try a.start()
+            try await bridge.expectRows([1, 4])
+            #expect(try a.exportedRows().contains(2))
+        }
+    }
+
+    @Test func aNewAgentAdvisesAResyncAndNotAReload() async throws {
+        try await ModelBridge.with(ModelBridge.Layout(sizes: [1, 1])) { bridge, a, b in
+            let backup: ModelDisk = a.nodes[0].disk
+            try await bridge.commit(1, at: a)
+            try await bridge.switchOver(SwitchoverRequest(), at: b)
+            try await bridge.settle()
+            try a.loseHost()
+            a.galera.restore(backup)
+            try a.start()
+            try await bridge.wait("the site needs a copy") { a.isRunning && a.backend.problem?.code == .needsCopy }
+            #expect(a.backend.problem?.advice == "run `wolfscale bridge resync` there")
+        }
+    }
+
+    @Test func theLossOfTheInterimLeaderDoesNotMoveThePrimarySite() async throws {
+        try await ModelBridge.with(ModelBridge.Layout(sizes: [1, 1])) { bridge, a, b in
+            try await bridge.commit(1, at: a)
+            try replaceHost(of: a)
+            try a.insert(2)
+            try await bridge.wait("the new agent has the log") { a.isRunning && a.cluster.last == b.cluster.last }
+            try #require(b.cluster.isLeader)
+            try replaceHost(of: b)
+            try await bridge.expectRows([1, 2])
+            #expect(bridge.primary === a)
+        }
+    }
+
+    @Test func theInterimLeaderTakesOverFromASiteThatWasRestored() async throws {
+        try await ModelBridge.with(ModelBridge.Layout(sizes: [1, 1])) { bridge, a, b in
+            let backup: ModelDisk = a.nodes[0].disk
+            try await bridge.commit(1, at: a)
+            try await bridge.settle()
+            a.galera.restore(backup)
+            try replaceHost(of: a)
+            try await bridge.insertWhenWritable(2, at: b)
+            #expect(b.galera.rows[1] != nil)
+        }
+    }
+
+    /// The site has shipped nothing since it was promoted, so its position is still that of a standby site.
+    @Test func aNewAgentDoesNotTakeACrashedPrimaryForAStandby() async throws {
+        try await ModelBridge.with(ModelBridge.Layout(sizes: [1, 1], hasWitness: true)) { bridge, a, b in
+            try await bridge.commit(1, at: a)
+            try await bridge.switchOver(SwitchoverRequest(), at: b)
+            try await bridge.commit(2, at: b)
+            try await bridge.switchOver(SwitchoverRequest(), at: a)
+            try await bridge.settle()
+            try await bridge.sync(a, binlog: false, engine: true)
+            try a.loseHost()
+            for id in 3...4 { try a.insert(id) }
+            a.galera.cutPower()
+            a.nodes[0].loseGTIDCounter()
+            try await bridge.insertWhenWritable(5, at: b)
+            a.galera.bootstrap()
+            try a.start()
+            try await bridge.expectRows([1, 2, 5])
+            #expect(try a.exportedRows().contains(3))
+        }
+    }
+
+    @Test func aNewAgentWithoutALogNamesTheAgentThatItWaitsFor() async throws {
+        try await ModelBridge.with(ModelBridge.Layout(sizes: [1, 1])) { bridge, a, b in
+            try replaceHost(of: b)
+            try await bridge.catchMoment { b.isRunning }
+            a.kill()
+            try #require(b.cluster.last == .zero)
+            try await bridge.wait("status names it") { b.status.overview?.cause?.member == a.id }
+        }
+    }
+
+    @Test func aNewAgentNamesAStoppedWitnessThatHasNoVote() async throws {
+        try await ModelBridge.with(ModelBridge.Layout(sizes: [1, 1], hasWitness: true)) { bridge, a, b in
+            let witness: ModelAgent = try #require(bridge.witness)
+            witness.kill()
+            try replaceHost(of: a)
+            try await bridge.clock.sleep(for: .seconds(15))
+            try await bridge.switchOver(SwitchoverRequest(force: true), at: b)
+            try await bridge.wait("status names the witness") {
+                a.isRunning && a.status.overview?.cause?.member == witness.id
+            }
+        }
+    }
+}
