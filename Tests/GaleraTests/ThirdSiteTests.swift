@@ -105,11 +105,13 @@ import Testing
             c.kill()
             try await bridge.commit(1, at: a)
             try await bridge.wait("b has stored that") { b.cluster.committed == a.cluster.committed }
-            for site in [a, b] { site.kill() }
+            a.kill()
+            let repair = bridge.isolate(b)
             try c.start()
             try await bridge.clock.sleep(for: .seconds(10))
             try await bridge.switchOver(SwitchoverRequest(force: true), at: c)
-            try b.start()
+            repair()
+            try await bridge.wait("b finds that its log differs") { bridge.hasLogged("the log here differs") }
             try await bridge.wait("b follows the new log") { b.cluster.lastTerm == c.cluster.lastTerm }
             #expect(b.state == .provisioning)
         }

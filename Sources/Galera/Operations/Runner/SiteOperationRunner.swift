@@ -78,7 +78,7 @@ final class SiteOperationRunner: NodeComponent {
     /// Whether this site's data is whole, but no other site is left to compare it with. With a witness there may be a
     /// leader, but only an administrator may let it take writes as it is.
     var needsForcedTakeover: Bool {
-        let stopsAtGap: Bool = applyDelay.gap != nil && cluster.authority != .sole
+        let stopsAtGap: Bool = applyDelay.gap != nil && [.standby, .elected].contains(cluster.authority)
         return (policy.facts.isWholeButUncompared || stopsAtGap) && cluster.areOtherSitesSilent
     }
 
