@@ -65,8 +65,9 @@ extension SiteProblem {
                     + "node that is furthest ahead. If the wsrep-provider plugin is loaded, as on MariaDB 11.8, run "
                     + "`SET GLOBAL wsrep_provider_pc_bootstrap = ON` instead"
             } else if !view.quarantined.isEmpty {
-                "fix the cause (see the error log), restart MariaDB on the nodes, and run `wolfscale bridge retry` at that site. "
-                    + "Then run `wolfscale verify`, and if the sites differ, `wolfscale bridge reload` at the standby site"
+                "search each node's error log for \"Turning logging off\", and correct what it names, such as a full disk. "
+                    + "Then restart MariaDB on the nodes, and run `wolfscale bridge retry` at that site. "
+                    + "Finally run `wolfscale verify`, and if the sites differ, `wolfscale bridge reload` at the standby site"
             } else if view.isOrdinaryServer {
                 "start MariaDB on this site's server, or restore the network to it"
             } else {
