@@ -40,7 +40,7 @@ public struct PeerProgress: Sendable {
     var isProbing = false
     /// Whether the last probe went unanswered and must be repeated without entries.
     var repeatsProbe = false
-    /// Whether to send an empty append to detect lost appends.
+    /// Whether to send an empty append, which shows how far the peer's log matches.
     var checksArrival = false
     var standby = LogForwardingProgress()
 
@@ -52,6 +52,17 @@ public struct PeerProgress: Sendable {
     }
 
     func mustSendCommit(_ committed: LSN) -> Bool { owesCommit && !standby.isFed && commitSent < committed }
+
+    /// Whether a heartbeat reply that reports a match through `matched` leaves the end of the peer's log in doubt.
+    func needsEmptyAppend(afterReporting matched: LSN) -> Bool {
+        switch state {
+        // Appends may still be in flight, but if none arrived since the last heartbeat they may be lost.
+        case .replicate: matched < next.previous && matched <= received
+        // A peer that was provisioned with entries of an earlier era reports no match once it has restarted.
+        case .needsProvision: matched == .zero
+        case .probe: false
+        }
+    }
 
     mutating func probe(from next: LSN) {
         state = .probe

@@ -73,8 +73,10 @@ extension Raft {
     /// The first LSN at which the append conflicts with a locally committed entry, meaning that the logs have diverged.
     private func contradiction(_ append: AppendEntries) -> LSN? {
         func contradicts(_ position: RaftLogPosition) -> Bool {
-            guard position.lsn <= committed, let term = log.term(at: position.lsn) else { return false }
-            return term != position.term
+            guard position.lsn <= committed else { return false }
+            // Terms never decrease along a log, so no purged entry had a later term than the last one purged.
+            return log.term(at: position.lsn).map { $0 != position.term } ?? (position.term > log.base.term)
+
         }
         if contradicts(append.prev) { return append.prev.lsn }
         return append.batches.first {

@@ -87,7 +87,9 @@ extension Raft {
         let needsEntries = progress.next <= log.last && !progress.standby.isFed
         let mayCarryEntries: Bool
         switch progress.state {
-        case .needsProvision: return nil
+        case .needsProvision:
+            guard progress.checksArrival else { return nil }
+            return AppendEntriesPlan(term: term, prev: log.base, commit: committed, mayCarryEntries: false)
         case .probe:
             if progress.isProbing { return nil }
             mayCarryEntries = !progress.repeatsProbe && needsEntries
@@ -109,10 +111,12 @@ extension Raft {
     public mutating func sent(_ request: AppendEntriesPlan, to peer: NodeNumber, through: LSN) -> Bool {
         if request.forwardsThrough != nil { return sent(request, toNeighbour: peer, through: through) }
         guard request.term == term, let index = index(of: peer), let progress = leadership?.peers[index],
-            progress.next.previous == request.prev.lsn, through >= request.prev.lsn, through <= log.last
+            request.prev.lsn == (progress.state == .needsProvision ? log.base.lsn : progress.next.previous),
+            through >= request.prev.lsn, through <= log.last
         else { return false }
         switch progress.state {
-        case .needsProvision: return false
+        case .needsProvision: leadership?.peers[index].checksArrival = false
+
         case .probe: leadership?.peers[index].isProbing = true
         case .replicate:
             leadership?.peers[index].next = through.next
@@ -160,10 +164,8 @@ extension Raft {
         leadership?.peers[index].confirmed = max(progress.confirmed, min(reply.sentAt, now))
         leadership?.peers[index].answeredHeartbeat = max(progress.answeredHeartbeat ?? .zero, min(reply.sentAt, now))
         renewSiteLease()
-        // Appends may still be in flight, but if none arrived since the last heartbeat they may be lost.
-        if progress.state == .replicate, reply.received < progress.next.previous,
-            reply.received <= progress.received
-        {
+        if progress.needsEmptyAppend(afterReporting: reply.received) {
+
             leadership?.peers[index].checksArrival = true
             effects.pump.append(peer)
         }

@@ -50,6 +50,34 @@ struct ProvisioningTests {
         #expect(effects.store.count == 1)
     }
 
+    @Test("A contradiction is noticed although the entry in question is purged here", arguments: [4, 5] as [UInt64])
+    func divergedInPurgedPart(termOfEntry: UInt64) {
+        var raft = raft(3, term: 4, log: LogTermMap(base: position(9, 4)), committed: 9)
+        let message = append(5, prev: position(6, termOfEntry), [])
+        let effects = raft.handle(.message(from: node(1), message), now: ms(1))
+        #expect(raft.divergedAt == (termOfEntry == 5 ? LSN(6) : nil))
+        #expect((effects.appendReply == nil) == (termOfEntry == 5))
+    }
+
+    @Test("A member that restarts right after it was provisioned with an earlier era's entries is fed again")
+    func restartsAfterProvisioning() throws {
+        let pair = Membership([member(1), member(2, .learner)])
+        var cluster = TestCluster([raft(1, of: pair, term: 1, log: log([1, 1, 1]), committed: 3), raft(2, of: pair)])
+        cluster.cutOff = [node(2)]
+        cluster.handle(.forceMembership(pair, bytes: 10), at: 1)
+        try #require(cluster.leader == 1 && cluster[1].term.era == 1)
+
+        cluster.handle(.trimmed(through: LSN(2)), at: 1)
+        cluster.cutOff = []
+        cluster.pass(300)
+        #expect(cluster[1].progress(of: node(2))?.state == .needsProvision)
+
+        cluster.add(raft(2, of: pair, term: cluster[1].term.rawValue, log: LogTermMap(base: position(2, 1))))
+        cluster.pass(300)
+        #expect(cluster[1].progress(of: node(2))?.state == .replicate)
+        #expect(cluster[2].committed == cluster[1].last && cluster[2].isSettled)
+    }
+
     @Test("The last survivor can be made the cluster, in a later term, with what its log has")
     func forceMembership() {
         var raft = raft(3, term: 4, log: log([1, 1, 4]), committed: 2)
