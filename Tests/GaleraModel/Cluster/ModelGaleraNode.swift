@@ -239,6 +239,8 @@ package final class ModelGaleraNode {
         channels.last?.start()
     }
 
+    package var replicatesNatively: Bool { channels.contains { $0.name != ChannelSource.bridgeChannel && $0.canApply } }
+
     package func removeNativeChannel() {
         for channel in channels where channel.name != ChannelSource.bridgeChannel { channel.stop() }
         channels.removeAll { $0.name != ChannelSource.bridgeChannel }

@@ -156,7 +156,8 @@ final class BridgeClients {
         if writeSet.changes.contains(where: { $0.table == .application && $0.id < 0 }) {
             report("B10: \(node.name) applies \(gtid), which a drill has written")
         }
-        if let conflict = node.disk.engine.firstConflict(in: writeSet.changes) {
+        // Native replication continues although its source has lost commits. The adoption must then find that out.
+        if !node.replicatesNatively, let conflict = node.disk.engine.firstConflict(in: writeSet.changes) {
             report(
                 "B4, I10: \(node.name) applies \(gtid), which follows row \(conflict.before ?? 0), after row \(node.rows[0] ?? 0)"
             )
