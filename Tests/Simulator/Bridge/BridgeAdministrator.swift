@@ -53,8 +53,19 @@ final class BridgeAdministrator {
         return commands.delay?.hasReachedTarget == true || site.backend.problem != nil
     }
 
+    /// Stands in for the comparison with which `wolfscale bridge adopt` ends, because the model has no SQL.
+    private func repairAdoptedSite() async {
+        guard bridge.isHealthy, !bridge.hasEqualRows,
+            let site = bridge.sites.first(where: { $0.galera === clients.spoiltByNativeReplication }),
+            await commands.run(.resync, at: site) == .accepted
+        else { return }
+        clients.spoiltByNativeReplication = nil
+    }
+
     func takeNextStep() async throws {
         for site in bridge.sites where site.isResponsive { await undoOrders(at: site) }
+        await repairAdoptedSite()
+
         let running = bridge.agents.filter(\.isResponsive)
         readings += 1
         // Without any agent, `wolfscale status` itself says to start one.

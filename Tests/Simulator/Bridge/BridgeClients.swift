@@ -35,6 +35,9 @@ final class BridgeClients {
     /// Whether an administrator has forced a takeover since the last check, so that two sites may be writable.
     var expectsTwoWriters: Bool = false
 
+    /// A cluster whose native channel has continued although its source had lost commits.
+    var spoiltByNativeReplication: ModelGaleraCluster?
+
     var writeCount: Int { lastID }
     private var world: ModelWorld { bridge.world }
 
@@ -156,8 +159,8 @@ final class BridgeClients {
         if writeSet.changes.contains(where: { $0.table == .application && $0.id < 0 }) {
             report("B10: \(node.name) applies \(gtid), which a drill has written")
         }
-        // Native replication continues although its source has lost commits. The adoption must then find that out.
-        if !node.replicatesNatively, let conflict = node.disk.engine.firstConflict(in: writeSet.changes) {
+        if let conflict = node.disk.engine.firstConflict(in: writeSet.changes) {
+            if node.replicatesNatively { return spoiltByNativeReplication = node.cluster }
             report(
                 "B4, I10: \(node.name) applies \(gtid), which follows row \(conflict.before ?? 0), after row \(node.rows[0] ?? 0)"
             )
