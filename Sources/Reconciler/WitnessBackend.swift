@@ -33,7 +33,7 @@ package final class WitnessBackend: DatabaseBackend {
             let report = cluster.leader.flatMap(cluster.recentReport), report.term == cluster.term
         else { return }
         let isFromOlderEra = cluster.lastTerm.era < cluster.term.era
-        let firstAbandoned = [cluster.divergedAt, report.eraStart].compactMap(\.self).min()
+        let firstAbandoned: LSN? = cluster.firstAbandoned(by: report)
         logRestart.startIfDue { [self] in
             if !hasExported, isFromOlderEra, let firstAbandoned {
                 try consensus.exportAbandoned(from: max(firstAbandoned, cluster.log.first))

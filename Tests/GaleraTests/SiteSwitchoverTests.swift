@@ -77,7 +77,8 @@ import Testing
             let plan = try await bridge.switchOver(.init(force: true, dryRun: true), at: b)
             #expect(plan.risk?.contains("orphans") == true && b.voters == ["db1"])
 
-            #expect(try await bridge.switchOver(.init(force: true), at: b).term.era == 1)
+            #expect(try await bridge.switchOver(.init(force: true), at: b).term == plan.term)
+            #expect(plan.term.era > 0)
             try await bridge.wait("b takes writes") { b.state == .primary }
             try b.insert(2)
             #expect(b.voters == ["db2"] && a.isWritable)

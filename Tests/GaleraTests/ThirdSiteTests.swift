@@ -117,6 +117,34 @@ import Testing
         }
     }
 
+    /// Site b lacks rows 1 and 2, so its log leaves the common one earlier than that of site c.
+    @Test func oneOfTwoSitesThatWereForcedIndependentlyYieldsAndExportsItsWrites() async throws {
+        try await ModelBridge.with(ModelBridge.Layout(sizes: [1, 1, 1])) { bridge, a, b in
+            let c: ModelSite = bridge.sites[2]
+            let repair = bridge.isolate(b)
+            for id in 1...2 { try await bridge.commit(id, at: a) }
+            try await bridge.wait("c has both rows") { c.galera.rows[2] != nil }
+            a.kill()
+            try await bridge.wait("the reports have expired") {
+                [b, c].allSatisfy { $0.cluster.recentReport(of: a.cluster.node) == nil }
+            }
+            let shared = b.cluster.last
+            for (site, id) in [(b, 3), (c, 4)] {
+                try await bridge.switchOver(SwitchoverRequest(force: true), at: site)
+                try await bridge.wait("the site takes writes") { site.state == .primary }
+                try await bridge.commit(id, at: site)
+            }
+            repair()
+            try await bridge.wait("b has exported its orphan") { b.state == .diverged && b.backend.orphans != nil }
+            #expect(!b.isWritable && c.isWritable)
+            #expect(b.cluster.firstAbandoned(by: b.cluster.report(of: c.cluster.node)) == shared.next)
+            #expect(try b.exportedRows().contains(3))
+            try a.start()
+            _ = try await b.discardOrphans()
+            try await bridge.expectRows([1, 2, 4])
+        }
+    }
+
     @Test func aThirdSiteCanBeForcedAfterTheLeaderHasLostItsMajority() async throws {
         try await ModelBridge.with(ModelBridge.Layout(sizes: [1, 1, 1])) { bridge, a, b in
             let c: ModelSite = bridge.sites[2]

@@ -38,7 +38,16 @@ public struct Term: RawRepresentable, Hashable, Sendable, Codable, Comparable, C
     /// The term's high bits; an era spans about a million terms. A forced recovery starts a new era, so that elections
     /// among the excluded members cannot reach its term.
     public var era: UInt64 { rawValue >> Self.eraBits }
+    /// The term of a standby site's automatic takeover.
     public var nextEra: Term { Term((era + 1) << Self.eraBits) }
+
+    /// The term in which `node` leads after a forced recovery. The era ends with the node's number, so two nodes that
+    /// are forced without knowing of each other never share one. The higher number prevails when they meet.
+    public func forced(by node: NodeNumber) -> Term {
+        let numbers: UInt64 = UInt64(NodeNumber.range.upperBound) + 1
+        return Term(((era / numbers + 1) * numbers + UInt64(node.rawValue)) << Self.eraBits)
+    }
+
     /// Whether this is the first term of an era, which only a forced recovery or a site takeover uses.
     var beginsEra: Bool { era > 0 && rawValue == era << Self.eraBits }
     private static let eraBits: UInt64 = 20

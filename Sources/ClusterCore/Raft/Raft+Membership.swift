@@ -55,7 +55,7 @@ extension Raft {
             membership.voters.map(\.number) == [node] && membership[node]?.role.mayLead == true,
             "a forced membership must have this node as its only voter")
         if role != .follower { becomeFollower(reason: .forcedMembership, now, &effects) }
-        setHardState(HardState(term: term.nextEra, votedFor: node), &effects)
+        setHardState(HardState(term: term.forced(by: node), votedFor: node), &effects)
         leadAlone(membership, bytes: bytes, reason: .forcedMembership, now, &effects)
     }
 

@@ -272,7 +272,7 @@ final class SiteSwitchover: GaleraSiteComponent {
                 "\nThis site takes no writes until you fix this (`wolfscale status` has the steps): \(site.named($0))"
             }
             return SwitchoverResult(
-                leaderID: identity.nodeID, term: cluster.term.nextEra,
+                leaderID: identity.nodeID, term: cluster.term.forced(by: identity.number),
                 risk: "This makes the site of \(identity.nodeID) the primary without asking \(other), \(heard).\n"
                     + "What that site wrote after LSN \(cluster.committed) is not here: it will be missing, and is exported there as "
                     + "orphans when it comes back. Writes that clients still make there now belong to it."

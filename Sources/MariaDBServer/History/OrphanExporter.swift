@@ -58,10 +58,9 @@ final class OrphanExporter: UsesLocalDatabase {
 
     private func write(to directory: String) async throws -> OrphanExport {
         if let conflict = cluster.divergedAt {
-            // After a forced recovery without this node, the rest of its log consists of orphans. The leader reports
-            // where the recovery began; the conflict may have been detected later in the log.
-            let eraStart = cluster.leader.flatMap { cluster.reports[$0]?.content.eraStart }
-            let diverged = min(conflict, eraStart ?? conflict)
+            // After a forced recovery without this node, the rest of its log consists of orphans.
+            let diverged: LSN = cluster.firstAbandoned(by: cluster.leader.flatMap(cluster.report(of:))) ?? conflict
+
             return try await readLog { [clock] in
                 try OrphanExport.write($0, from: diverged, to: directory, at: clock.date)
             }

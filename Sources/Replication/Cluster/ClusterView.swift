@@ -103,6 +103,15 @@ package final class ClusterView: @NodeLoop ReadOnlyRaftState {
     /// The first entry after the latest forced recovery; nil if there was none.
     var eraStart: LSN? { term.era > 0 ? raft.log.runs.first { $0.term.era == term.era }?.first : nil }
 
+    /// The first entry of this log that the forced recovery of the leader with this report has abandoned.
+    ///
+    /// Raft reports the first contradiction that it meets, which may lie after that recovery. And this log may have left
+    /// the leader's even earlier, if it followed another forced recovery.
+    package func firstAbandoned(by leader: PeerStatusReport?) -> LSN? {
+        let ownFork: LSN? = leader?.termBeforeEra.flatMap { shared in raft.log.runs.first { $0.term > shared }?.first }
+        return [divergedAt, leader?.eraStart, ownFork].compactMap(\.self).min()
+    }
+
     /// The GTID position of the log at `lsn`.
     package func position(through lsn: LSN) async throws -> GTIDPosition {
         try await threads.runIfActive { [log] in try log.state(through: lsn).position }

@@ -54,6 +54,8 @@ package final class PeerMessenger {
         report.term = cluster.term
         report.lastTerm = cluster.lastTerm
         report.eraStart = cluster.eraStart
+        report.termBeforeEra = cluster.eraStart.flatMap { cluster.term(at: $0.previous) }
+
         report.membership = cluster.replica.membershipLSN
         report.logAgeSeconds = cluster.completeAsOf.map {
             ((cluster.clock.now - $0) / .milliseconds(100)).rounded() / 10

@@ -72,6 +72,9 @@ package struct PeerStatusReport: Codable, Sendable {
     package var lastTerm: Term?
     /// The first LSN after the latest forced recovery, in the sender's log.
     package var eraStart: LSN?
+    /// The term of the entry before ``eraStart``.
+    package var termBeforeEra: Term?
+
     /// Sent by a bridge's primary site: when its log last had all of the site's writes.
     package var captureWatermark: CaptureWatermark?
     package var canMakeBackups: Bool?

@@ -65,7 +65,7 @@ struct ProvisioningTests {
         var cluster = TestCluster([raft(1, of: pair, term: 1, log: log([1, 1, 1]), committed: 3), raft(2, of: pair)])
         cluster.cutOff = [node(2)]
         cluster.handle(.forceMembership(pair, bytes: 10), at: 1)
-        try #require(cluster.leader == 1 && cluster[1].term.era == 1)
+        try #require(cluster.leader == 1 && cluster[1].term.era > 0)
 
         cluster.handle(.trimmed(through: LSN(2)), at: 1)
         cluster.cutOff = []
@@ -83,15 +83,37 @@ struct ProvisioningTests {
         var raft = raft(3, term: 4, log: log([1, 1, 4]), committed: 2)
         let alone = Membership([member(1, .learner), member(3)])
         let effects = raft.handle(.forceMembership(alone, bytes: 10), now: ms(1))
-        #expect(effects.hardState == HardState(term: Term(4).nextEra, votedFor: node(3)))
+        let forced = Term(4).forced(by: node(3))
+        #expect(effects.hardState == HardState(term: forced, votedFor: node(3)))
         #expect(effects.append?.membership == alone && effects.append?.first == LSN(4))
         #expect(raft.role == .leader && raft.membership == alone)
         #expect(
-            raft.handle(.durable(RaftLogPosition(lsn: LSN(4), term: Term(4).nextEra)), now: ms(2)).committed == LSN(4))
+            raft.handle(.durable(RaftLogPosition(lsn: LSN(4), term: forced)), now: ms(2)).committed == LSN(4))
         #expect(raft.noOpCommitted)
     }
 
     /// The returning node has confirmed entries that the survivor lacks, at LSNs where the survivor's log has others by now.
+    @Test("Of two members that were forced independently, the one with the higher number prevails")
+    func forcedTwice() throws {
+        var cluster = TestCluster(voters(3))
+        cluster.elect(1)
+        cluster.cutOff = [node(1), node(2), node(3)]
+        cluster.handle(.forceMembership(Membership([member(2), member(3, .learner)]), bytes: 10), at: 2)
+        cluster.handle(.forceMembership(Membership([member(2, .learner), member(3)]), bytes: 10), at: 3)
+        for number: UInt16 in [2, 3] { try cluster.propose(at: number) }
+        cluster.cutOff = [node(1)]
+        cluster.pass(300)
+        #expect(cluster[3].role == .leader && cluster[2].role == .follower)
+        #expect(cluster[2].divergedAt == LSN(2))
+        #expect(try #require(cluster[3].progress(of: node(2))).match < LSN(2))
+    }
+
+    @Test("A member that knows of more forced recoveries prevails, whatever its number")
+    func forcedInTurn() {
+        #expect(Term(4).forced(by: node(2)).forced(by: node(1)) > Term(4).forced(by: node(1_023)))
+        #expect(Term(4).forced(by: node(1)) > Term(4).nextEra)
+    }
+
     @Test("What was committed before another was made the cluster by force is not confirmed to it", arguments: [0, 7])
     func returnsToSurvivor(written: Int) throws {
         let pair = Membership([member(1), member(2, .learner)])

@@ -170,12 +170,9 @@ final class SiteOrphanExporter: GaleraSiteComponent {
     }
 
     /// The last entry that a diverged log shares with the leader's; nil when the log has not diverged.
-    ///
-    /// Raft reports the first contradiction that it meets, which may lie after the forced takeover. The leader knows
-    /// where that was.
     var lastSharedLSN: LSN? {
         (site.reconciler.machine.divergedAt ?? cluster.divergedAt).map {
-            min($0, leaderReport?.eraStart ?? $0).previous
+            min($0, cluster.firstAbandoned(by: leaderReport) ?? $0).previous
         }
     }
 
