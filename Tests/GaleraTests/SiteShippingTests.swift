@@ -1,5 +1,6 @@
 import APIModel
 import ClusterCore
+import Config
 import ControlPlaneSupport
 import Galera
 import GaleraModel
@@ -10,6 +11,19 @@ import Testing
 
 /// Which node a model bridge reads, and what it does when rows cannot be applied.
 @NodeLoop @Suite struct SiteShippingTests {
+    /// The newest file of the log is never purged, so this log stays above its limit.
+    @Test func aFullLogDoesNotHoldBackASiteThatHasCaughtUp() async throws {
+        try await ModelBridge.simulate(.init(sizes: [1, 1])) {
+            $0.wal.maxSizeMB = 0
+        } _: { bridge in
+            for agent in bridge.agents { try agent.start() }
+            for id in 1...3 {
+                try await bridge.insertWhenWritable(id, at: bridge.sites[0])
+                try await bridge.wait("row \(id) has arrived") { bridge.sites[1].galera.rows[id] != nil }
+            }
+        }
+    }
+
     @Test func transactionsAreReadFromTheNodeThatHasThem() async throws {
         try await ModelBridge.with(.init(sizes: [2, 1])) { bridge, a, _ in
             let used = try #require(a.nodeInUse)

@@ -72,6 +72,21 @@ import Testing
         #expect(log.log.first == LSN(17))
     }
 
+    /// Each transaction has a small first fragment, so every segment fills up within a transaction.
+    @Test func aLogOfLargeTransactionsCanBePurged() throws {
+        let log = try SimulatedLog()
+        defer { log.log.close() }
+        let fragments: [(FragmentPosition, bytes: Int)] = [(.first, 10), (.middle, 1_500), (.last, 10)]
+        for number in UInt64(0)..<60 {
+            let (part, bytes) = fragments[Int(number % 3)]
+            let gtid = Sample.gtid(number / 3 + 1)
+            try log.append(
+                Sample.batch(number + 1, [.fragment(part, of: gtid, events: Sample.body(bytes))], codec: .none))
+        }
+        _ = try log.log.purge(through: LSN(60), olderThan: .max)
+        #expect(log.log.first > LSN(45) && log.log.first.rawValue % 3 == 1)
+    }
+
     @Test func aLogCanBeginAnewElsewhere() throws {
         let log = try log(count: 18)
         let state = try #require(GTIDState("0-1-900,3-4-5"))

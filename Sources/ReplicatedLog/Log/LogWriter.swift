@@ -161,7 +161,9 @@ final class LogWriter: @unchecked Sendable {
     private func newestSegmentSpace() -> WALSegmentFillLevel {
         monitor.withLock { state in
             let segment = state.segments[state.segments.count - 1]
-            return WALSegmentFillLevel(end: segment.end, isEmpty: segment.isEmpty, isSealed: segment.sealedAt != nil)
+            return WALSegmentFillLevel(
+                end: segment.end, isEmpty: segment.isEmpty, isSealed: segment.sealedAt != nil,
+                beginsInTransaction: segment.header.history.open != nil)
         }
     }
 
@@ -235,8 +237,14 @@ private struct WALSegmentFillLevel {
     var end: UInt64
     var isEmpty: Bool
     let isSealed: Bool
+    let beginsInTransaction: Bool
 
+    /// A purge can end only between transactions, and under a load of large ones, segments may never fill up there. So a
+    /// segment that begins within a transaction ends with it.
     func isFull(before batch: LogBatch, limit: Int) -> Bool {
-        isSealed || (!isEmpty && end + UInt64(batch.bytes.readableBytes) > UInt64(limit))
+        if isSealed { return true }
+        if isEmpty { return false }
+        let continues: Bool = batch.header.kind == .fragmentMiddle || batch.header.kind == .fragmentLast
+        return beginsInTransaction && !continues || end + UInt64(batch.bytes.readableBytes) > UInt64(limit)
     }
 }

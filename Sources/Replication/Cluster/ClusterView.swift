@@ -1,3 +1,4 @@
+import APIModel
 import ClusterCore
 import Config
 import Foundation
@@ -127,6 +128,14 @@ package final class ClusterView: @NodeLoop ReadOnlyRaftState {
     /// The newest membership known here, which a peer may have sent ahead of the log.
     package var knownMembership: Membership { replica.membership }
     package var others: [Member] { membership.members.filter { $0.number != node } }
+
+    /// The last entry that all other members have applied; nil if one has not reported. A delayed member applies from its
+    /// own log, so what it has stored counts.
+    package var appliedByOthers: LSN? {
+        let reported: [LSN] = others.compactMap { report(of: $0.number) }.map { $0.delay?.storedLSN ?? $0.applied }
+        return reported.count == others.count ? reported.reduce(.limit, min) : nil
+    }
+
     package var isOnlyDatabase: Bool { membership.members.count { !$0.isWitness } == 1 }
     /// The capabilities of the members' databases, which a witness knows too.
     package var capabilities: DatabaseCapabilities { membership.isBridge ? .galeraSite : .server }

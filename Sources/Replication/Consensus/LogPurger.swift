@@ -1,4 +1,3 @@
-import APIModel
 import ClusterCore
 import Config
 import Foundation
@@ -28,16 +27,12 @@ package final class LogPurger: NodeComponent {
         let (log, wal) = (cluster.log, configuration.wal)
         let policy = WALRetentionPolicy(
             keepSeconds: UInt64(wal.retentionHours) * 3_600, sizeMaxBytes: UInt64(wal.maxSizeMB) << 20)
-        // A delayed member applies from its own log, so its backlog must not fill the logs of the others.
-        let reported: [LSN] = cluster.others.compactMap { cluster.reports[$0.number]?.content }.map {
-            $0.delay?.storedLSN ?? $0.applied
-        }
         let through = policy.purgeable(
             log.segments.map {
                 .init(
                     last: $0.last, fileBytes: $0.fileBytes, sealed: $0.sealed, endsInTransaction: $0.endsInTransaction)
             }, applied: applied,
-            everywhere: reported.count == cluster.others.count ? reported.reduce(applied, min) : nil,
+            everywhere: cluster.appliedByOthers.map { min($0, applied) },
             mayLeaveBehind: mayLeaveBehind, now: UInt64(max(0, clock.date.timeIntervalSince1970)))
         guard let through else { return }
         precondition(through <= applied, "cannot purge through \(through): the database has only \(applied)")

@@ -74,7 +74,10 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
     /// Whether every transaction that was read is committed in the log.
     private var isSettled: Bool { intake.gate.isIdle }
     var isPaused: Bool { isAttached && intake.gate.isHeld }
-    private var isLogFull: Bool { cluster.log.sizeBytes > logBytesMax }
+    /// Once the others have caught up, waiting frees nothing more: the newest files go only after later entries.
+    private var isLogFull: Bool {
+        cluster.log.sizeBytes > logBytesMax && cluster.appliedByOthers ?? .zero < cluster.committed
+    }
     /// Whether the node has restarted since the last transaction that was read.
     var hasRestartAhead: Bool { check?.restarts.isEmpty == false }
     var recent: GTIDToLSNCache { intake.recent }
