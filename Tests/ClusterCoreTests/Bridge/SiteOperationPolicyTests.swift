@@ -53,6 +53,13 @@ import Testing
                 == [.adoption, .drill(.finishing), .reload(.optional), .resync(.optional)])
     }
 
+    @Test(arguments: [SiteOperation.reload(.optional), .resync(.optional)])
+    func aCancellationDoesNotMakeAnElectedSiteThePrimary(running: SiteOperation) {
+        let elected = policy(during: running) { $0.authority = .elected }
+        #expect("\(elected.decide(.cancel))".contains("switchover --force"))
+        #expect(elected.decide(.takeOver) == .replace)
+    }
+
     @Test(arguments: operations)
     func nothingIsCopiedFromASiteThatHoldsOtherData(running: SiteOperation) {
         #expect((policy(during: running).decide(.backUp) == .start) == (running == .drill(.finishing)))

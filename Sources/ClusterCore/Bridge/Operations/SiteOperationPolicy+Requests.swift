@@ -38,6 +38,11 @@ extension SiteOperationPolicy {
         case .reload, .resync: return request == own ? .join : busy
         case .adopt, .startDrill, .resolveOrphans, .compare, .backUp: return busy
         case .cancel:
+            if phase == .optional, facts.authority.leadsForOwnSite {
+                return .refuse(
+                    "the primary site is offline, so without \(running.name) this site would take over. If you want that, "
+                        + "run `wolfscale switchover --force`; otherwise start the primary site's agent")
+            }
             guard phase != .optional else { return .replace }
             let reason: String =
                 phase == .writing ? "it has begun to replace this site's rows" : "this site cannot follow without it"
