@@ -36,6 +36,16 @@ import Testing
         }
     }
 
+    @Test func forcingASiteThatIsTakingOverDoesNotAdviseTheLostOne() async throws {
+        try await ModelBridge.with(.init(hasWitness: true)) { bridge, a, b in
+            a.kill()
+            try await bridge.wait("b waits for the lease") {
+                bridge.hasLogged("waiting for the lease") && b.cluster.recentReport(of: a.number) == nil
+            }
+            await bridge.expectRefusal("is taking over already", .init(force: true), at: b)
+        }
+    }
+
     @Test func aPlannedSwitchoverReleasesTheLease() async throws {
         try await ModelBridge.with(.init(hasWitness: true)) { bridge, a, b in
             try await bridge.switchOver(.init(), at: a)

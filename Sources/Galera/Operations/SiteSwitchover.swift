@@ -102,6 +102,10 @@ final class SiteSwitchover: GaleraSiteComponent {
             throw .refused(
                 reason: "the site of \(move.from) is the primary already, and takes writes; nothing has to move")
         }
+        if isForced, leads, state.serving == .promoting, move.target == .silent {
+            throw .refused(
+                reason: "the site of \(move.from) is taking over already; follow that with `wolfscale status --watch`")
+        }
         let decision = isForced ? move.forced : move.planned
         switch decision {
         case .refuse(let reason): throw .refused(reason: reason)
