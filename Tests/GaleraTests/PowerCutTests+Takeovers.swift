@@ -116,6 +116,28 @@ extension PowerCutTests {
         }
     }
 
+    @Test func aFormerPrimaryThatIsForcedDuringItsResyncExportsWhatTheCrashTook() async throws {
+        try await ModelBridge.with(.init(sizes: [1, 1], hasWitness: true)) { bridge, a, b in
+            try await bridge.commit(1, at: a)
+            try await bridge.sync(a, binlog: false, engine: false)
+            try await bridge.commit(2, at: a)
+            try await bridge.settle()
+            a.galera.cutPower()
+            a.cutPower()
+            try await bridge.insertWhenWritable(3, at: b)
+            b.nodes[0].dumpDelayMax = .seconds(3_600)
+            a.galera.bootstrap()
+            try a.start()
+            try await bridge.catchMoment { a.backend.reloadStatus.step == "fencing this site" }
+            b.kill()
+            try #require(a.galera.rows[2] == nil)
+            try await bridge.takeOverAsAdvised(at: a)
+            try await bridge.insertWhenWritable(4, at: a)
+            #expect(a.galera.rows.keys.sorted() == [0, 1, 4])
+            #expect(try a.exportedRows().isSuperset(of: [2, 3]))
+        }
+    }
+
     /// The repair after the cut hides the crash, and with it the hole in the binlog.
     @Test func aSiteThatRecoveredAfterAForcedFailoverExportsWhatItsBinlogLost() async throws {
         try await ModelBridge.with(.init(sizes: [1, 1])) { bridge, a, b in

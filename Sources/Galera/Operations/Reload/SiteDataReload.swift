@@ -40,14 +40,14 @@ final class SiteDataReload: SiteOperationSteps, GaleraSiteComponent {
     let progress: OperationProgress = OperationProgress()
     let attemptsMax: Int = 10
     private let truncatedLog: TruncatedLogKeeper
-    private var isResync: Bool = false
+    private(set) var isResync: Bool = false
     private var mayErase: Bool = false
     /// See ``SiteOperation/TransferPhase/optional``.
-    private var isOptional: Bool = false
+    private(set) var isOptional: Bool = false
     /// Whether this run may have written the reload marker.
-    private var hasMarked: Bool = false
+    private(set) var hasMarked: Bool = false
     /// The site as it was once it had the marker, with the GTID that its next write would get.
-    private var marked: (target: SiteDataReloadTarget, next: GTID)?
+    private(set) var marked: (target: SiteDataReloadTarget, next: GTID)?
     private var exportDirectory: String?
     /// The site whose data the attempt in flight is waiting for.
     private var source: NodeNumber?
@@ -67,7 +67,7 @@ final class SiteDataReload: SiteOperationSteps, GaleraSiteComponent {
 
     /// The subcommand of `wolfscale bridge` that repeats the latest run.
     var command: String { isResync ? "resync" : "reload" }
-    private var eventKind: String { "site.\(command)" }
+    var eventKind: String { "site.\(command)" }
 
     var operation: SiteOperation {
         guard isResync else { return .reload(isOptional ? .optional : .writing) }
@@ -135,43 +135,6 @@ final class SiteDataReload: SiteOperationSteps, GaleraSiteComponent {
         logger.error("\(message)", metadata: ["attempt": "\(progress.consecutiveFailures)"])
         history.record(eventKind, "failed: \(error)")
         if progress.consecutiveFailures >= attemptsMax { site.endReplacement(hasFailed: true) }
-    }
-
-    /// Lets the site follow or lead with the rows that it has.
-    func abandon(because reason: String) async throws {
-        if !site.isSource {
-            if cluster.leadsForOwnSite || !isOptional {
-                continuity.markUnproven("it took over before it was resynchronised")
-            } else if let marked, (try? await marked.target.lastWrite()) != marked.next {
-                continuity.markUnproven("a node restarted, or somebody wrote, during an operation that was cancelled")
-            }
-            try await continuity.save()
-            if hasMarked || !isOptional { try await restorePosition() }
-        }
-        if isResync { try journal.finish() }
-        site.endReplacement()
-        logger.notice("\(operation.name) is abandoned, because \(reason)")
-        history.record(eventKind, "abandoned, because \(reason)")
-    }
-
-    /// Removes the reload marker. If the log of a site that has taken over has a gap, the transactions after it cannot
-    /// be applied, and are exported.
-    private func restorePosition() async throws {
-        let target: SiteDataReloadTarget = try await SiteDataReloadTarget.find(channel)
-        try await target.fence()
-        var held: GTIDPosition = try await site.observe(target.endpoint, inSync: true).position
-        if !held.covers(cluster.membership.galeraBaseline.position), cluster.leadsForOwnSite {
-            let first: LSN = try await readLog { [held] log in
-                if case .success(let start) = try log.retainedStart(for: held) { start } else { log.first }
-            }
-            try consensus.exportAbandoned(from: first)
-            for domain in site.otherDomains {
-                continuity.noteThatSiteMayLack(after: held.sequence(in: domain), in: domain)
-            }
-            held.advance(to: try await site.position(through: cluster.last))
-        }
-        try await target.begin(above: site.position(through: cluster.last).sequence(in: target.domain))
-        try await finish(target, at: held)
     }
 
     // MARK: The steps
@@ -299,7 +262,7 @@ final class SiteDataReload: SiteOperationSteps, GaleraSiteComponent {
     }
 
     /// Makes the site a standby that holds `position`, also after a power cut.
-    private func finish(_ target: SiteDataReloadTarget, at position: GTIDPosition) async throws {
+    func finish(_ target: SiteDataReloadTarget, at position: GTIDPosition) async throws {
         // Accept the reload's own writes before replication starts, so that they do not count as orphans.
         let last = try await target.lastWrite()
         try await register(target.identity(accepting: last))
