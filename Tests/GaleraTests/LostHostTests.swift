@@ -40,6 +40,19 @@ import Testing
         }
     }
 
+    /// Only a resynchronisation removes the accounts that the test has created.
+    @Test func aSiteWhoseHostIsLostInADrillIsResynchronised() async throws {
+        try await ModelBridge.with(ModelBridge.Layout(sizes: [1, 1])) { bridge, a, b in
+            try await bridge.commit(1, at: a)
+            _ = try await b.backend.startDrill(DrillStartRequest())
+            try await bridge.wait("the drill is open") { b.isWritable }
+            try b.insert(-1)
+            try replaceHost(of: b)
+            try await bridge.expectRows([1])
+            #expect(b.backend.reloadStatus.resync != nil && !b.nodes[0].hasReloadMarker)
+        }
+    }
+
     @Test func onlyOneOfTwoStandbySitesLeadsOnBehalfOfThePrimary() async throws {
         try await ModelBridge.with(ModelBridge.Layout(sizes: [1, 1, 1])) { bridge, a, _ in
             try await bridge.commit(1, at: a)

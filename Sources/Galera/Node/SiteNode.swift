@@ -54,6 +54,9 @@ package protocol NodeObserving: AnyObject, Sendable {
     func hasAnyRow(writtenBy transactions: [ByteBuffer]) async throws(SQLError) -> Bool?
     /// Whether the site holds only a part of a copy.
     func hasReloadMarker() async throws(SQLError) -> Bool
+    /// Whether a drill has set the reload marker.
+    func hasDrillMarker() async throws(SQLError) -> Bool
+
     /// The node's scheduled events; nil if it is read-only.
     func scheduledEvents() async throws(SQLError) -> SiteEventSchedulerState.Node?
     /// The number of connections that applications have open.

@@ -74,6 +74,9 @@ package enum BookkeepingWrite: Sendable {
     case createReloadTable
     /// A row write that keeps every agent from replicating into a partly loaded site.
     case setReloadMarker
+    /// Sets the reload marker, and records with it that the site holds a drill's writes.
+    case setDrillMarker
+
     /// Also deletes the position rows, which describe the data that was replaced.
     case clearReloadMarker
 }

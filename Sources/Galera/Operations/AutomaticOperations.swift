@@ -94,7 +94,10 @@ final class AutomaticOperations: GaleraSiteComponent {
         if !isUnfinished, try await !SiteDataReload.isEmpty(node) { return nil }
         let plan: SiteResyncPlan? = isUnfinished ? reload.journal.latest : nil
         let mayErase: Bool = isUnfinished && plan == nil
-        _ = try await SiteReloadClearance(for: site, mayErase: mayErase)
+        let clearance: SiteReloadClearance = try await SiteReloadClearance(for: site, mayErase: mayErase)
+        if plan == nil, clearance.source.sendsDifferences == true, try await reload.holdsTestData() {
+            return transfer(try await reload.planResync(), mayErase: mayErase)
+        }
         return transfer(plan.map { .resync($0, isIntact: false) } ?? .copy, mayErase: mayErase, resumes: isUnfinished)
     }
 

@@ -61,8 +61,9 @@ final class SiteOperations: GaleraSiteComponent {
             _ = try await continuity.checkFencedSite(through: cluster.committed)
         }
         if case .resync? = runner.policy.facts.running { try runner.admit(.reload) }
-        let mustExport: Bool = continuity.unproven?.mayHaveOwnWrites == true && request.replace == nil
-        return try await transfer(mustExport ? .resync : .reload, request)
+        let mustExport: Bool = continuity.unproven?.mayHaveOwnWrites == true
+        let holdsTestData: Bool = try await reload.holdsTestData()
+        return try await transfer((mustExport || holdsTestData) && request.replace == nil ? .resync : .reload, request)
     }
 
     func resync(_ request: SiteReloadRequest) async throws -> SiteDataReloadStatus {

@@ -162,8 +162,9 @@ package final class ModelSiteNode: SiteNode {
         }
     }
 
-    package func hasReloadMarker() async throws(SQLError) -> Bool { try await run { _ in self.reloadMarker != nil } }
-    private var reloadMarker: Int? { node.disk.engine.tables[.reloadMarker]?[1] }
+    package func hasReloadMarker() async throws(SQLError) -> Bool { try await run { _ in !self.markers.isEmpty } }
+    package func hasDrillMarker() async throws(SQLError) -> Bool { try await run { _ in self.markers[3] != nil } }
+    private var markers: [Int: Int] { node.disk.engine.tables[.reloadMarker] ?? [:] }
 
     package func scheduledEvents() async throws(SQLError) -> SiteEventSchedulerState.Node? {
         try await run { $0.isReadOnly ? nil : SiteEventSchedulerState.Node(runs: $0.runsEvents, statuses: [:]) }
@@ -314,14 +315,18 @@ package final class ModelSiteNode: SiteNode {
     private func writeSet(for write: BookkeepingWrite) -> ModelWriteSet {
         let mark = ModelChange(.marks, id: 127, after: 1)
         var clearing = ModelWriteSet(
-            reloadMarker.map { [ModelChange(.reloadMarker, id: 1, before: $0, after: nil)] } ?? [])
-        clearing.positions.deletesAll = reloadMarker != nil
+            markers.keys.sorted().map { ModelChange(.reloadMarker, id: $0, before: markers[$0], after: nil) })
+        clearing.positions.deletesAll = !markers.isEmpty
+        func setting(_ ids: Int...) -> ModelWriteSet {
+            ModelWriteSet(ids.map { ModelChange(.reloadMarker, id: $0, before: markers[$0], after: 1) })
+        }
         return switch write {
         case .createMarkerTable: ModelWriteSet(statement: "CREATE OR REPLACE TABLE \(ModelTable.marks.rawValue)")
         case .marker: ModelWriteSet([mark, mark.inverse])
         case .createReloadTable:
             ModelWriteSet(statement: "CREATE TABLE IF NOT EXISTS \(ModelTable.reloadMarker.rawValue)")
-        case .setReloadMarker: ModelWriteSet([ModelChange(.reloadMarker, id: 1, before: reloadMarker, after: 1)])
+        case .setReloadMarker: setting(1)
+        case .setDrillMarker: setting(1, 3)
         case .clearReloadMarker: clearing
         }
     }

@@ -50,6 +50,25 @@ import Testing
         }
     }
 
+    @Test func theDrillsAccountsDoNotOutliveALostHost() throws {
+        try DrillLab.run { lab in
+            let (standby, node) = (lab.bridge.agentB, lab.bridge.b.nodes[0])
+            try Lab.eventually("the bridge is healthy") {
+                try lab.wolfscale("status", at: standby, expecting: nil).hasPrefix("Healthy")
+            }
+            try lab.wolfscale("drill start --yes", at: standby)
+            try lab.execute(["CREATE USER drill", "DELETE FROM orders"], at: node)
+            standby.endAgent(SIGKILL)
+            try FileManager.default.removeItem(atPath: standby.dataDirectory)
+            try standby.start(.join(lab.bridge.agentA.address))
+            try Lab.eventually("the site follows again", within: .seconds(120)) {
+                try standby.status().database.state == "replica"
+            }
+            #expect(try node.execute("SELECT COUNT(*) FROM mysql.user WHERE User = 'drill'").scalar == "0")
+            #expect(try node.execute("SELECT COUNT(*) FROM shop.orders").scalar == "1000")
+        }
+    }
+
     @Test func anOrdinaryServerDiscardsItsDrillBeforeItTakesOver() throws {
         try DrillLab.run(witness: true, ordinary: ["b"]) { lab in
             let server = lab.bridge.b.nodes[0]

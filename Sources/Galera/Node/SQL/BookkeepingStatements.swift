@@ -3,7 +3,9 @@ import Foundation
 import MariaDBClient
 import Probes
 
-/// A marker row that keeps every agent from replicating into a partly loaded site.
+/// A marker row that keeps every agent from replicating into a partly loaded site. Its id is 1; a seed writes the id 2
+/// instead, and a drill adds the id 3.
+
 enum IncompleteReloadMarker {
     fileprivate static let table: BookkeepingTable = BookkeepingTable(
         name: "mysql.wolfscale_reload", definition: "(id TINYINT PRIMARY KEY, mark CHAR(36)) ENGINE=InnoDB")
@@ -11,6 +13,11 @@ enum IncompleteReloadMarker {
     static func isUnfinished(_ session: SQLSession) throws(SQLError) -> Bool {
         try !table.values(of: "id", session).isEmpty
     }
+
+    static func isSetByDrill(_ session: SQLSession) throws(SQLError) -> Bool {
+        try table.values(of: "id", session).contains("3")
+    }
+
 }
 
 /// What `wolfscale bridge seed` leaves in a data directory for the agent. It counts as a reload marker, and goes with that.
@@ -51,7 +58,9 @@ extension SQLSession {
         case .marker: try MarkerTransactionTable.write(self)
         case .createReloadTable: try reloadTable.create(self)
         case .setReloadMarker: try query("REPLACE INTO \(reloadTable.name) VALUES (1, UUID())")
+        case .setDrillMarker: try query("REPLACE INTO \(reloadTable.name) VALUES (1, UUID()), (3, UUID())")
         case .clearReloadMarker:
+
             try commitTogether { () throws(SQLError) in
                 try query("DELETE FROM \(reloadTable.name) WHERE id >= 1")
                 try PositionTable.void(self)

@@ -184,6 +184,10 @@ package final class SQLGaleraNode: SiteNode {
         try await control.run(IncompleteReloadMarker.isUnfinished)
     }
 
+    package func hasDrillMarker() async throws(SQLError) -> Bool {
+        try await control.run(IncompleteReloadMarker.isSetByDrill)
+    }
+
     package func scheduledEvents() async throws(SQLError) -> SiteEventSchedulerState.Node? {
         try await control.run { session throws(SQLError) in
             let start: String? = try session.query("SELECT @@gtid_binlog_pos").scalar

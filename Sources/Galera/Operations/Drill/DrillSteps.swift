@@ -78,7 +78,7 @@ final class DrillSteps: GaleraSiteComponent {
         if !isRepeated { try await saveSnapshot(of: target, before: last) }
         try await accept(GTID(domain: last.domain, server: last.server, sequence: record.reserved ?? 0))
         // An agent that does not know of the drill, such as a replacement, must not follow with the test data.
-        let marking: [BookkeepingWrite] = [.createReloadTable, .setReloadMarker]
+        let marking: [BookkeepingWrite] = [.createReloadTable, .setDrillMarker]
         for write in marking { try await target.endpoint.connection.commit(write) }
         try await site.syncToDisk(site.usableNodes)
         var nodes: [String: DrillRecord.Node] = [:]

@@ -5,6 +5,10 @@ import ReplicatedLog
 import Replication
 
 extension SiteDataReload {
+    /// Whether the site holds a drill's writes. A full copy would keep the drill's accounts as the site's own, so such a
+    /// site is resynchronised.
+    func holdsTestData() async throws -> Bool { try await site.chosen?.connection.hasDrillMarker() == true }
+
     /// The plan for a resynchronisation that starts now. An interrupted one keeps its earlier plan.
     func planResync() async throws -> Mode {
         let endpoint: MonitoredGaleraNode = try await SiteDataReloadTarget.find(channel).endpoint
