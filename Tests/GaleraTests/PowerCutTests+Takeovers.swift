@@ -116,7 +116,8 @@ extension PowerCutTests {
         }
     }
 
-    @Test func aFormerPrimaryThatIsForcedDuringItsResyncExportsWhatTheCrashTook() async throws {
+    @Test(arguments: [false, true])
+    func aFormerPrimaryThatIsForcedDuringItsResyncReplaysOrExportsWhatTheCrashTook(isComparing: Bool) async throws {
         try await ModelBridge.with(.init(sizes: [1, 1], hasWitness: true)) { bridge, a, b in
             try await bridge.commit(1, at: a)
             try await bridge.sync(a, binlog: false, engine: false)
@@ -128,13 +129,15 @@ extension PowerCutTests {
             b.nodes[0].dumpDelayMax = .seconds(3_600)
             a.galera.bootstrap()
             try a.start()
-            try await bridge.catchMoment { a.backend.reloadStatus.step == "fencing this site" }
+            try await bridge.catchMoment {
+                a.backend.reloadStatus.step == (isComparing ? "copying" : "fencing this site")
+            }
             b.kill()
             try #require(a.galera.rows[2] == nil)
             try await bridge.takeOverAsAdvised(at: a)
             try await bridge.insertWhenWritable(4, at: a)
-            #expect(a.galera.rows.keys.sorted() == [0, 1, 4])
-            #expect(try a.exportedRows().isSuperset(of: [2, 3]))
+            #expect(a.galera.rows.keys.sorted() == (isComparing ? [0, 1, 4] : [0, 1, 2, 3, 4]))
+            #expect(try a.exportedRows().isSuperset(of: isComparing ? [2, 3] : []))
         }
     }
 

@@ -25,31 +25,38 @@ extension SiteDataReload {
         history.record(eventKind, "abandoned, because \(reason)")
     }
 
-    /// Removes the reload marker.
+    /// Removes the reload marker. A site that has taken over cannot apply what follows a gap in the log, or the loss of
+    /// its own commits, and so exports that.
+
     private func restorePosition() async throws {
         let target: SiteDataReloadTarget = try await SiteDataReloadTarget.find(channel)
         try await target.fence()
         var held: GTIDPosition = try await site.observe(target.endpoint, inSync: true).position
-        if cluster.leadsForOwnSite, let intact = try await positionBeforeGap(held, at: target) {
-            try await exportLog(after: intact)
-            held.advance(to: try await site.position(through: cluster.last))
+        let hasGap: Bool = !held.covers(cluster.membership.galeraBaseline.position)
+        if cluster.leadsForOwnSite {
+            let beforeLoss: GTIDPosition? = try await positionBeforeOwnLoss(held, at: target)
+            // While the binlogs are as the crash has left them, the promotion replays what it took.
+            if beforeLoss != nil, !hasGap, try await !target.endpoint.connection.hasReloadMarker() { return }
+            if let intact = beforeLoss ?? (hasGap ? held : nil) {
+                try await exportLog(after: intact)
+                held.advance(to: try await site.position(through: cluster.last))
+            }
         }
+
         try await target.begin(above: site.position(through: cluster.last).sequence(in: target.domain))
         try await finish(target, at: held)
     }
 
-    /// Where the site stands if it cannot apply the rest of the log; nil if it can. Either the log has a gap, or a crash
-    /// has taken the site's own last transactions, on which the later ones may depend.
-    private func positionBeforeGap(_ held: GTIDPosition, at target: SiteDataReloadTarget) async throws -> GTIDPosition?
+    /// What the site certainly has, if a crash has taken its own last commits; otherwise nil.
+    private func positionBeforeOwnLoss(_ held: GTIDPosition, at target: SiteDataReloadTarget) async throws
+        -> GTIDPosition?
     {
-        if let kept = continuity.record.mayLackAfter[target.domain],
+        guard let kept = continuity.record.mayLackAfter[target.domain],
             var last = try await cluster.position(through: cluster.last)[target.domain], last.sequence > kept,
             try await lacksRows(of: last, at: target.endpoint)
-        {
-            last.sequence = kept
-            return GTIDPosition(held.excluding(target.domain).gtids + (kept > 0 ? [last] : []))
-        }
-        return held.covers(cluster.membership.galeraBaseline.position) ? nil : held
+        else { return nil }
+        last.sequence = kept
+        return GTIDPosition(held.excluding(target.domain).gtids + (kept > 0 ? [last] : []))
     }
 
     private func lacksRows(of gtid: GTID, at node: MonitoredGaleraNode) async throws -> Bool {

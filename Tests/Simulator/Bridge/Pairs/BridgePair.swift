@@ -46,7 +46,8 @@ struct BridgePair: Sendable {
             "two:resync@b:reload@b", "two:resync@b:forcedFailover@b", "two:resync@b:replaceAgent@a",
             "two:resync@b:agentKilled@b", "two:resync@b:disabledNodeDamaged@b",
             "two:drillStart@b:disabledNodeDamaged@b",
-            "delayed:reload@b:delayHold@b",
+            "delayed:reload@b:delayHold@b", "three:forcedFailover@b:forcedFailover@c",
+            "witness:siteLosesPower@a:forcedFailover@a",
         ]
         let pairs: [BridgePair] = all.filter { names.contains($0.name) }
         precondition(pairs.count == names.count, "a pair that once found a bug has been renamed")
