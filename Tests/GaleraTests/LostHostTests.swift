@@ -53,6 +53,20 @@ import Testing
         }
     }
 
+    @Test func aSiteThatWasNeverAdoptedIsNotAdvisedToTakeOver() async throws {
+        try await ModelBridge.simulate(ModelBridge.Layout(sizes: [1, 1], nativeReplicas: [1])) { bridge in
+            let (a, b) = (bridge.sites[0], bridge.sites[1])
+            for agent in bridge.agents { try agent.start() }
+            try await bridge.wait("b awaits its adoption") { b.backend.problem?.code == .awaitingAdoption }
+            a.galera.cutPower()
+            a.galera.bootstrap(withNewUUID: true)
+            try replaceHost(of: a)
+            try await bridge.wait("the join says what to do") {
+                a.admission?.obstacles.contains { $0.contains("Remove the bridge, and set it up again") } == true
+            }
+        }
+    }
+
     @Test func onlyOneOfTwoStandbySitesLeadsOnBehalfOfThePrimary() async throws {
         try await ModelBridge.with(ModelBridge.Layout(sizes: [1, 1, 1])) { bridge, a, _ in
             try await bridge.commit(1, at: a)

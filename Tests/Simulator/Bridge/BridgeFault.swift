@@ -119,7 +119,9 @@ struct BridgeFaultInjector {
         if wasRunning, bridge.world.happens(percent: 30) { node.loseGTIDCounter() }
     }
 
-    /// The agents return before their clusters are bootstrapped, or afterwards.
+    /// The agents return before their clusters are bootstrapped, or afterwards. No cluster gets a new UUID before the
+    /// adoption, because a lost host would then leave nothing but to set the bridge up again.
+
     private func cutPower(_ fault: BridgeFault, of sites: [ModelSite], withAgents: Bool) async throws {
         var steps: [@NodeLoop () throws -> Void] = []
         for site in sites {
@@ -128,7 +130,7 @@ struct BridgeFaultInjector {
             steps.append {
                 if !site.nodes.contains(where: \.isMember) {
                     site.galera.bootstrap(
-                        withNewUUID: mayRunDDL && bridge.world.happens(percent: 20),
+                        withNewUUID: mayRunDDL && bridge.world.happens(percent: 20) && !bridge.awaitsAdoption,
                         withoutCache: duration < .milliseconds(500))
                 }
             }

@@ -2,6 +2,7 @@ import ClusterCore
 import Config
 import GaleraModel
 import Platform
+import Replication
 
 /// The sites of a simulated bridge, and their settings. Site `a` is the first primary.
 struct BridgeLayout: Sendable {
@@ -37,4 +38,9 @@ struct BridgeLayout: Sendable {
             return try await BridgeScenario(bridge, self).run(body)
         }
     }
+}
+
+extension ModelBridge {
+    /// Whether a site that replicates natively is yet to be adopted.
+    var awaitsAdoption: Bool { sites[0].cluster.membership.members.contains { $0.galera?.awaitsAdoption == true } }
 }

@@ -55,10 +55,6 @@ final class BridgeSimulation {
     private var bridge: ModelBridge { scenario.bridge }
     private var world: ModelWorld { bridge.world }
 
-    private var hasNativeReplica: Bool {
-        bridge.sites[0].cluster.membership.members.contains { $0.galera?.awaitsAdoption == true }
-    }
-
     private static func pickLayout(for focus: Focus, _ chance: inout SplitMix64) -> BridgeLayout {
         let sizes: [Int] = (0..<(chance.below(3) == 0 ? 3 : 2)).map { _ in chance.below(4) == 0 ? 1 : 3 }
         let hasWitness: Bool = chance.below(2) == 0 || focus == .witness
@@ -101,7 +97,7 @@ final class BridgeSimulation {
                 node.server?.fenceDelay = world.duration(upTo: .milliseconds(1_800))
             }
             if focus == .drills || world.happens(percent: 15) { try await startDrill() }
-            if world.happens(percent: 8), !hasNativeReplica {
+            if world.happens(percent: 8), !bridge.awaitsAdoption {
                 try await restoreSite()
             } else {
                 try await performActions()
@@ -140,7 +136,7 @@ final class BridgeSimulation {
     /// The actions of one round. One that is listed twice is twice as likely.
     private func pickChoices() -> [BridgeAction] {
         // What a database's fault does to native replication is not the bridge's doing.
-        if hasNativeReplica {
+        if bridge.awaitsAdoption {
             return BridgeAction.commands + BridgeFault.ofAgents.map(BridgeAction.fault)
                 + repeatElement(.command(.adopt), count: 4)
         }

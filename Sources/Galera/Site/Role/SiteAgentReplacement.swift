@@ -77,9 +77,11 @@ final class SiteAgentReplacement: NodeComponent {
         if rebuilt != nil, cluster.report(of: old.number) == nil,
             cluster.membership.voters == [old] || old.resumesAsPrimary == true
         {
-            return .tryLater(
-                reason: "\(old.id) is the primary site, but its Galera cluster has a new UUID. If the old cluster is "
-                    + "lost, run `wolfscale switchover --force` on \(identity.nodeID)")
+            let step: String =
+                cluster.membership[identity.number]?.galera?.awaitsAdoption == true
+                ? "\(identity.nodeID) was never adopted, and cannot take over. Remove the bridge, and set it up again"
+                : "If the old cluster is lost, run `wolfscale switchover --force` on \(identity.nodeID)"
+            return .tryLater(reason: "\(old.id) is the primary site, but its Galera cluster has a new UUID. \(step)")
         }
         if !cluster.isLeader || rebuilt == nil && hasNoSuccessor(old) {
             return await becomeInterimLeader(for: applicant)
