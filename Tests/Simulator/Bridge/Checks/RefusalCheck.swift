@@ -26,6 +26,9 @@ final class RefusalCheck {
         let holds: @NodeLoop (ModelSite) -> Bool
     }
 
+    private static let isBeingAdopted: Claim = Claim(phrases: ["this site is being adopted"], isAboutOwnSite: false) {
+        $0.backend.adoptionStatus.state == .running
+    }
     private static let leads: Claim = Claim(phrases: ["this site leads", "this is the primary site"]) {
         $0.cluster.isLeader || [.primary, .promoting, .draining].contains($0.state)
     }
@@ -49,9 +52,7 @@ final class RefusalCheck {
         },
         Claim(phrases: ["has no older data"]) { !$0.node.applyDelay.isInForce },
         Claim(phrases: ["has already applied"]) { $0.node.applyDelay.isInForce },
-        Claim(phrases: ["this site is being adopted"], isAboutOwnSite: false) {
-            $0.backend.adoptionStatus.state == .running
-        },
+        isBeingAdopted,
         Claim(phrases: ["a reload of this site is in", "a reload is in progress"], isAboutOwnSite: false) {
             $0.backend.reloadStatus.state == .running && $0.backend.reloadStatus.resync == nil
         },
@@ -77,6 +78,7 @@ final class RefusalCheck {
     private let clients: BridgeClients
     /// When each claim last held, by its first phrase and the site.
     private var lastHeld: [[String]: ClusterCore.Instant] = [:]
+    private var adoptions: [String: SiteDataReloadStatus.State] = [:]
     private var lastDisturbance: ClusterCore.Instant = .zero
     var faultsInProgress: Int = 0 { didSet { noteDisturbance() } }
 
@@ -94,6 +96,12 @@ final class RefusalCheck {
     private func note(_ claims: some Sequence<Claim>) {
         for site in bridge.sites where site.admission == nil {
             for claim in claims where claim.holds(site) { lastHeld[[claim.phrases[0], site.id]] = bridge.clock.now }
+            // An adoption that has nothing to do begins and ends between two polls.
+            let adoption: SiteDataReloadStatus.State = site.backend.adoptionStatus.state
+            if adoptions.updateValue(adoption, forKey: site.id) != adoption, adoption == .finished {
+                lastHeld[[Self.isBeingAdopted.phrases[0], site.id]] = bridge.clock.now
+            }
+
         }
     }
 
