@@ -112,8 +112,9 @@ final class BridgeClients {
         mayBeLost.formUnion(unsettled.filter { origins[$0] == galera.domain && rows[$0] == nil })
     }
 
-    /// With three sites, the one that takes over by force may not be the one that has confirmed a row. (B8)
-    func expectTakeoverByThirdSite() {
+    /// A site that takes over by force may lack a confirmed row if a third site has confirmed it, or if the takeover cuts
+    /// its resynchronisation short. (B8)
+    func expectIncompleteTakeover() {
         forgetRemoteConfirmations()
         trustsConfirmations = false
     }

@@ -143,7 +143,7 @@ final class BridgeCommandRunner {
         _ = try await site.call { [request] in try await self.bridge.switchOver(request, at: site) }
         clients.expectsFailover = true
         if whileOldSiteRuns { clients.expectsTwoWriters = true }
-        if bridge.sites.count > 2 { clients.expectTakeoverByThirdSite() }
+        if bridge.sites.count > 2 || site.backend.reloadStatus.state == .running { clients.expectIncompleteTakeover() }
         _ = try await site.call { try await self.bridge.switchOver(SwitchoverRequest(force: true), at: site) }
     }
 
