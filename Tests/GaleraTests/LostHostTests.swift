@@ -67,6 +67,20 @@ import Testing
         }
     }
 
+    @Test func aDivergedSiteSaysWhatToDoIfTheForcedSitesHostIsLost() async throws {
+        try await ModelBridge.with(ModelBridge.Layout(sizes: [1, 1])) { bridge, a, b in
+            let repair = try await bridge.lose(a)
+            try await bridge.commit(1, at: a)
+            try await bridge.switchOver(SwitchoverRequest(force: true), at: b)
+            repair()
+            try await bridge.wait("a has diverged") { a.state == .diverged }
+            try replaceHost(of: b)
+            try await bridge.wait("the join says what to do") {
+                b.admission?.obstacles.contains { $0.contains("set it up again from there") } == true
+            }
+        }
+    }
+
     @Test func onlyOneOfTwoStandbySitesLeadsOnBehalfOfThePrimary() async throws {
         try await ModelBridge.with(ModelBridge.Layout(sizes: [1, 1, 1])) { bridge, a, _ in
             try await bridge.commit(1, at: a)

@@ -156,6 +156,10 @@ final class BridgeAdministrator {
             let other = named(in: advice, after: "`wolfscale switchover --force` on ")
         else { return }
         joinReadings = 0
+        if advice.contains("restart the agent"), other.cluster.divergedAt != nil {
+            other.kill()
+            return try other.start()
+        }
         if other.node.applyDelay.isInForce { await commands.run(.delaySuspend, at: other) }
         try await commands.takeOver(at: other, whileOldSiteRuns: true)
     }

@@ -102,9 +102,11 @@ final class SiteAgentReplacement: NodeComponent {
     private func becomeInterimLeader(for applicant: PeerRequest.JoinRequest) async -> PeerAnswer? {
         await cluster.awaitFirstReports()
         let membership = cluster.membership
-        guard cluster.divergedAt == nil, ["", identity.clusterName].contains(applicant.clusterName),
-            let own = membership[identity.number], let lost = membership.predecessor(of: applicant), lost != own
+        guard ["", identity.clusterName].contains(applicant.clusterName), let own = membership[identity.number],
+            let lost = membership.predecessor(of: applicant), lost != own
         else { return nil }
+        if cluster.divergedAt != nil { return adviceWithoutLeader(lost) }
+
         let hadOnlyVote: Bool = membership.voters == [lost] || lost.resumesAsPrimary == true && lost.role.votes
         guard hadOnlyVote && !cluster.isLeader || hasNoSuccessor(lost) else { return adviceWithoutLeader(lost) }
 
@@ -144,10 +146,19 @@ final class SiteAgentReplacement: NodeComponent {
 
     /// The lost agent may have been the only one that knew of its forced takeover. No leader is ever elected then.
     private func adviceWithoutLeader(_ lost: Member) -> PeerAnswer? {
-        guard [nil, lost.number].contains(cluster.leader), cluster.mayLead,
+        let missedTakeover: Bool = cluster.lastTerm.era < cluster.term.era
+        guard [nil, lost.number].contains(cluster.leader), cluster.mayLead || missedTakeover,
+
             cluster.others.allSatisfy({ $0 == lost || cluster.recentReport(of: $0.number) != nil })
         else { return nil }
         let best: String = cluster.memberAhead(among: cluster.otherSites.filter { $0 != lost })?.id ?? identity.nodeID
+        if missedTakeover, best == identity.nodeID {
+            return .tryLater(
+                reason:
+                    "no member has the log since the forced failover. If applications write at the site of \(lost.id), "
+                    + "remove the bridge, and set it up again from there. To turn those writes into orphans instead, "
+                    + "restart the agent of \(best), and run `wolfscale switchover --force` on \(best)")
+        }
         return .tryLater(
             reason: "the bridge has no leader, although all other agents answer. If that lasts for a minute, run "
                 + "`wolfscale switchover --force` on \(best)")
