@@ -95,7 +95,7 @@ final class AutomaticOperations: GaleraSiteComponent {
         let plan: SiteResyncPlan? = isUnfinished ? reload.journal.latest : nil
         let mayErase: Bool = isUnfinished && plan == nil
         let clearance: SiteReloadClearance = try await SiteReloadClearance(for: site, mayErase: mayErase)
-        if plan == nil, clearance.source.sendsDifferences == true, try await reload.holdsTestData() {
+        if isUnfinished, plan == nil, clearance.source.sendsDifferences == true, try await reload.holdsTestData() {
             return transfer(try await reload.planResync(), mayErase: mayErase)
         }
         return transfer(plan.map { .resync($0, isIntact: false) } ?? .copy, mayErase: mayErase, resumes: isUnfinished)

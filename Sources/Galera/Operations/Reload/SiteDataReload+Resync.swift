@@ -7,7 +7,10 @@ import Replication
 extension SiteDataReload {
     /// Whether the site holds a drill's writes. A full copy would keep the drill's accounts as the site's own, so such a
     /// site is resynchronised.
-    func holdsTestData() async throws -> Bool { try await site.chosen?.connection.hasDrillMarker() == true }
+    func holdsTestData() async throws -> Bool {
+        guard site.state == .drilling || site.state == .needsCopy(.partlyLoaded) else { return false }
+        return try await site.chosen?.connection.hasDrillMarker() == true
+    }
 
     /// The plan for a resynchronisation that starts now. An interrupted one keeps its earlier plan.
     func planResync() async throws -> Mode {
