@@ -141,6 +141,33 @@ extension PowerCutTests {
         }
     }
 
+    @Test func aLeaderThatCannotUndoItsOrphansNamesTheWayToTheOtherSite() async throws {
+        try await ModelBridge.with(.init(sizes: [1, 1], hasWitness: true)) { bridge, a, b in
+            a.kill()
+            try a.nodes[0].commit(ModelWriteSet(statement: "DROP TABLE shop.orders"))
+            try await bridge.insertWhenWritable(2, at: b)
+
+            try a.start()
+            try await bridge.wait("a has exported its orphan") { a.state == .diverged && a.backend.orphans != nil }
+            // Site a is elected only if its log is longer than that of the witness.
+            let witness: ModelAgent = try #require(bridge.witness)
+            witness.kill()
+            try await bridge.commit(3, at: b)
+            b.kill()
+            b.galera.cutPower()
+            try witness.start()
+            try await bridge.wait("a leads") { a.cluster.isLeader }
+            try b.start()
+            try await bridge.wait("b has no node") { a.cluster.recentReport(of: b.number)?.site?.trouble != nil }
+
+            _ = try await a.discardOrphans()
+            try await bridge.wait("status names the switchover") {
+                a.backend.problem?.advice == "run `wolfscale switchover --to db2` there"
+            }
+            await bridge.expectRefusal("If neither site can be repaired", SwitchoverRequest(), at: a)
+        }
+    }
+
     /// The repair after the cut hides the crash, and with it the hole in the binlog.
     @Test func aSiteThatRecoveredAfterAForcedFailoverExportsWhatItsBinlogLost() async throws {
         try await ModelBridge.with(.init(sizes: [1, 1])) { bridge, a, b in

@@ -50,6 +50,11 @@ extension SiteOperations {
             return Problem(
                 .diverged, reason: "this site cannot undo its orphans", advice: "run `wolfscale bridge resync` there")
         }
+        if facts.hasLeftoverOrphans, cluster.isLeader, let other = cluster.succession.nextSite {
+            return Problem(
+                .diverged, reason: "this site cannot undo its orphans, and can be resynchronised only as a standby",
+                advice: "run `wolfscale switchover --to \(other.id)` there")
+        }
         if runner.needsForcedTakeover {
             return Problem(
                 .needsResync, reason: "this site must be compared with the primary site, whose agent does not answer",

@@ -182,6 +182,8 @@ final class SiteSwitchover: GaleraSiteComponent {
         if cluster.resumingPrimary != nil { return .busy(state: "changing its agent") }
         switch state {
         case .needsCopy: return .closed
+        case .diverged where runner.policy.facts.hasLeftoverOrphans: return .closed
+
         case .sourcing where continuity.unproven != nil:
             return .troubled(reason: "the other site has yet to be resynchronised with it")
         case .sourcing(.running, _) where monitor.problem == nil:

@@ -222,6 +222,11 @@ final class BridgeAdministrator {
         world.transcript.record("ADMIN", "stops \(site.id), and runs switchover --force at \(other.id)")
         clients.expectsFailover = true
         site.kill()
+        // The command refuses at a site whose log has diverged, until its agent is restarted.
+        if other.cluster.divergedAt != nil {
+            other.kill()
+            try other.start()
+        }
         try await bridge.clock.sleep(for: .seconds(15))
         do { try await commands.takeOver(at: other, whileOldSiteRuns: false) } catch {
             world.transcript.record("ADMIN", "the command at \(other.id) fails: \(error)")
