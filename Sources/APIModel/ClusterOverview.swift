@@ -110,6 +110,15 @@ private struct RootCauseFinder {
         if let (member, problem) = causes.first(where: { $0.problem.code == .majorityLost }) {
             return cause(problem, at: member)
         }
+        // Most other steps need a leader.
+        let voters: [String] = members.filter(\.role.votes).map(\.id)
+        if cluster.leaderID == nil,
+            let (member, problem) = causes.first(where: {
+                $0.problem.code == .agentOffline && voters.contains($0.member)
+            })
+        {
+            return cause(problem, at: member)
+        }
         // A step that a person must take comes before a problem that the agent is working on.
         if let (member, problem) = causes.first(where: { $0.problem.advice != nil }) ?? causes.first ?? conditions.first
         {

@@ -97,6 +97,23 @@ import Testing
         }
     }
 
+    /// The diverged site has lost its vote with its host, and cannot rejoin without a leader.
+    @Test func aStoppedVoterComesBeforeOrphansWhileNobodyLeads() async throws {
+        try await ModelBridge.with(ModelBridge.Layout(sizes: [1, 1], hasWitness: true)) { bridge, a, b in
+            let witness: ModelAgent = try #require(bridge.witness)
+            try a.loseHost()
+            try a.insert(1)
+            try await bridge.insertWhenWritable(2, at: b)
+            try a.start()
+            try await bridge.catchMoment { b.voters == [b.id] }
+            try await bridge.catchMoment { b.voters.contains(witness.id) }
+
+            witness.kill()
+            try await bridge.wait("nobody leads") { a.isRunning && a.state == .diverged && !b.cluster.isLeader }
+            try await bridge.wait("status names the witness") { b.status.overview?.cause?.member == witness.id }
+        }
+    }
+
     @Test func aSiteThatHasNeverReceivedDataIsNotOfferedForce() async throws {
         try await ModelBridge.simulate(ModelBridge.Layout()) { bridge in
             bridge.isolate(bridge.sites[1])
