@@ -127,6 +127,13 @@ extension SiteOperations {
                     + "resynchronised; run `wolfscale delay resume` afterwards"
             )
         }
+        if cluster.leaderMember?.isWitness == true, cluster.doOtherSitesNeedCopies, policy.facts.isWholeButUncompared {
+            return (
+                "waiting, because no site can take over as it is",
+                "choose the site whose data you keep. For this one, stop the other sites' agents, and run "
+                    + "`wolfscale switchover --force` on \(id)"
+            )
+        }
         if let obstacle = policy.sourceObstacle { return ("waiting, because \(obstacle)", nil) }
         if lastingFailure(policy) != nil { return (nil, Self.adviceToRepeat("resync")) }
         guard policy.facts.isPaused else { return ("preparing to resynchronise", nil) }

@@ -258,7 +258,9 @@ package final class MembershipAdministration: NodeComponent {
     private static func explain(_ error: ProposeError) -> String {
         switch error {
         case .notLeader: "this node does not lead; ask the leader"
-        case .caretaker: "this node leads only until one with a database can take over; try again in a moment"
+        case .caretaker:
+            "this node leads only until one with a database can take over. If that lasts, repair another member as "
+                + "`wolfscale status` advises"
         case .transferInProgress(let target): "leadership is being handed to member \(target); try again in a moment"
         case .termNotEstablished: "the new leader is not yet confirmed by a majority; try again in a moment"
         case .membershipChangePending: "another membership change is in progress; try again in a moment"

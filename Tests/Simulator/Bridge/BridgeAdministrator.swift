@@ -101,7 +101,13 @@ final class BridgeAdministrator {
             }
         case _ where step.hasPrefix("Bootstrap the cluster") || step.hasPrefix("Start the nodes that are missing"):
             startCluster(of: site)
+        case _ where step.hasPrefix("Start it, or restore the link"): for other in bridge.sites { try other.start() }
+        case _ where step.hasPrefix("Choose the site whose data you keep"):
+            let others: [ModelSite] = bridge.sites.filter { $0 !== site }
+            for other in others.dropFirst() { other.kill() }
+            try await forceTakeover(from: others[0])
         case "wolfscale bridge retry": try await retry(at: site)
+
         case "wolfscale orphans show": await run(.discardOrphans, at: site)
         case "wolfscale bridge resync":
             await run(.resync, at: named(in: step, after: "`wolfscale bridge resync` on ") ?? site)
@@ -150,7 +156,13 @@ final class BridgeAdministrator {
         for other in bridge.sites where other.isResponsive && other.backend.problem?.code == .noUsableNode {
             startCluster(of: other)
         }
+        if obstacles.contains(where: { $0.contains("repair another") }) {
+            for other in bridge.sites where other.isResponsive && other.state == .diverged {
+                await run(.discardOrphans, at: other)
+            }
+        }
         joinReadings += 1
+
         let advice: String = (obstacles + [step]).joined(separator: " ")
         guard joinReadings > Self.joinReadingsMax,
             let other = named(in: advice, after: "`wolfscale switchover --force` on ")

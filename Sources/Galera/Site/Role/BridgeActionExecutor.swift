@@ -96,9 +96,7 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
     /// There is no primary site to compare with after a forced takeover, or after all sites crashed during a switchover.
     private func promoteIfNoOtherSiteCan() {
         if cluster.authority == .sole { return site.retry() }
-        guard retriedTerm != cluster.term,
-            cluster.otherSites.allSatisfy({ cluster.recentReport(of: $0.number)?.database == .provisioning })
-        else { return }
+        guard retriedTerm != cluster.term, cluster.doOtherSitesNeedCopies else { return }
         retriedTerm = cluster.term
         site.retry()
     }
@@ -316,5 +314,12 @@ extension BridgeNotice {
         case .needsCopy: "`wolfscale status` shows whether the agent does that automatically, or which command to run"
         case .noEndpoint: "Check that the nodes run and can be reached; `wolfscale status` has the steps"
         }
+    }
+}
+
+extension ClusterView {
+    /// Whether every other site reports that it cannot follow or lead with the data that it has.
+    var doOtherSitesNeedCopies: Bool {
+        otherSites.allSatisfy { recentReport(of: $0.number)?.database == .provisioning }
     }
 }
