@@ -50,14 +50,16 @@ import Testing
         }
     }
 
-    @Test func theDrillsAccountsDoNotOutliveALostHost() throws {
+    @Test func aDrillsAccountsAndCountersDoNotOutliveALostHost() throws {
         try DrillLab.run { lab in
             let (standby, node) = (lab.bridge.agentB, lab.bridge.b.nodes[0])
             try Lab.eventually("the bridge is healthy") {
                 try lab.wolfscale("status", at: standby, expecting: nil).hasPrefix("Healthy")
             }
             try lab.wolfscale("drill start --yes", at: standby)
-            try lab.execute(["CREATE USER drill", "DELETE FROM orders"], at: node)
+            try lab.execute(
+                ["CREATE USER drill", "DELETE FROM orders", "INSERT INTO customers VALUES (2147483000, 'drill')"],
+                at: node)
             standby.endAgent(SIGKILL)
             try FileManager.default.removeItem(atPath: standby.dataDirectory)
             try standby.start(.join(lab.bridge.agentA.address))
@@ -66,6 +68,9 @@ import Testing
             }
             #expect(try node.execute("SELECT COUNT(*) FROM mysql.user WHERE User = 'drill'").scalar == "0")
             #expect(try node.execute("SELECT COUNT(*) FROM shop.orders").scalar == "1000")
+            let exhausted = "SELECT COUNT(*) FROM information_schema.TABLES WHERE AUTO_INCREMENT > 1000000"
+            #expect(try node.execute(exhausted).scalar == "0")
+
         }
     }
 

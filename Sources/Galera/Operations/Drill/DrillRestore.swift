@@ -62,7 +62,7 @@ final class DrillRestore: @unchecked Sendable {
             for table in snapshot.tables where methods[table.name] == .replace { try load(table) }
         }
         try dropNewServers(of: own)
-        try resetCounters(of: own, except: schema.droppedTables)
+        try snapshot.catalog.lowerCounters(of: own, except: schema.droppedTables, session)
         try writer.write(.end(notes: []))
         return (counts, writer.progress.leftOut)
     }
@@ -248,20 +248,5 @@ final class DrillRestore: @unchecked Sendable {
         }
         try flush()
         counts.tablesReloaded += 1
-    }
-
-    /// A test row with a very high id would otherwise exhaust the table's `AUTO_INCREMENT` for a later takeover.
-    private func resetCounters(of own: SiteDefinitions, except recreated: Set<TableName>) throws(SQLError) {
-        func counter(_ creation: NonTableSchemaObject) -> UInt64 {
-            creation.statement.firstMatch(of: /\n\) ENGINE=\w+ AUTO_INCREMENT=([0-9]+)/).flatMap { UInt64($0.1) } ?? 1
-        }
-        let saved: [TableName: [ResyncCatalog.Table]] = Dictionary(grouping: snapshot.catalog.tables, by: \.name)
-        for (entry, creation) in own.tablesWithRows where !recreated.contains(entry.tableName) {
-            guard let before = saved[entry.tableName].map({ counter($0[0].creation) }), counter(creation) > before
-            else {
-                continue
-            }
-            try session.query("ALTER TABLE \(entry.quoted) AUTO_INCREMENT = \(before)")
-        }
     }
 }

@@ -146,6 +146,9 @@ final class SiteResync: @unchecked Sendable {
                     distrusting: distrusted)
             }
         }
+        if try IncompleteReloadMarker.isSetByDrill(session) {
+            try difference.catalog.lowerCounters(of: difference.site.definitions, except: schema.droppedTables, session)
+        }
         let lost: [String] = difference.site.unreadable.map {
             "the old rows of \($0) are unreadable, so the export may lack them: \($1)"
         }
