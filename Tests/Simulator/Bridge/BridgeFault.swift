@@ -121,7 +121,6 @@ struct BridgeFaultInjector {
 
     /// The agents return before their clusters are bootstrapped, or afterwards. No cluster gets a new UUID before the
     /// adoption, because a lost host would then leave nothing but to set the bridge up again.
-
     private func cutPower(_ fault: BridgeFault, of sites: [ModelSite], withAgents: Bool) async throws {
         var steps: [@NodeLoop () throws -> Void] = []
         for site in sites {

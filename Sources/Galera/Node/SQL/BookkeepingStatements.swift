@@ -5,7 +5,6 @@ import Probes
 
 /// A marker row that keeps every agent from replicating into a partly loaded site. Its id is 1; a seed writes the id 2
 /// instead, and a drill adds the id 3.
-
 enum IncompleteReloadMarker {
     fileprivate static let table: BookkeepingTable = BookkeepingTable(
         name: "mysql.wolfscale_reload", definition: "(id TINYINT PRIMARY KEY, mark CHAR(36)) ENGINE=InnoDB")

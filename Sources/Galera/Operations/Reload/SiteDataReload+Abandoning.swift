@@ -27,7 +27,6 @@ extension SiteDataReload {
 
     /// Removes the reload marker. A site that has taken over cannot apply what follows a gap in the log, or the loss of
     /// its own commits, and so exports that.
-
     private func restorePosition() async throws {
         let target: SiteDataReloadTarget = try await SiteDataReloadTarget.find(channel)
         try await target.fence()
