@@ -40,6 +40,26 @@ import Testing
         }
     }
 
+    /// After a forced failover the votes return one at a time, and one of two voters cannot elect anybody.
+    @Test func aForcedSiteStaysThePrimaryIfItsHostIsLostWhileTheVotesReturn() async throws {
+        try await ModelBridge.with(ModelBridge.Layout(sizes: [1, 1], hasWitness: true)) { bridge, a, b in
+            let witness: ModelAgent = try #require(bridge.witness)
+            try await bridge.commit(1, at: a)
+            try await bridge.settle()
+            for agent in [a, witness] { agent.kill() }
+            try await bridge.wait("b has no leader") { b.cluster.leader == nil }
+            try await bridge.switchOver(SwitchoverRequest(force: true), at: b)
+            try await bridge.insertWhenWritable(2, at: b)
+            for agent in [a, witness] { try agent.start() }
+            try await bridge.catchMoment {
+                b.voters.count == 2 && a.isRunning && a.voters == b.voters
+            }
+            try replaceHost(of: b)
+            try await bridge.expectRows([1, 2])
+            #expect(bridge.primary === b && bridge.hasLogged("this agent leads until that one has the log"))
+        }
+    }
+
     /// Only a resynchronisation removes the accounts that the test has created.
     @Test func aSiteWhoseHostIsLostInADrillIsResynchronised() async throws {
         try await ModelBridge.with(ModelBridge.Layout(sizes: [1, 1])) { bridge, a, b in

@@ -99,6 +99,11 @@ final class SiteAgentReplacement: NodeComponent {
         return !cluster.otherSites.contains { cluster.recentReport(of: $0.number)?.mayLead == true }
     }
 
+    /// Whether `primary` took writes last, and was one of two voters. Votes return one at a time after a forced failover.
+    private func blocksElections(_ primary: Member) -> Bool {
+        primary.lease != nil && primary.role.votes && cluster.membership.voters.count == 2
+    }
+
     private func becomeInterimLeader(for applicant: PeerRequest.JoinRequest) async -> PeerAnswer? {
         await cluster.awaitFirstReports()
         let membership = cluster.membership
@@ -108,7 +113,9 @@ final class SiteAgentReplacement: NodeComponent {
         if cluster.divergedAt != nil { return adviceWithoutLeader(lost) }
 
         let hadOnlyVote: Bool = membership.voters == [lost] || lost.resumesAsPrimary == true && lost.role.votes
-        guard hadOnlyVote && !cluster.isLeader || hasNoSuccessor(lost) else { return adviceWithoutLeader(lost) }
+        guard (hadOnlyVote || blocksElections(lost)) && !cluster.isLeader || hasNoSuccessor(lost) else {
+            return adviceWithoutLeader(lost)
+        }
 
         let timeout = Duration.milliseconds(configuration.cluster.electionTimeoutMaxMs)
         guard cluster.recentReport(of: lost.number) == nil,
@@ -148,7 +155,6 @@ final class SiteAgentReplacement: NodeComponent {
     private func adviceWithoutLeader(_ lost: Member) -> PeerAnswer? {
         let missedTakeover: Bool = cluster.lastTerm.era < cluster.term.era
         guard [nil, lost.number].contains(cluster.leader), cluster.mayLead || missedTakeover,
-
             cluster.others.allSatisfy({ $0 == lost || cluster.recentReport(of: $0.number) != nil })
         else { return nil }
         let best: String = cluster.memberAhead(among: cluster.otherSites.filter { $0 != lost })?.id ?? identity.nodeID
