@@ -11,6 +11,8 @@ import Platform
 package struct OrphanExportFolder: Sendable {
     package let directory: String
 
+    private static let draftPrefix: String = ".draft"
+
     package init(directory: String) { self.directory = directory }
 
     package var name: String { URL(fileURLWithPath: directory).lastPathComponent }
@@ -27,6 +29,18 @@ package struct OrphanExportFolder: Sendable {
                         FileManager.default.fileExists(atPath: "\(folder.directory)/\($0)")
                     }
             }
+    }
+
+    /// A hidden folder for an export in progress, which gets its final name when it is complete.
+    package static func draft(named name: String, in parent: String) -> OrphanExportFolder {
+        OrphanExportFolder(directory: "\(parent)/\(draftPrefix)\(name)")
+    }
+
+    /// Removes the drafts that a killed agent has left. Their rows are still in the database.
+    package static func removeDrafts(in parent: String) throws {
+        for name in try FileManager.default.names(inDirectory: parent) where name.hasPrefix(draftPrefix) {
+            try FileManager.default.removeItem(atPath: "\(parent)/\(name)")
+        }
     }
 
     /// A path in `parent` for a new export, named after `date`.

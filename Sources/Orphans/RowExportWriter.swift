@@ -37,7 +37,7 @@ package final class RowExportWriter {
     /// - Parameter rows: About how many rows will be appended.
     package init(_ kind: Kind, rows: Int, in parent: String, at date: Date) throws {
         (self.kind, self.parent, self.date) = (kind, parent, date)
-        draft = OrphanExportFolder(directory: "\(parent)/.draft\(kind.rawValue)")
+        draft = .draft(named: kind.rawValue, in: parent)
         rowsPerTransaction = rows / Self.transactionsMax + 1
         files = BinlogFileWriter(store: draft)
         // The primary remembers applied orphans by GTID and content, so a later export needs other numbers.

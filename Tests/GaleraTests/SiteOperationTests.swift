@@ -1,6 +1,7 @@
 import APIModel
 import ClusterCore
 import ControlPlaneSupport
+import Foundation
 import GaleraModel
 import Platform
 import Reconciler
@@ -22,6 +23,18 @@ import Testing
     private func refusal(of command: @NodeLoop () async throws -> Any) async -> String {
         do { return "not refused: \(try await command())" } catch {
             return (error as? AdministrationError)?.reason ?? "\(error)"
+        }
+    }
+
+    @Test func anAgentRemovesTheUnfinishedExportsOfItsLastRun() async throws {
+        try await ModelBridge.with(ModelBridge.Layout(sizes: [1, 1])) { _, _, b in
+            let orphans: String = b.node.orphanDirectory
+            b.kill()
+            for name in [".draft-92B5CC87/other-domains", ".draft-replaced", "2027-01-05T202307Z"] {
+                try FileManager.default.createDirectory(atPath: "\(orphans)/\(name)", withIntermediateDirectories: true)
+            }
+            try b.start()
+            #expect(try FileManager.default.contentsOfDirectory(atPath: orphans) == ["2027-01-05T202307Z"])
         }
     }
 

@@ -19,18 +19,18 @@ final class SiteOrphanExporter: GaleraSiteComponent {
 
     private static let leaderReportTimeout = Duration.seconds(10)
 
-    init(_ site: GaleraSite) { self.site = site }
+    init(_ site: GaleraSite) {
+        self.site = site
+        do { try OrphanExportFolder.removeDrafts(in: orphanDirectory) } catch {
+            logger.warning("cannot remove an unfinished export: \(error). Delete `.draft*` in \(orphanDirectory)")
+        }
+    }
 
     /// Whether the site's orphans were applied or discarded, but could not be undone here.
     var isResolvedWithoutUndo: Bool {
         guard case .diverged = site.state, let folder = latest.map({ OrphanExportFolder(directory: $0.directory) })
         else { return false }
         return [.applied, .discarded].contains(folder.summary.state) && !folder.hasRejoined
-    }
-
-    /// A hidden folder for an export in progress, which gets its final name when it is complete.
-    func makeDraft() -> OrphanExportFolder {
-        OrphanExportFolder(directory: "\(orphanDirectory)/.draft-\(UUID().uuidString)")
     }
 
     /// Exports the site's orphans, or returns an earlier export of the same ones.
@@ -55,7 +55,7 @@ final class SiteOrphanExporter: GaleraSiteComponent {
             after: GTIDState(start.gtids.filter { held.position[$0.domain] != nil }), through: held,
             isIncomplete: site.need(after: common).missing(whenLogsBeginAfter: seen.binlogStart) != nil)
         let obstacle = wasSetBack ? Self.ambiguous : site.memory.isApplierStopped == true ? Self.correction : nil
-        let draft = makeDraft()
+        let draft: OrphanExportFolder = .draft(named: "-" + UUID().uuidString, in: orphanDirectory)
         do {
             try await read(endpoint, seen, after: start, to: draft)
             if !others.isEmpty {
