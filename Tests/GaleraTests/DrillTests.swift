@@ -39,6 +39,18 @@ import Testing
         }
     }
 
+    /// The agent counts such a node as unreachable until it has answered several probes.
+    @Test func aNodeThatHasMissedAProbeIsRestoredLikeTheOthers() async throws {
+        try await inDrill { bridge, _, b in
+            b.nodes[1].isCutOffFromAgent = true
+            try await bridge.wait("the node counts as unreachable") { !b.backend.site.endpoints[1].isReachable }
+            b.nodes[1].isCutOffFromAgent = false
+            _ = try b.backend.endDrill(DrillEndRequest())
+            try await bridge.expectRows([1, 2])
+            #expect(!bridge.hasLogged("all tables are compared"))
+        }
+    }
+
     @Test(arguments: [[], [1], [0, 1]] as [Set<Int>])
     func productionNoticesNothing(ordinaryServers: Set<Int>) async throws {
         try await inDrill(ModelBridge.Layout(hasWitness: true, ordinaryServers: ordinaryServers)) { bridge, a, b in

@@ -34,7 +34,9 @@ import Testing
                     ])
             }
             let counts = try #require(report["discarded"] as? [String: Int])
-            #expect(counts["row_changes", default: 0] > 50 && counts["tables_scanned"] == 0, "\(counts)")
+            #expect(
+                counts["row_changes", default: 0] > 50 && counts["tables_scanned"] == 0,
+                "\(counts)\n\(bridge.tail(standby, lines: 60))")
 
             try lab.drill([.cascades, .ddl], .agentKilledWhileDiscarding) {
                 try lab.execute(

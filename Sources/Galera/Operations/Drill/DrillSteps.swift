@@ -80,9 +80,9 @@ final class DrillSteps: GaleraSiteComponent {
         // An agent that does not know of the drill, such as a replacement, must not follow with the test data.
         let marking: [BookkeepingWrite] = [.createReloadTable, .setDrillMarker]
         for write in marking { try await target.endpoint.connection.commit(write) }
-        try await site.syncToDisk(site.usableNodes)
+        try await site.syncToDisk(target.nodes)
         var nodes: [String: DrillRecord.Node] = [:]
-        for node in site.usableNodes { nodes[node.name] = DrillRecord.Node(try await node.observe(inSync: true)) }
+        for node in target.nodes { nodes[node.name] = DrillRecord.Node(try await node.observe(inSync: true)) }
         let isAsSaved: Bool = try await target.lastWrite().sequence <= last.sequence + UInt64(marking.count)
         try commit {
             if isAsSaved, !isRepeated { $0.nodes = nodes }
@@ -103,7 +103,7 @@ final class DrillSteps: GaleraSiteComponent {
                 `wolfscale bridge retry` here to export it, before you start a drill
                 """)
         }
-        try await site.syncToDisk(site.usableNodes)
+        try await site.syncToDisk(target.nodes)
         try await snapshots.save(from: target.endpoint.address)
         guard try await target.lastWrite() == next else {
             throw AgentError(
@@ -156,10 +156,10 @@ final class DrillSteps: GaleraSiteComponent {
         try await target.fence()
         // A client may have reconnected, and its open transaction would delay the restore.
         try await disconnectClients()
-        try await disownForeignGTIDs()
-        let binlog: TemporaryBinlog? = try await copyBinlog(of: target.endpoint)
+        try await disownForeignGTIDs(at: target)
+        let binlog: TemporaryBinlog? = try await copyBinlog(of: target)
         let (counts, notes) = try await snapshots.restore(into: target.addresses, binlog: binlog)
-        try await site.syncToDisk(site.usableNodes)
+        try await site.syncToDisk(target.nodes)
         // This throws if a crash may have taken back a part of the restore.
         _ = try await target.lastWrite()
         try commit {
@@ -171,9 +171,9 @@ final class DrillSteps: GaleraSiteComponent {
     }
 
     /// A client can choose its GTIDs. The site would then seem to have transactions of the log, and would skip them.
-    private func disownForeignGTIDs() async throws {
+    private func disownForeignGTIDs(at target: SiteDataReloadTarget) async throws {
         var foreign: [GTID] = []
-        for node in site.usableNodes {
+        for node in target.nodes {
             foreign += try await node.observe(inSync: true).binlogState.restricted(to: site.otherDomains).gtids
                 .filter { !record.held.position.covers($0) }
         }
@@ -187,19 +187,30 @@ final class DrillSteps: GaleraSiteComponent {
     }
 
     /// Returns nil if the binlog may lack some of the drill's writes.
-    private func copyBinlog(of endpoint: MonitoredGaleraNode) async throws -> TemporaryBinlog? {
-        guard let nodes = record.nodes, let start = nodes[endpoint.name]?.position.position,
-            Set(nodes.keys) == Set(site.usableNodes.map(\.name))
-        else { return nil }
-        for node in site.usableNodes {
-            guard try await nodes[node.name]?.hasLoggedAll(node.observe(inSync: true)) == true else { return nil }
+    private func copyBinlog(of target: SiteDataReloadTarget) async throws -> TemporaryBinlog? {
+        let endpoint: MonitoredGaleraNode = target.endpoint
+        func giveUp(because reason: String) -> TemporaryBinlog? {
+            logger.notice("all tables are compared with the drill's snapshot, because \(reason)")
+            return nil
+        }
+        guard let nodes = record.nodes, let start = nodes[endpoint.name]?.position.position else {
+            return giveUp(because: "the position of \(endpoint.name) at the start of the drill is unknown")
+        }
+        guard Set(nodes.keys) == Set(target.nodes.map(\.name)) else {
+            return giveUp(because: "a node has joined or left the site")
+        }
+        for node in target.nodes {
+            let seen: GaleraObservation = try await node.observe(inSync: true)
+            guard nodes[node.name]?.hasLoggedAll(seen) == true else {
+                return giveUp(
+                    because: "\(node.name) has restarted, or has written on its own (GTIDs \(seen.binlogPosition))")
+            }
         }
         let binlog: TemporaryBinlog = TemporaryBinlog(in: configuration.node.dataDirectory)
         do { try await endpoint.connection.exportBinlog(after: start, skipping: start, to: binlog) } catch let error
             as BinlogClientError
         {
-            logger.notice("cannot read the drill's binlog, so all tables are compared with the snapshot: \(error)")
-            return nil
+            return giveUp(because: "its binlog cannot be read: \(error)")
         }
         return binlog
     }

@@ -23,6 +23,8 @@ struct SiteDataReloadTarget {
 
     /// Whether the cluster's UUID differs from the one in the membership.
     var isNew: Bool { site.galeraIdentity.map { $0.stateID != stateID } ?? false }
+    /// All nodes of the cluster, including one that has just missed a health probe.
+    var nodes: [MonitoredGaleraNode] { site.endpoints.filter { node in endpoints.contains { $0 === node } } }
     /// The addresses of all nodes, starting with that of ``endpoint``.
     var addresses: [PeerAddress] { endpoints.map { $0.address } }
 
