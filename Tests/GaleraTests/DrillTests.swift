@@ -39,6 +39,15 @@ import Testing
         }
     }
 
+    @Test(arguments: [
+        (["b"], "resync` here removes them"), (["c"], "resync` at c removes them"),
+        (["a", "b", "c"], "resync` here and at c removes them"), (["a"], "between the nodes of the primary site"),
+    ])
+    func theAdviceNamesTheSitesThatDiffer(members: [String], ending: String) {
+        let result = DataVerificationStatus(differences: members.map { .init(node: $0, table: "shop.t", keys: []) })
+        #expect(DrillSteps.advice(after: result, at: "b", primary: "a")?.hasSuffix(ending) == true)
+    }
+
     /// The agent counts such a node as unreachable until it has answered several probes.
     @Test func aNodeThatHasMissedAProbeIsRestoredLikeTheOthers() async throws {
         try await inDrill { bridge, _, b in

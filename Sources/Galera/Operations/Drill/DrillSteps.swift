@@ -9,6 +9,7 @@ import Orphans
 import Platform
 import Probes
 import Reconciler
+import ReplicatedLog
 import Replication
 import Verification
 
@@ -272,8 +273,19 @@ final class DrillSteps: GaleraSiteComponent {
             $0.status.sitesEqual = !result.differs
             $0.status.notes += result.skipped.map { "not compared: \($0)" }
         }
-        let advice: String = "`wolfscale verify` shows the differences, and `wolfscale bridge resync` here removes them"
-        try finish(noting: result.differs ? advice : nil)
+        let advice: String? = Self.advice(after: result, at: identity.nodeID, primary: cluster.leaderMember?.id)
+        if let advice { logger.error("the sites differ after the drill; \(advice)") }
+        try finish(noting: advice)
+    }
+
+    /// The comparison covers all sites, so a difference need not be at the site of the drill. Nil if there is none.
+    nonisolated static func advice(after result: DataVerificationStatus, at own: String, primary: String?) -> String? {
+        guard result.differs else { return nil }
+        let members: Set<String> = Set(result.differences.map(\.node) + (result.definitions ?? []).map(\.node))
+        let places: [String] = members.filter { $0 != primary }.sorted().map { $0 == own ? "here" : "at \($0)" }
+        let shown: String = "`wolfscale verify` shows the differences"
+        if places.isEmpty { return shown + ", which are between the nodes of the primary site" }
+        return "\(shown), and `wolfscale bridge resync` \(places.joined(separator: " and ")) removes them"
     }
 
     func fail(_ reason: String) throws {
@@ -304,9 +316,6 @@ final class DrillSteps: GaleraSiteComponent {
         try update {
             $0.status.notes += [note].compactMap(\.self)
             $0.advance(to: .finished, at: clock.date)
-        }
-        if record.status.sitesEqual == false {
-            logger.error("the sites differ after the drill; run `wolfscale bridge resync` at this site")
         }
         report("the drill is over" + (record.status.sitesEqual == true ? ", and the sites are equal" : ""))
     }
