@@ -95,6 +95,8 @@ import Testing
             #expect(!b.cluster.mayLead && c.cluster.mayLead)
             for site in [a, c] { site.kill() }
             try await bridge.clock.sleep(for: .seconds(15))
+            let preview = try await b.backend.switchover(SwitchoverRequest(force: true, dryRun: true))
+            #expect(preview?.risk?.contains("stops at one that needs a missing row") == true)
             try await bridge.switchOver(SwitchoverRequest(force: true), at: b)
             try await bridge.insertWhenWritable(3, at: b)
         }

@@ -283,6 +283,7 @@ final class SiteSwitchover: GaleraSiteComponent {
                     + "What that site wrote after LSN \(cluster.committed) is not here: it will be missing, and is exported there as "
                     + "orphans when it comes back. Writes that clients still make there now belong to it."
                     + (needsRepair ? trouble ?? "" : "") + (mayDiffer ? Self.differenceRisk : "")
+                    + (applyDelay.gap != nil && runner.policy.facts.running == nil ? Self.gapRisk : "")
                     + (state == .drilling
                         ? "\nThis ends the drill. Its writes are discarded before this site takes any others." : ""))
         }
@@ -301,6 +302,9 @@ final class SiteSwitchover: GaleraSiteComponent {
     }
 
     private var mayDiffer: Bool { state.serving == .provisioning || cluster.sourceSite?.galera?.unproven != nil }
+    private static let gapRisk: String =
+        "\nThis site lacks the writes that a crash of the primary site kept out of the log. It applies the later ones "
+        + "nevertheless, and stops at one that needs a missing row; `wolfscale status` then has the steps."
     private static let differenceRisk: String =
         "\nThe sites may differ, because a resynchronisation is due or has not finished. If a crash has made that necessary, "
         + "this site may also lack all writes since that crash. See `wolfscale orphans list` at both sites afterwards."

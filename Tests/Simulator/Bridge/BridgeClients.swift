@@ -162,6 +162,12 @@ final class BridgeClients {
         }
         if let conflict = node.disk.engine.firstConflict(in: writeSet.changes) {
             if node.replicatesNatively { return spoiltByNativeReplication = node.cluster }
+            // `switchover --force` warns that a site applies what follows a gap in the log.
+            if let site = bridge.sites.first(where: { $0.galera === node.cluster }), site.isRunning,
+                site.cluster.authority == .sole, site.node.applyDelay.gap != nil
+            {
+                return
+            }
             report(
                 "B4, I10: \(node.name) applies \(gtid), which follows row \(conflict.before ?? 0), after row \(node.rows[0] ?? 0)"
             )
