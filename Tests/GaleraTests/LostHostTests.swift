@@ -60,6 +60,46 @@ import Testing
         }
     }
 
+    @Test func aNewAgentRecoversItsSiteWhenTheBootstrappedNodeReturns() async throws {
+        try await ModelBridge.with { bridge, a, b in
+            try await bridge.commit(1, at: a)
+            try await bridge.sync(a, binlog: false, engine: false)
+            for id in 2...3 { try await bridge.commit(id, at: a) }
+            try await bridge.settle()
+            // Otherwise site b would take over.
+            for node in b.nodes { node.isCutOffFromAgent = true }
+            a.galera.cutPower()
+            try a.loseHost()
+            a.galera.bootstrap(withoutCache: true)
+            a.nodes[0].shutDown()
+            try a.start()
+            try await bridge.wait("status asks for the node") {
+                a.admission == nil && a.backend.problem?.reason.contains("has stopped, start it") == true
+            }
+            a.nodes[0].start()
+            try await bridge.wait("a takes writes") { a.isWritable }
+            for node in b.nodes { node.isCutOffFromAgent = false }
+            try await bridge.expectRows([1, 2, 3])
+        }
+    }
+
+    @Test func aJoinWithANewUUIDSaysWhatToDoIfNoOtherSiteCanTakeOver() async throws {
+        try await ModelBridge.with(ModelBridge.Layout(sizes: [1, 1], hasWitness: true)) { bridge, a, b in
+            try await bridge.commit(1, at: a)
+            b.isComparisonStalled = true
+            _ = try await b.backend.resyncSite(SiteReloadRequest())
+            try await bridge.wait("the sites are being compared") { b.backend.reloadStatus.step == "copying" }
+            a.galera.cutPower()
+            a.galera.bootstrap(withNewUUID: true)
+            try replaceHost(of: a)
+            try await bridge.wait("the join says what to do") {
+                a.admission?.obstacles.contains { $0.contains("`wolfscale switchover --force` on db2") } == true
+            }
+            try await bridge.switchOver(SwitchoverRequest(force: true), at: b)
+            try await bridge.insertWhenWritable(2, at: b)
+        }
+    }
+
     /// Only a resynchronisation removes the accounts that the test has created.
     @Test func aSiteWhoseHostIsLostInADrillIsResynchronised() async throws {
         try await ModelBridge.with(ModelBridge.Layout(sizes: [1, 1])) { bridge, a, b in

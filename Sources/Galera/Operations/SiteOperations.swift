@@ -43,14 +43,19 @@ final class SiteOperations: GaleraSiteComponent {
     func reconcile() {
         let facts: SiteFacts = runner.policy.facts
         // A node that returns may show that a site has only crashed, although it seemed to be restored from a backup.
-        if case .needsCopy = facts.state, facts.running == nil, facts.unfinishedResync == nil,
-            continuity.record.mayHaveUnshippedWrites, continuity.noteReturnedNodes()
-        {
+        if mayOnlyHaveCrashed, facts.running == nil, facts.unfinishedResync == nil, continuity.noteReturnedNodes() {
             site.retry()
         }
         if reload.hasLostSource { runner.interrupt() }
         automatic.reconcile()
         runner.reconcile()
+    }
+
+    /// Whether the site needs a copy, and was the primary. A new agent has no record of that, but leads.
+    private var mayOnlyHaveCrashed: Bool {
+        guard case .needsCopy(let need) = site.state else { return false }
+        if case .lostOwnWrites = need, cluster.isLeader { return true }
+        return continuity.record.mayHaveUnshippedWrites
     }
 
     // MARK: Reload and resynchronisation

@@ -18,6 +18,9 @@ final class SiteAgentReplacement: NodeComponent {
     private let reconciler: RoleReconciler<BridgeRoleMachine>
     private lazy var job: Job = jobs.makeJob("agent replacement")
 
+    private static let lastResort: String =
+        ". If that is refused because its data is incomplete, remove the bridge, and set it up again"
+
     init(_ consensus: Consensus, _ reconciler: RoleReconciler<BridgeRoleMachine>) {
         self.consensus = consensus
         self.reconciler = reconciler
@@ -75,12 +78,13 @@ final class SiteAgentReplacement: NodeComponent {
             return nil
         }
         if rebuilt != nil, cluster.report(of: old.number) == nil,
-            cluster.membership.voters == [old] || old.resumesAsPrimary == true
+            cluster.membership.voters == [old] || old.resumesAsPrimary == true || hasNoSuccessor(old)
         {
             let step: String =
                 cluster.membership[identity.number]?.galera?.awaitsAdoption == true
                 ? "\(identity.nodeID) was never adopted, and cannot take over. Remove the bridge, and set it up again"
                 : "If the old cluster is lost, run `wolfscale switchover --force` on \(identity.nodeID)"
+                    + (reconciler.machine.state.serving == .provisioning ? Self.lastResort : "")
             return .tryLater(reason: "\(old.id) is the primary site, but its Galera cluster has a new UUID. \(step)")
         }
         if !cluster.isLeader || rebuilt == nil && hasNoSuccessor(old) {
