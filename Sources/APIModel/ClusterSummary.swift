@@ -46,6 +46,7 @@ extension ClusterStatus {
             }
             return "No leader: writes fail at \(fenced.siteName), the primary site."
         }
+        if primary.role == .witness { return "No writes: no site can take over yet, so the witness leads." }
         let source = primary.siteName
         if primary.state == .offline { return "No contact with \(source), the primary site: nothing new arrives." }
         // The primary site's agent reports it as writable only while it is the leader, even if its Galera nodes are.

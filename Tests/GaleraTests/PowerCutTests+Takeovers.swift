@@ -165,6 +165,36 @@ extension PowerCutTests {
                 a.backend.problem?.advice == "run `wolfscale switchover --to db2` there"
             }
             await bridge.expectRefusal("If neither site can be repaired", SwitchoverRequest(), at: a)
+            b.kill()
+            try await bridge.wait("status first asks for the other agent") {
+                a.backend.problem?.advice?.hasPrefix("start it, or restore the link") == true
+            }
+        }
+    }
+
+    @Test func aLeaderThatIsBeingComparedSaysHowToGoOnIfTheOtherSiteMustBeComparedToo() async throws {
+        try await ModelBridge.with(.init(sizes: [1, 1], hasWitness: true)) { bridge, a, b in
+            try await bridge.commit(1, at: a)
+            // Site b is elected only if its log is longer than that of the witness.
+            let witness: ModelAgent = try #require(bridge.witness)
+            witness.kill()
+            b.isComparisonStalled = true
+            _ = try await b.backend.resyncSite(SiteReloadRequest())
+            try await bridge.wait("the sites are being compared") { b.backend.reloadStatus.step == "copying" }
+            try await bridge.commit(2, at: a)
+            a.kill()
+            try witness.start()
+            try await bridge.wait("b leads") { b.cluster.isLeader }
+            try a.start()
+            a.backend.site.continuity.markUnproven("a test says so")
+            a.backend.site.reconciler.handle(.needsCopy(.unproven))
+            try await bridge.wait("status offers the choice") {
+                b.backend.problem?.advice?.hasPrefix("choose the site whose data you keep") == true
+            }
+            a.kill()
+            try await bridge.wait("a is silent") { b.cluster.areOtherSitesSilent }
+            try await bridge.takeOverAsAdvised(at: b)
+            try await bridge.insertWhenWritable(3, at: b)
         }
     }
 

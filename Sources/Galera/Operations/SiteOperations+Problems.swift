@@ -51,9 +51,14 @@ extension SiteOperations {
                 .diverged, reason: "this site cannot undo its orphans", advice: "run `wolfscale bridge resync` there")
         }
         if facts.hasLeftoverOrphans, cluster.isLeader, let other = cluster.succession.nextSite {
+            let reason: String = "this site cannot undo its orphans, and can be resynchronised only as a standby"
+            let move: String = "run `wolfscale switchover --to \(other.id)` there"
+            guard cluster.recentReport(of: other.number) == nil else {
+                return Problem(.diverged, reason: reason, advice: move)
+            }
             return Problem(
-                .diverged, reason: "this site cannot undo its orphans, and can be resynchronised only as a standby",
-                advice: "run `wolfscale switchover --to \(other.id)` there")
+                .diverged, reason: "\(reason), but \(other.id) does not answer",
+                advice: "start it, or restore the link; then \(move)")
         }
         if runner.needsForcedTakeover {
             return Problem(
@@ -69,7 +74,7 @@ extension SiteOperations {
                 .needsResync, reason: reason + ". It takes writes, but ships none yet",
                 action: "waiting for the standby site to resynchronise", advice: adviceForStandby)
         }
-        if cluster.isLeader { return nil }
+        if cluster.isLeader, !hasNoSiteToFollow(policy) { return nil }
         let (action, advice): (String?, String?) = nextStepToResync(policy)
         return Problem(.needsResync, reason: reason + (lastingFailure(policy) ?? ""), action: action, advice: advice)
     }
@@ -113,6 +118,13 @@ extension SiteOperations {
         return failure.map { ". It cannot be resynchronised: \($0)" }
     }
 
+    /// Whether all sites wait to be compared with a primary site. A leader that is not being resynchronised takes over.
+    private func hasNoSiteToFollow(_ policy: SiteOperationPolicy) -> Bool {
+        let isStuckLeader: Bool = policy.facts.authority == .elected && policy.facts.running != nil
+        return (isStuckLeader || cluster.leaderMember?.isWitness == true) && cluster.doOtherSitesNeedCopies
+            && policy.facts.isWholeButUncompared
+    }
+
     private func nextStepToResync(_ policy: SiteOperationPolicy) -> (action: String?, advice: String?) {
         let id: String = identity.nodeID
         let isRunning: Bool = reload.progress.outcome == .running
@@ -127,7 +139,7 @@ extension SiteOperations {
                     + "resynchronised; run `wolfscale delay resume` afterwards"
             )
         }
-        if cluster.leaderMember?.isWitness == true, cluster.doOtherSitesNeedCopies, policy.facts.isWholeButUncompared {
+        if hasNoSiteToFollow(policy) {
             return (
                 "waiting, because no site can take over as it is",
                 "choose the site whose data you keep. For this one, stop the other sites' agents, and run "

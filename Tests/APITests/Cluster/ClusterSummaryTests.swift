@@ -89,6 +89,8 @@ import Testing
         #expect(capture.hasPrefix("Degraded: applications write at db1, but not all writes cross the bridge."))
         let leaderless = summary(.active, .active, leader: nil, bridge: true)
         #expect(leaderless.hasPrefix("No leader: nothing crosses the bridge."))
+        let waiting = summary(.offline, .stalled, witness: .active, leader: "w", bridge: true)
+        #expect(waiting.hasPrefix("No writes: no site can take over yet, so the witness leads."))
     }
 
     @Test func aBridgeWhosePrimarySiteTakesNoWritesIsNotHealthy() {

@@ -93,6 +93,8 @@ final class BridgeAdministrator {
         let nodes = site.nodes.filter { step.contains(" \($0.name)") || step.contains("\($0.address)") }
         switch command {
         case "" where step.hasPrefix("Start MariaDB on this site's server"): site.nodes[0].start()
+        case "" where step.contains("may have a native channel. Start it"):
+            for node in bridge.sites.flatMap(\.nodes) where step.contains("\(node.address)") { node.start() }
         case _ where step.hasPrefix("Start MariaDB"): for node in nodes { node.start() }
         case "" where step.contains("If the disk hangs, kill mariadbd"):
             for node in nodes where node.isDiskHung {
@@ -156,14 +158,16 @@ final class BridgeAdministrator {
         for other in bridge.sites where other.isResponsive && other.backend.problem?.code == .noUsableNode {
             startCluster(of: other)
         }
+        var steps: [String] = obstacles + [step]
         if obstacles.contains(where: { $0.contains("repair another") }) {
             for other in bridge.sites where other.isResponsive && other.state == .diverged {
                 await run(.discardOrphans, at: other)
             }
+            steps += bridge.sites.filter(\.isResponsive).compactMap(\.backend.problem?.advice)
         }
         joinReadings += 1
 
-        let advice: String = (obstacles + [step]).joined(separator: " ")
+        let advice: String = steps.joined(separator: " ")
         guard joinReadings > Self.joinReadingsMax,
             let other = named(in: advice, after: "`wolfscale switchover --force` on ")
         else { return }

@@ -119,7 +119,8 @@ final class RefusalCheck {
 
     func check(_ reason: String, of command: BridgeCommand, at site: ModelSite, _ issue: Issue) {
         note(Self.claims)
-        let made: [Claim] = Self.claims.filter { $0.phrases.contains(where: reason.contains) }
+        let stated: String = reason.replacing("if this site leads", with: "")
+        let made: [Claim] = Self.claims.filter { $0.phrases.contains(where: stated.contains) }
         let isTrue: Bool =
             made.isEmpty
             ? !(issue.wasCalm && lastDisturbance == issue.time && bridge.isHealthy)
