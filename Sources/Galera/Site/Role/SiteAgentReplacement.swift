@@ -78,7 +78,8 @@ final class SiteAgentReplacement: NodeComponent {
             return nil
         }
         if rebuilt != nil, cluster.report(of: old.number) == nil,
-            cluster.membership.voters == [old] || old.resumesAsPrimary == true || hasNoSuccessor(old)
+            cluster.membership.voters == [old] || old.resumesAsPrimary == true
+                || !cluster.isLeader && hasNoSuccessor(old)
         {
             let step: String =
                 cluster.membership[identity.number]?.galera?.awaitsAdoption == true
