@@ -11,8 +11,14 @@ extension LabTests {
         struct Site {
             let cluster: LabCluster
             let relay: TCPRelay
+            /// The path to the leader. After a failed dial, the learner opens the leader's connections through it.
+            let returnRelay: TCPRelay
             let leader: LabNode
             let learner: LabNode
+
+            var shortLived: Int { relay.shortLived + returnRelay.shortLived }
+            func setLifetime(bytes: Int?) { for path in [relay, returnRelay] { path.setLifetime(bytes: bytes) } }
+            func cut() { for path in [relay, returnRelay] { path.cut() } }
 
             /// What the leader's `/status` says of its link to the learner.
             func link() throws -> [String: Any] {
@@ -24,7 +30,7 @@ extension LabTests {
             func number(_ key: String) throws -> Int { (try link()[key] as? NSNumber)?.intValue ?? 0 }
         }
 
-        /// One voter, and a learner that the leader reaches through a relay.
+        /// One voter and a learner, which reach each other through relays.
         static func withSite(
             _ name: String, _ line: Line, settings: [String: [String]] = [:], learnerSettings: [String: [String]] = [:],
             tls: Bool = false, _ body: (Site) throws -> Void
@@ -32,7 +38,10 @@ extension LabTests {
             try LabTests.withCluster(
                 name, nodes: 0, settings: LabCluster.patientElections.merging(settings) { $0 + $1 }, tls: tls
             ) { cluster in
-                let leader = try cluster.addNode()
+                let returnPort = try FreePort.take()
+                let leader = try cluster.addNode(more: ["node": ["advertise_address = \"127.0.0.1:\(returnPort)\""]])
+                let returnRelay = try TCPRelay(to: ("127.0.0.1", leader.peerPort), port: returnPort)
+                defer { returnRelay.close() }
                 let port = try FreePort.take()
                 let address = ["role = \"learner\"", "advertise_address = \"127.0.0.1:\(port)\""]
                 let learner = try cluster.addNode(more: learnerSettings.merging(["node": address]) { $1 + $0 })
@@ -42,7 +51,8 @@ extension LabTests {
                 let client = try leader.client()
                 try client.query("CREATE TABLE t (id INT PRIMARY KEY AUTO_INCREMENT, a VARBINARY(80), b LONGBLOB)")
                 client.close()
-                try body(Site(cluster: cluster, relay: relay, leader: leader, learner: learner))
+                try body(
+                    Site(cluster: cluster, relay: relay, returnRelay: returnRelay, leader: leader, learner: learner))
             }
         }
 
@@ -90,7 +100,7 @@ extension LabTests {
                     // In fragments, and so much that the line is busy with it for longer than it lives.
                     try client.query("INSERT INTO t (b) VALUES (\(Self.noise(&generator)))")
                     usleep(useconds_t.random(in: 0...150_000, using: &generator))
-                    site.relay.cut()
+                    site.cut()
                 }
                 try site.cluster.waitUntilApplied(within: .seconds(300))
                 try site.cluster.requireEqual()
@@ -120,14 +130,14 @@ extension LabTests {
                 for _ in 0..<cuts {
                     for _ in 0..<5 { try client.query("INSERT INTO t (a) VALUES (RANDOM_BYTES(20))") }
                     try client.query("INSERT INTO t (b) VALUES (REPEAT(RANDOM_BYTES(1000), 200))")
-                    let before = site.relay.shortLived
-                    site.relay.setLifetime(bytes: Int.random(in: 1...3_000, using: &generator))
-                    site.relay.cut()
+                    let before = site.shortLived
+                    site.setLifetime(bytes: Int.random(in: 1...3_000, using: &generator))
+                    site.cut()
                     try Lab.eventually("a new connection dies young") {
-                        site.relay.shortLived > before
+                        site.shortLived > before
                     }
-                    site.relay.setLifetime(bytes: nil)
-                    counts.append(site.relay.shortLived - before)
+                    site.setLifetime(bytes: nil)
+                    counts.append(site.shortLived - before)
                 }
                 print("connections that died young: \(counts.reduce(0, +))")
                 try site.cluster.requireEqual()
