@@ -177,7 +177,9 @@ public final class BridgeCommandLab: @unchecked Sendable {
         }
         if isEnded { return }
         let site: SiteEffects = SiteEffects(bridge: bridge, site: Self.delayedSite)
-        let later: [UInt64] = workload.commits.filter { $0.sent > hold.period.upperBound }.map(\.id)
+        // A former primary site takes writes of its own until it is fenced.
+        let name: String = bridge.clusters[Self.delayedSite].name
+        let later: [UInt64] = workload.commits.filter { $0.sent > hold.period.upperBound && $0.site != name }.map(\.id)
         do {
             try site.requireDelay(["held"])
             if later.isEmpty { return }
