@@ -151,6 +151,12 @@ let package = Package(
                 "ReplicatedLog", "Replication",
             ], swiftSettings: strict),
         .target(
+            name: "RowCheck",
+            dependencies: [
+                "ClusterCore", "DataTransfer", "MariaDBClient", "MariaDBWire", "Orphans", "Platform", "ReplicatedLog",
+                deques,
+            ], swiftSettings: strict),
+        .target(
             name: "Verification",
             dependencies: ["APIModel", "ClusterCore", "DataTransfer", "Jobs", "MariaDBClient", "Platform"],
             swiftSettings: strict),
@@ -174,7 +180,7 @@ let package = Package(
             dependencies: [
                 "APIModel", "ClusterCore", "Config", "Cryptography", "DataTransfer", "Jobs", "MariaDBClient",
                 "MariaDBWire", "Orphans", "Platform", "Probes", "Reconciler", "ReplicatedLog", "Replication",
-                "Statements", "TLS", "Verification", "WANLink",
+                "RowCheck", "Statements", "TLS", "Verification", "WANLink",
             ], swiftSettings: strict),
 
         // Jobs that move data into or out of the cluster.
@@ -340,6 +346,12 @@ let package = Package(
             name: "PrefetchTests",
             dependencies: [
                 "ClusterCore", "LabSupport", "MariaDBClient", "MariaDBWire", "Prefetch", "ReplicatedLog", nioCore,
+                logging,
+            ], swiftSettings: strict),
+        .testTarget(
+            name: "RowCheckTests",
+            dependencies: [
+                "ClusterCore", "LabSupport", "MariaDBClient", "MariaDBWire", "ReplicatedLog", "RowCheck", nioCore,
                 logging,
             ], swiftSettings: strict),
         .testTarget(

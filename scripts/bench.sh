@@ -7,9 +7,10 @@
 #                             over an emulated line, beside MariaDB's own replication; needs root. --help says the rest
 #   scripts/bench.sh proxy    [--json] [--seconds S] [--rounds N] [--threads 1,16,64] [--works a,b] [--idle N] [--tunnel]
 #   scripts/bench.sh bridge   [--json] [--seconds S] [--rounds N] [--threads N] [--round-trip MS] [--moves N] [--switchovers N]
-#                             [--parts backlog delay memory primary] [--nodes N] [--rate N] [--gigabytes N]; all but primary need root
+#                             [--parts backlog delay memory check primary] [--nodes N] [--rate N] [--gigabytes N]; all but primary need root
 #                             [--cold] [--workloads single_row write_only order_entry many_indexes wide_rows cascades]
 #                             --cold: tables larger than memory, for the parts backlog and reads
+#                             [--scale N]: that many times the rows
 #                             [--parallel-threads N]: the standby's slave_parallel_threads
 #   scripts/bench.sh follower [--json] [--seconds S] [--rounds N]   a follower and a restore, with tables larger than memory
 #   scripts/bench.sh copy     [--json] [--gigabytes N] [--clients N]

@@ -22,6 +22,7 @@ BACKENDS = ["Galera", "MariaDBServer"]
 INDEPENDENT = {
     "Platform": ["Probes", "ReplicatedLog", "WANLink"],
     "Prefetch": BACKENDS,
+    "RowCheck": BACKENDS,
     "Backups": BACKENDS,
     "Importer": BACKENDS,
     "Galera": BACKENDS,

@@ -111,9 +111,12 @@ public struct SwitchoverRequest: Sendable, Hashable, Codable {
     public var force: Bool?
     /// Only checks whether the switchover is possible.
     public var dryRun: Bool?
+    /// Promotes a bridge's site although its rows are known to differ from the primary site's.
+    public var acceptDifferences: Bool?
 
     enum CodingKeys: String, CodingKey {
         case to, site, force
+        case acceptDifferences = "accept_differences"
         case dryRun = "dry_run"
     }
 

@@ -32,9 +32,11 @@ public struct BridgeSiteStatus: Sendable, Hashable, Codable {
     public var writable: Bool?
     /// True if the agent has lost contact with all nodes while they were writable; otherwise omitted.
     public var mayBeWritable: Bool?
+    /// What is known about the site's rows. Earlier releases omit this.
+    public var rows: SiteRowsStatus?
 
     enum CodingKeys: String, CodingKey {
-        case member, site, state, trouble, domain, nodes, channel, capture, choice, writable
+        case member, site, state, trouble, domain, nodes, channel, capture, choice, writable, rows
         case clusterID = "cluster_id"
         case mayBeWritable = "may_be_writable"
     }

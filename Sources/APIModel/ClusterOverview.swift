@@ -11,6 +11,8 @@ public struct ClusterOverview: Sendable, Hashable, Codable {
     public var takeover: String
     /// The latest moment that a backup can restore.
     public var restorable: String
+    /// Up to when the standby sites' rows are checked. Only a bridge has it.
+    public var checked: String?
     /// The problem to solve first; nil if there is none.
     @ExplicitJSONNull public var cause: Cause?
 
@@ -45,7 +47,7 @@ public struct ClusterOverview: Sendable, Hashable, Codable {
     }
 
     enum CodingKeys: String, CodingKey {
-        case writes, takeover, restorable, cause
+        case writes, takeover, restorable, checked, cause
         case atRisk = "at_risk"
     }
 
@@ -61,6 +63,7 @@ public struct ClusterOverview: Sendable, Hashable, Codable {
             ? BridgeAnswers(cluster: cluster, details: details, failoverTime: failoverTime)
             : QuorumAnswers(cluster: cluster, details: details, failoverTime: failoverTime)
         (writes, atRisk, takeover) = (answers.writes, answers.atRisk, answers.takeover)
+        checked = answers.checked
         restorable = Self.restorable(backup, hasDestination: hasBackupDestination)
         cause = RootCauseFinder(cluster: cluster, details: details, primary: answers.primary?.id).cause
     }

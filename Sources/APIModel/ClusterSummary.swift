@@ -59,11 +59,19 @@ extension ClusterStatus {
             return "No writes: commits do not complete at \(source), the primary site."
         }
         if primary.condition?.code == .nodeStalled { return "Degraded: a Galera node of \(source) is stalled." }
+        if primary.condition?.isDifference == true {
+            return "Degraded: applications write at \(source), but its data may be wrong."
+        }
         if !primary.isHealthy {
             return "Degraded: applications write at \(source), but not all writes cross the bridge."
         }
         if let late = members.first(where: { $0.role.hasDatabase && !$0.isHealthy }) {
-            let trouble: String = late.condition?.code == .standbyWrite ? "has writes of its own" : "does not follow"
+            let trouble: String =
+                if late.condition?.code == .standbyWrite {
+                    "has writes of its own"
+                } else if late.condition?.isDifference == true {
+                    "has different data"
+                } else { "does not follow" }
             return "Degraded: applications write at \(source), but \(late.siteName) \(trouble)."
         }
         let spare = spareHosts
@@ -110,6 +118,11 @@ extension ClusterStatus {
         let spareDatabases = voters.count { $0.role.hasDatabase && $0.isHealthy } - 1
         return min(spareLogs, spareDatabases)
     }
+}
+
+extension MemberHealthProblem {
+    /// Whether the member does its job, but is known to have other data than it should.
+    public var isDifference: Bool { code == .rowsDiffer || code == .definitionsDiffer }
 }
 
 extension MemberStatus {

@@ -6,6 +6,7 @@ protocol OverviewAnswers {
     var writes: String { get }
     var atRisk: String { get }
     var takeover: String { get }
+    var checked: String? { get }
 }
 
 /// The answers for a bridge, whose primary site commits without waiting, and keeps running without its agent.
@@ -113,6 +114,13 @@ struct BridgeAnswers: OverviewAnswers {
         }
         return "Automatic, to \(next.siteName), within about \(rounded(failoverTime / .seconds(1)))\(backlog)."
     }
+
+    var checked: String? {
+        let answers: [String] = standbys.filter { $0.state != .offline }.compactMap { member in
+            details[member.id]?.site?.rows?.summary(of: member.siteName)
+        }
+        return answers.isEmpty ? nil : answers.joined(separator: " ")
+    }
 }
 
 /// The answers for a cluster whose commits wait for a majority.
@@ -120,6 +128,7 @@ struct QuorumAnswers: OverviewAnswers {
     let cluster: ClusterStatus
     let details: [String: ClusterOverview.MemberDetails]
     let failoverTime: Duration
+    let checked: String? = nil
 
     var primary: MemberStatus? { cluster.members.first { $0.id == cluster.leaderID } }
 

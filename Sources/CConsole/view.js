@@ -52,8 +52,9 @@ function clusterSummary({summary, cluster, rates}) {
 
 // The four answers, and then the root cause with the one step to take.
 function showOverview({cluster, status}) {
-  const {writes, at_risk: atRisk, takeover, restorable, cause} = cluster.overview;
+  const {writes, at_risk: atRisk, takeover, restorable, checked, cause} = cluster.overview;
   const answers = [['Writes', writes], ['At risk', atRisk], ['Takeover', takeover], ['Restorable', restorable]];
+  if (checked) answers.push(['Checked', checked]);
   const named = text => withCode(withNodeNames(text, status.bridge?.sites ?? []));
   show(find('overview'),
     element('dl', {}, answers.map(([label, text]) => [element('dt', {}, label), element('dd', {}, text)])),

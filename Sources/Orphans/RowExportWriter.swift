@@ -32,7 +32,7 @@ package final class RowExportWriter {
     /// The free space that each byte of events needs: for the two text files, and to leave room for the log.
     private static let spaceFactor: UInt64 = 10
     private static let caution: String =
-        "it holds rows that a resynchronisation replaced, which may only be outdated. Applying them can undo newer writes"
+        "it holds rows that a resynchronisation or a repair replaced, which may only be outdated. Applying them can undo newer writes"
 
     /// - Parameter rows: About how many rows will be appended.
     package init(_ kind: Kind, rows: Int, in parent: String, at date: Date) throws {

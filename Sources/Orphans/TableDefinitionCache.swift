@@ -21,7 +21,7 @@ extension TableDefinition {
             ? nil : "a row of \(name) was logged without binlog_row_image = FULL"
     }
 
-    func condition(_ key: [Int], _ row: [BinlogColumnValue]) -> SQL {
+    package func condition(_ key: [Int], _ row: [BinlogColumnValue]) -> SQL {
         key.map { columns[$0].equals(row[$0]) }.joined(separator: " AND ")
     }
 
@@ -38,14 +38,16 @@ package struct CascadingForeignKey {
     package var child: TableName
     package var parentColumns: [String]
     package var childColumns: [String]
-    var onUpdate: Bool
-    var onDelete: Bool
+    package var onUpdate: Bool
+    package var onDelete: Bool
 }
 
 /// Reads the definitions of a server's tables, each once.
 package struct TableDefinitionCache {
     private var tables: [TableName: TableDefinition?] = [:]
-    private var cascadingKeys: [CascadingForeignKey]?
+    private var cascadingKeys: [TableName: [CascadingForeignKey]]?
+
+    package init() {}
 
     /// The definition of a table, cached after the first call; nil if the table does not exist.
     package mutating func table(_ name: TableName, _ session: SQLSession) throws(SQLError) -> TableDefinition? {
@@ -79,11 +81,14 @@ package struct TableDefinitionCache {
         return reached
     }
 
-    private mutating func cascadingKeys(of parent: TableName, _ session: SQLSession) throws(SQLError)
+    /// The foreign keys through which a change to `parent` reaches other rows.
+    package mutating func cascadingKeys(of parent: TableName, _ session: SQLSession) throws(SQLError)
         -> [CascadingForeignKey]
     {
-        if cascadingKeys == nil { cascadingKeys = try Self.readCascadingKeys(session) }
-        return (cascadingKeys ?? []).filter { $0.parent == parent }
+        if cascadingKeys == nil {
+            cascadingKeys = Dictionary(grouping: try Self.readCascadingKeys(session), by: \.parent)
+        }
+        return cascadingKeys?[parent] ?? []
     }
 
     package static func readCascadingKeys(_ session: SQLSession) throws(SQLError) -> [CascadingForeignKey] {

@@ -101,7 +101,7 @@ package final class ClusterStatusReporter: NodeComponent {
         if report?.site?.state == BridgeRoleState.drillingName { status.state = .active }
         status.lagSeconds = report.flatMap(secondsBehind)
         (status.writable, status.mayBeWritable) = (report?.site?.writable, report?.site?.mayBeWritable)
-        if !cluster.capabilities.holdsCommits, status.condition != nil,
+        if !cluster.capabilities.holdsCommits, status.condition?.isDifference == false,
             status.state == .active || status.state == .lagging
         {
             status.state = .stalled

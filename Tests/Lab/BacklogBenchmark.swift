@@ -71,17 +71,11 @@ struct BacklogBenchmark {
 
     /// The bridge applies a cold backlog for as long as the native channel does. The next agent does the rest.
     private func unprefetchedRate(of work: ApplyWorkload) throws -> Double {
-        try restartStandbyAgent(environment: LabNode.withoutPrefetch)
+        try standby.restartStandbyAgent(environment: LabNode.withoutPrefetch)
         let rate = try applyBacklog(of: work, secondsMax: standby.isCold ? 3 : .infinity).applied
-        try restartStandbyAgent(environment: [:])
+        try standby.restartStandbyAgent(environment: [:])
         try lab.waitUntilEqualPositions(from: lab.a)
         return rate
-    }
-
-    private func restartStandbyAgent(environment: [String: String]) throws {
-        lab.agentB.endAgent()
-        try lab.agentB.start(.again, environment: environment)
-        try lab.waitUntil(lab.agentB, is: "replica")
     }
 
     private func applyBacklog(of work: ApplyWorkload, secondsMax: Double = .infinity) throws -> Round {
@@ -90,7 +84,7 @@ struct BacklogBenchmark {
         let processes = ([lab.agentB.agentPID] + lab.b.nodes.map(\.pid)).compactMap { $0 }
         var (before, begun): ([Double], Double) = ([], 0)
         lab.setLink(isUp: true)
-        let applied = try applyRate(of: lab.b, secondsMax: secondsMax) {
+        let applied = try standby.applyRate(of: lab.b, secondsMax: secondsMax) {
             (before, begun) = (processes.map(ProcessUsage.cpuSeconds), Workload.now)
         }
         let used = zip(processes, before).map { ProcessUsage.cpuSeconds($0) - $1 }
@@ -102,7 +96,7 @@ struct BacklogBenchmark {
     private func nativeRate(threads: Int) throws -> Double {
         try channel.query("SET GLOBAL slave_parallel_threads = \(threads)")
         try channel.query("START SLAVE")
-        let rate = try applyRate(of: native, secondsMax: 3)
+        let rate = try standby.applyRate(of: native, secondsMax: 3)
         try channel.query("STOP SLAVE")
         return rate
     }
@@ -122,28 +116,4 @@ struct BacklogBenchmark {
         }
     }
 
-    /// Transactions a second on the cluster's slowest node.
-    ///
-    /// A batch advances the position in one step, and the nodes take that step at different times. So each node is
-    /// measured from its own first step to its last.
-    private func applyRate(of cluster: GaleraCluster, secondsMax: Double, onFirst: () -> Void = {}) throws -> Double {
-        let sessions = try cluster.nodes.map { try $0.administrator() }
-        let (before, end) = (try standby.sequence(sessions[0]), try standby.sequence(standby.source.administrator()))
-        var steps: [[(sequence: UInt64, time: Double)]] = sessions.map { _ in [] }
-        func span(_ node: Int) -> Double { (steps[node].last?.time ?? 0) - (steps[node].first?.time ?? 0) }
-        try Lab.eventually("\(cluster.name) has caught up", within: .seconds(3_600), every: .milliseconds(20)) {
-            for (node, session) in sessions.enumerated() {
-                let sequence = try standby.sequence(session)
-                guard sequence > steps[node].last?.sequence ?? before else { continue }
-                if steps.allSatisfy(\.isEmpty) { onFirst() }
-                steps[node].append((sequence, Workload.now))
-            }
-            return steps.indices.allSatisfy { steps[$0].last?.sequence ?? 0 >= end || span($0) > secondsMax }
-        }
-        let rates = steps.indices.filter { span($0) > 0 }.map { node in
-            Double(steps[node][steps[node].count - 1].sequence - steps[node][0].sequence) / span(node)
-        }
-        guard let slowest = rates.min() else { throw LabError("the backlog was a single batch; raise --seconds") }
-        return slowest
-    }
 }

@@ -10,11 +10,14 @@ struct BridgeBenchmark: ParsableCommand {
             "Two Galera clusters over an emulated WAN: what the bridge costs the primary, how late it is, how quickly it moves."
     )
 
-    enum Part: String, CaseIterable, ExpressibleByArgument { case backlog, delay, memory, reads, primary }
+    enum Part: String, CaseIterable, ExpressibleByArgument { case backlog, delay, memory, reads, check, primary }
 
     @Option(
         parsing: .upToNextOption,
-        help: "What to measure. reads: after a switchover. primary: its throughput, lost nodes and switchovers.")
+        help: """
+            What to measure. reads: after a switchover. check: the cost of the row check. primary: its throughput, lost \
+            nodes and switchovers.
+            """)
     var parts: [Part] = []
     @Flag(help: "Tables of eight times the buffer pool, and 1 ms for each page read. Measures backlog and reads.")
     var cold = false
@@ -22,6 +25,7 @@ struct BridgeBenchmark: ParsableCommand {
     var parallelThreads = 0
     @Option(parsing: .upToNextOption, help: "The backlogs to apply.") var workloads: [ApplyWorkload] = []
     @Option(help: "Nodes of each cluster, 1 ms apart, for backlog, delay and memory.") var nodes = 2
+    @Option(help: "Multiplies the rows of the sysbench tables.") var scale = 1
     @Option(help: "Size of the backlog for memory. The run needs eight times that on the disk.") var gigabytes = 5.0
     @Option(help: "Transactions a second of the steady load for delay.") var rate = 1_000
     @Option(help: "Seconds of each run.") var seconds = 8
@@ -48,13 +52,17 @@ struct BridgeBenchmark: ParsableCommand {
         }
         let standby = try StandbyBenchmark(
             nodes: nodes, roundTrip: .milliseconds(roundTrip), seconds: seconds, isCold: cold,
-            parallelThreads: parallelThreads)
+            parallelThreads: parallelThreads, scale: scale)
         defer { standby.remove() }
         progress("starting two Galera clusters with 1 ms between their nodes")
         try standby.start()
         if parts.contains(.backlog), rounds > 0 {
             let usual: [ApplyWorkload] = [.singleRow, .writeOnly] + (cold ? [.orderEntry] : [])
             try report(BacklogBenchmark.run(standby, workloads.isEmpty ? usual : workloads, rounds: rounds))
+        }
+        if parts.contains(.check) {
+            let usual: [ApplyWorkload] = [.singleRow, .writeOnly]
+            try report(RowCheckBenchmark(standby: standby).run(workloads.isEmpty ? usual : workloads, rounds: rounds))
         }
         if parts.contains(.delay) { try report(standby.delay(rate: rate)) }
         if parts.contains(.memory) { try report(standby.memory(gigabytes: gigabytes)) }

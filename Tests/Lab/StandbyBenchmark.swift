@@ -12,11 +12,13 @@ struct StandbyBenchmark {
     let isCold: Bool
     let serverOptions: [String]
     private let seconds: Int
+    private let scale: Int
     private let link: Line
 
     private static let betweenZones = Line(delay: .microseconds(500))
 
-    init(nodes: Int, roundTrip: Duration, seconds: Int, isCold: Bool, parallelThreads: Int) throws {
+    init(nodes: Int, roundTrip: Duration, seconds: Int, isCold: Bool, parallelThreads: Int, scale: Int) throws {
+        self.scale = scale
         (self.seconds, self.isCold) = (seconds, isCold)
         serverOptions =
             ["innodb_log_file_size=256M", "slave_parallel_threads=\(parallelThreads)"]
@@ -73,6 +75,37 @@ struct StandbyBenchmark {
     func sequence(_ session: SQLSession) throws -> UInt64 {
         let position = try session.query("SELECT @@gtid_binlog_pos").scalar.flatMap { GTIDPosition($0) }
         return position?[UInt32(lab.a.domain)]?.sequence ?? 0
+    }
+
+    func restartStandbyAgent(environment: [String: String]) throws {
+        lab.agentB.endAgent()
+        try lab.agentB.start(.again, environment: environment)
+        try lab.waitUntil(lab.agentB, is: "replica")
+    }
+
+    /// Transactions a second on the cluster's slowest node.
+    ///
+    /// A batch advances the position in one step, and the nodes take that step at different times. So each node is
+    /// measured from its own first step to its last.
+    func applyRate(of cluster: GaleraCluster, secondsMax: Double, onFirst: () -> Void = {}) throws -> Double {
+        let sessions = try cluster.nodes.map { try $0.administrator() }
+        let (before, end) = (try self.sequence(sessions[0]), try self.sequence(source.administrator()))
+        var steps: [[(sequence: UInt64, time: Double)]] = sessions.map { _ in [] }
+        func span(_ node: Int) -> Double { (steps[node].last?.time ?? 0) - (steps[node].first?.time ?? 0) }
+        try Lab.eventually("\(cluster.name) has caught up", within: .seconds(3_600), every: .milliseconds(20)) {
+            for (node, session) in sessions.enumerated() {
+                let sequence = try self.sequence(session)
+                guard sequence > steps[node].last?.sequence ?? before else { continue }
+                if steps.allSatisfy(\.isEmpty) { onFirst() }
+                steps[node].append((sequence, Workload.now))
+            }
+            return steps.indices.allSatisfy { steps[$0].last?.sequence ?? 0 >= end || span($0) > secondsMax }
+        }
+        let rates = steps.indices.filter { span($0) > 0 }.map { node in
+            Double(steps[node][steps[node].count - 1].sequence - steps[node][0].sequence) / span(node)
+        }
+        guard let slowest = rates.min() else { throw LabError("the backlog was a single batch; raise --seconds") }
+        return slowest
     }
 
     // MARK: Delay
@@ -175,6 +208,7 @@ struct StandbyBenchmark {
         var bench = Sysbench(host: source.place.host, port: source.port)
         (bench.work, bench.generatesIDs) = (work, false)
         if isCold { bench.rows = 50_000 }
+        bench.rows *= scale
         return bench
     }
 }

@@ -100,7 +100,7 @@ final class ClientRouter: NodeComponent {
     /// - Parameter lagSeconds: The age of the oldest transaction in this node's log that its database lacks.
     func health(for query: RoleHealthQuery, lagSeconds: Double?) -> NodeRoleHealth? {
         guard var database = backend.availability(of: query.endpoint) else { return nil }
-        if readableAddress == nil { database.isReplica = false }
+        if !settings.matchesLeader { database.isReplica = false }
         // A bridge's lag includes an outage of the link. Elsewhere, the log itself may be behind by an unknown time.
         var lag: Double? = lagSeconds
         if cluster.capabilities.holdsCommits {

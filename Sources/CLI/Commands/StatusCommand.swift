@@ -62,6 +62,7 @@ enum OverviewFormatter {
             ("Writes", overview.writes), ("At risk", overview.atRisk), ("Takeover", overview.takeover),
             ("Restorable", overview.restorable),
         ]
+        if let checked = overview.checked { rows.append(("Checked", checked)) }
         if let cause = overview.cause {
             rows += [("Cause", "\(cause.member): \(cause.reason)"), ("Next step", cause.nextStep)]
         }

@@ -13,6 +13,8 @@ struct SwitchoverCommand: AsyncParsableCommand {
     @Option(help: "Instead: the site whose hosts vote and lead from now on; the others stand by.") var site: String?
     @Flag(help: "On a Galera bridge: take over without the other site. Writes that it has not shipped are lost.")
     var force = false
+    @Flag(help: "On a Galera bridge: promote a site although its rows are known to differ.")
+    var acceptDifferences: Bool = false
     @Flag(help: "With --force: do not ask for confirmation.") var yes = false
     @Flag(help: "Only check whether the switchover is possible.") var dryRun = false
     @Flag(help: "Print the API's JSON response.") var json = false
@@ -34,7 +36,8 @@ struct SwitchoverCommand: AsyncParsableCommand {
             printError((preview.risk ?? "The other site may lose writes.") + "\n")
             if !yes { try ConfirmationPrompt.ask("The other site may lose writes.") }
         }
-        let request = SwitchoverRequest(to: to, site: site, force: force ? true : nil, dryRun: dryRun ? true : nil)
+        var request = SwitchoverRequest(to: to, site: site, force: force ? true : nil, dryRun: dryRun ? true : nil)
+        request.acceptDifferences = acceptDifferences ? true : nil
         let body = try await move(request, api)
         if json { return body.printAsIs() }
         let result = try api.decode(SwitchoverResult.self, from: body)

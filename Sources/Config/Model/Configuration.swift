@@ -145,8 +145,11 @@ package struct Configuration: Sendable, Equatable {
     }
 
     package struct Galera: Sendable, Equatable {
+        package enum RowCheckMode: String, Sendable, CaseIterable { case repair, report, off }
+
         package var probeIntervalMs = 500
         package var batchApply = true
+        package var rowCheck: RowCheckMode = .repair
         package var serviceAccounts: [String] = []
         /// The port on which the agent receives a donor's state transfer; 0 for any free one.
         package var transferPort: Int = 0

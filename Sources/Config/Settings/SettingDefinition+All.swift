@@ -269,6 +269,10 @@ extension SettingDefinition {
             "galera.batch_apply", \.galera.batchApply,
             "Whether a standby site commits waiting transactions together. Its binlog then has one GTID for each batch."
         ),
+        .choice(
+            "galera.row_check", \.galera.rowCheck,
+            "repair: a standby site reads back the rows that it has applied, and repairs those that differ; report: it only reports them; off: it does not read them back."
+        ),
         .list(
             "galera.service_accounts", \.galera.serviceAccounts,
             "Accounts that this site keeps when it receives a copy or a restore, in addition to those that the agent detects. Write USER or USER@HOST. A leading ! excludes a detected account."

@@ -51,9 +51,13 @@ package struct TableChecksumQueries: Codable, Sendable, Equatable {
         floats.contains(column.exact) ? "CAST(\(identifier: column) AS DOUBLE)" : SQL(identifier: column)
     }
 
+    /// What orders the rows. Without a key, that is their digest, so each statement on a range scans the table.
+    private var keyTerms: [SQL] { hasKey ? key.map(\.quoted) : [rowDigest] }
+
     /// SQL expressions that return the key's values as literals.
     private var keyLiterals: [SQL] {
-        key.map { column in
+        guard hasKey else { return ["QUOTE(\(rowDigest))"] }
+        return key.map { column in
             guard column.isBinary else { return "QUOTE(\(value(of: column.name)))" }
             return "IF(LENGTH(\(column.quoted)) = 0, QUOTE(''), CONCAT('0x', HEX(\(column.quoted))))"
         }
@@ -101,9 +105,12 @@ package struct TableChecksumQueries: Codable, Sendable, Equatable {
     /// out in an XOR.
     package var wholeChecksum: SQL { "SELECT COUNT(*), COALESCE(SUM(\(rowHash("CRC32"))), 0) FROM \(quoted)" }
 
-    private func source(_ range: Range) -> SQL { "FROM \(quoted) FORCE INDEX (PRIMARY) WHERE \(condition(range))" }
-    private var keyOrder: SQL { "ORDER BY \(key.map(\.quoted).joined(separator: ", "))" }
-    private var countAndChecksum: SQL { "COUNT(*), COALESCE(BIT_XOR(\(rowChecksum)), 0)" }
+    private func source(_ range: Range) -> SQL {
+        "FROM \(quoted)\(hasKey ? " FORCE INDEX (PRIMARY)" : "") WHERE \(condition(range))"
+    }
+
+    private var keyOrder: SQL { "ORDER BY \(keyTerms.joined(separator: ", "))" }
+    private var countAndChecksum: SQL { "COUNT(*), COALESCE(\(hasKey ? "BIT_XOR" : "SUM")(\(rowChecksum)), 0)" }
 
     /// An SQL expression for a row's checksum. Hashing each column separately copes with NULL and with mixed character
     /// sets. CRC32 is linear: without the factor, the same change in two rows would cancel out in the XOR.
@@ -120,10 +127,10 @@ package struct TableChecksumQueries: Codable, Sendable, Equatable {
         // A server has written the literals of the bounds: see ``keyLiterals``.
         var both: [SQL] = []
         if let after = range.after?.map(SQL.init(unchecked:)) {
-            both.append("\(key[0].quoted) >= \(after[0]) AND (\(compare(after[...], 0, ">", isInclusive: false)))")
+            both.append("\(keyTerms[0]) >= \(after[0]) AND (\(compare(after[...], 0, ">", isInclusive: false)))")
         }
         if let last = range.through?.map(SQL.init(unchecked:)) {
-            both.append("\(key[0].quoted) <= \(last[0]) AND (\(compare(last[...], 0, "<", isInclusive: true)))")
+            both.append("\(keyTerms[0]) <= \(last[0]) AND (\(compare(last[...], 0, "<", isInclusive: true)))")
         }
         return both.isEmpty ? "TRUE" : both.joined(separator: " AND ")
     }
@@ -132,7 +139,7 @@ package struct TableChecksumQueries: Codable, Sendable, Equatable {
     /// index.
     private func compare(_ values: ArraySlice<SQL>, _ index: Int, _ sign: SQL, isInclusive: Bool) -> SQL {
         guard let value = values.first else { return "TRUE" }
-        let column = key[index].quoted
+        let column = keyTerms[index]
         let rest = values.dropFirst()
         if rest.isEmpty { return "\(column) \(sign)\(isInclusive ? "=" : "") \(value)" }
         return
@@ -160,7 +167,7 @@ extension TableChecksumQueries {
         return try session.query("SELECT \(list) \(source(range)) \(keyOrder)").rows.map { row in
             let sizes = row.suffix(columns.count).compactMap { Int($0 ?? "") }
             return RowSummary(
-                key: row[1...key.count].compactMap { $0 }, digest: row[0] ?? "", bytes: sizes.reduce(0, +))
+                key: row[1...keyTerms.count].compactMap { $0 }, digest: row[0] ?? "", bytes: sizes.reduce(0, +))
         }
     }
 

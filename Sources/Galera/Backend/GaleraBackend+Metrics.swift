@@ -7,7 +7,7 @@ import Reconciler
 extension GaleraBackend {
     package var metrics: [MetricFamily] {
         let own = siteStatus
-        return nodeMetrics(own.nodes) + replicationMetrics(own)
+        return nodeMetrics(own.nodes) + replicationMetrics(own) + rowCheck.metrics
     }
 
     private func nodeMetrics(_ nodes: [GaleraNodeStatus]) -> [MetricFamily] {

@@ -72,6 +72,7 @@ extension GaleraBackend {
                 _ = try await exporter.undoOrphans(of: export.folder, only: applied, isDryRun: false)
                 export = try await exporter.currentExport()
             }
+            try await rowCheck.accept(export.folder)
             try await exporter.accept(through: export.through)
             try await threads.runIfActive { [folder = export.folder] in
                 if folder.summary.state.isPending { try folder.setState(.accepted) }

@@ -42,7 +42,7 @@ extension GaleraBackend {
                     "check that node's disk and load if it answers slowly, and else its address, the network and the agent's account"
             )
         }
-        warnings += site.service.warnings
+        warnings += site.service.warnings + rowCheck.warnings
         warnings.add(.fencingIncomplete, monitor.fencingWarnings)
         warnings.add(.nodeLocalWrites, monitor.errantWarnings)
         warnings.add(.gtidsShifted, auditor.warnings)
@@ -59,7 +59,7 @@ extension GaleraBackend {
     package var problem: Problem? {
         if let problem = environment.logProblem(leads: false) { return problem }
         if let problem = monitor.problem, problem.code.blocksOperations { return problem }
-        return operations.urgentProblem ?? monitor.problem.map(operations.explain)
+        return operations.urgentProblem ?? monitor.problem.map(operations.explain) ?? rowCheck.differences.problem
     }
 
     package var details: BackendSpecificStatus {
@@ -83,7 +83,7 @@ extension GaleraBackend {
 
     var siteStatus: BridgeSiteStatus {
         let candidates = site.endpoints.map { $0.candidate(for: site.delegate?.neededBinlogs) }
-        return BridgeSiteStatus(
+        var status: BridgeSiteStatus = BridgeSiteStatus(
             member: cluster.membership[identity.number]?.id ?? "", site: configuration.node.site,
             state: site.state.name,
             trouble: (operations.resyncProblem ?? monitor.problem)?.reason ?? site.state.trouble.map(site.named),
@@ -91,6 +91,8 @@ extension GaleraBackend {
             clusterID: site.galeraIdentity?.stateID, nodes: site.endpoints.map(nodeStatus), channel: channelStatus,
             capture: captureStatus, choice: site.inUse.map { GaleraNodeChoice.explain($0, among: candidates) },
             writable: monitor.isWritable, mayBeWritable: site.mayTakeUnseenWrites ? true : nil)
+        status.rows = rowCheck.status
+        return status
     }
 
     func nodeStatus(_ endpoint: MonitoredGaleraNode) -> GaleraNodeStatus {

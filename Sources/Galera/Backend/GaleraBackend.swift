@@ -36,6 +36,8 @@ package final class GaleraBackend: DatabaseBackend, GaleraSiteComponent {
     // What is done to the site, and what is read from it.
     let operations: SiteOperations
     let verification: CrossSiteDataCheck
+    let rowCheck: StandbyRowCheck
+    private let comparisons: RequestedComparisons
     private let switchover: SiteSwitchover
     private let checksums: StandbyChecksumResponder
     private let setup: SiteSetupResponder
@@ -77,14 +79,17 @@ package final class GaleraBackend: DatabaseBackend, GaleraSiteComponent {
         let journal: SiteResyncJournal = SiteResyncJournal(in: leadership.configuration.node.dataDirectory)
         let runner: SiteOperationRunner = SiteOperationRunner(SiteFactsReader(channel, monitor, exporter, journal))
         let nodes: ReferenceNodeChoice = ReferenceNodeChoice(capture)
-        verification = CrossSiteDataCheck(capture)
+        let differences: SiteDifferences = SiteDifferences(runner, channel)
+        verification = CrossSiteDataCheck(capture, differences)
+        rowCheck = StandbyRowCheck(differences, channel, monitor)
+        comparisons = RequestedComparisons(verification.snapshots, differences, monitor)
         let drill: SiteDrill = SiteDrill(
             runner, channel, steps: DrillSteps(runner, channel, exporter, verification, snapshots: drillSnapshots))
         operations = SiteOperations(
             runner, SiteDataReload(channel, exporter, truncatedLog, journal, copies: copies), SiteAdoption(exporter),
             drill)
-        switchover = SiteSwitchover(leadership, monitor, runner, drill)
-        checksums = StandbyChecksumResponder(runner, monitor)
+        switchover = SiteSwitchover(leadership, monitor, runner, drill, verification)
+        checksums = StandbyChecksumResponder(runner, monitor, differences)
         setup = SiteSetupResponder(verification: verification, auditor: auditor)
         backups = SiteBackupSource(runner, nodes, channel)
         self.copies = SiteCopyServer(nodes, starter)
@@ -116,6 +121,8 @@ package final class GaleraBackend: DatabaseBackend, GaleraSiteComponent {
         executor.reconcile()
         events.reconcile()
         verification.reconcile()
+        rowCheck.reconcile()
+        comparisons.reconcile()
         operations.reconcile()
         copies.reconcile()
         handover.reconcileVotes()
@@ -138,6 +145,8 @@ package final class GaleraBackend: DatabaseBackend, GaleraSiteComponent {
 
     package func stop() {
         verification.stop()
+        rowCheck.suspend()
+        comparisons.stop()
         checksums.close()
         executor.stop()
         copies.stop()
@@ -216,6 +225,7 @@ package final class GaleraBackend: DatabaseBackend, GaleraSiteComponent {
         report.replicated =
             GTIDPosition(site.endpoints.flatMap { $0.observation?.slavePosition.gtids ?? [] }).description
         report.nodeTLS = configuration.proxy.databaseTLS != .off
+        if case let requests = rowCheck.differences.requests, !requests.isEmpty { report.tableComparisons = requests }
         report.siteEvents = site.isSource ? site.events : nil
     }
 
@@ -226,6 +236,9 @@ package final class GaleraBackend: DatabaseBackend, GaleraSiteComponent {
             return await .readAccounts(named: user, at: administration)
         }
         guard case .site(let id, let request) = request else { return nil }
+        if case .verdict = request, id != cluster.leaderMember?.id {
+            return .refused(reason: "only the primary site compares tables")
+        }
         if case .repair = request, id != cluster.leaderMember?.id {
             return .refused(reason: "only the primary site can repair tables; run `wolfscale verify --repair` there")
         }
@@ -291,10 +304,15 @@ package final class GaleraBackend: DatabaseBackend, GaleraSiteComponent {
         if case .following(.running(let id)) = site.state, !channel.isLeftStopped { site[id] } else { nil }
     }
 
+    /// The ``readableNode``, unless its data is known to differ.
+    private var nodeForReads: MonitoredGaleraNode? {
+        readableNode.flatMap { rowCheck.differences.withholdsReads(from: $0) ? nil : $0 }
+    }
+
     package func fill(_ route: inout NodeRoutingInfo) {
         // A node on this host may be configured by its loopback address, which is useless on the proxy's host.
         let ownHost = cluster.membership[identity.number].flatMap { PeerAddress($0.address) }
-        route.address = (writableNode ?? readableNode?.address).map { node in
+        route.address = (writableNode ?? nodeForReads?.address).map { node in
             guard node.isLoopback, let ownHost, !ownHost.isLoopback else { return node.description }
             return PeerAddress(host: ownHost.host, port: node.port).description
         }
@@ -321,9 +339,12 @@ package final class GaleraBackend: DatabaseBackend, GaleraSiteComponent {
         }
         // A site that holds the lease stays writable while its restarted agent waits for a leader.
         let isPrimary: Bool = site.isWritable || site.policy == .untouched && site.lease.isRecorded
+        let hasRightData: Bool = nodes.contains { !rowCheck.differences.withholdsReads(from: $0) }
+        // Without a name, the question is about the proxy, which reads at the node with the channel.
+        let isReplica: Bool = (name == nil ? nodeForReads : readableNode) != nil && !applyDelay.isInForce
         return DatabaseAvailability(
             takesWrites: isPrimary && nodes.contains(where: \.isWritable),
-            isPrimary: (isPrimary || site.isSource) && !nodes.isEmpty, isReplica: readableNode != nil && !nodes.isEmpty)
+            isPrimary: (isPrimary || site.isSource) && hasRightData, isReplica: isReplica && hasRightData)
     }
 
     package var resultSettings: ResultAffectingVariables? { (readableNode ?? site.chosen)?.observation?.resultSettings }
@@ -331,7 +352,7 @@ package final class GaleraBackend: DatabaseBackend, GaleraSiteComponent {
 
     package var readableAddress: (address: BackendAddress, secondsBehind: Int)? {
         if applyDelay.isInForce { return nil }
-        return (readableNode?.address).map {
+        return (nodeForReads?.address).map {
             (.tcp(host: $0.host, port: $0.port), Int(channel.status?.secondsBehind ?? 0))
         }
     }

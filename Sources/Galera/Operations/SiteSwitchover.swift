@@ -8,6 +8,7 @@ import Probes
 import Reconciler
 import ReplicatedLog
 import Replication
+import Verification
 import WANLink
 
 /// Runs `wolfscale switchover` on a bridge, planned or forced. ``SiteSwitchoverPolicy`` decides whether the primary site may move,
@@ -18,13 +19,17 @@ final class SiteSwitchover: GaleraSiteComponent {
     private let monitor: SiteMonitor
     private let runner: SiteOperationRunner
     private let drill: SiteDrill
+    private let verification: CrossSiteDataCheck
 
     private static let catchUpTimeMax = Duration.seconds(10)
     /// A switchover waits until the target is at most this many entries behind, or for ``catchUpTimeMax``.
     private static let backlogGoal: UInt64 = 200
 
-    init(_ leadership: LeadershipCoordinator, _ monitor: SiteMonitor, _ runner: SiteOperationRunner, _ drill: SiteDrill)
-    {
+    init(
+        _ leadership: LeadershipCoordinator, _ monitor: SiteMonitor, _ runner: SiteOperationRunner, _ drill: SiteDrill,
+        _ verification: CrossSiteDataCheck
+    ) {
+        self.verification = verification
         self.runner = runner
         self.drill = drill
         self.leadership = leadership
@@ -114,12 +119,14 @@ final class SiteSwitchover: GaleraSiteComponent {
         }
         let isAbandoned = decision == .abandon
         if !isAbandoned { try await awaitReadiness(of: target, requiresHealth: move.source == .running) }
+        if !isForced, request.acceptDifferences != true { try await requireEqualData(at: target) }
         if request.dryRun == true {
             return SwitchoverResult(
                 leaderID: target.id, term: cluster.term,
                 risk: isAbandoned
                     ? "What was written last at the site of \(move.from) may not be in the log. It will be missing at the site of "
-                        + "\(target.id), and is exported when the old site comes back." : nil)
+                        + "\(target.id), and is exported when the old site comes back." + wrongDataRisk(at: target)
+                    : nil)
         }
         return try await leadership.move(to: target.number, abandoning: isAbandoned)
     }
@@ -245,6 +252,33 @@ final class SiteSwitchover: GaleraSiteComponent {
         if let reason = obstacle() { throw .refused(reason: reason) }
     }
 
+    /// Refuses a target whose data is known to differ. It waits a moment for the verdict on a suspect table. (I27)
+    private func requireEqualData(at target: Member) async throws(AdministrationError) {
+        var suspect: String? { cluster.reports[target.number]?.content.site?.rows?.suspects.first }
+        try await administer {
+            _ = try await clock.wait(upTo: Self.catchUpTimeMax, pollingEvery: .milliseconds(50)) { suspect == nil }
+        }
+        guard let table = differingTable(at: target) ?? suspect else { return }
+        throw .refused(
+            reason:
+                "the site of \(target.id) \(differingTable(at: target) == nil ? "may have" : "has") wrong data in \(table), so "
+                + "nothing was moved. `wolfscale status` shows how that is repaired. To promote the site with the wrong data, "
+                + "add --accept-differences")
+    }
+
+    private func differingTable(at member: Member) -> String? {
+        if member.number == identity.number { return site.memory.differences?.known.first?.table }
+        // An earlier release keeps no record of its own.
+        guard let rows = cluster.reports[member.number]?.content.site?.rows else {
+            return verification.status.differences.first { $0.node == member.id }?.table
+        }
+        return rows.differences.first?.table
+    }
+
+    private func wrongDataRisk(at member: Member) -> String {
+        differingTable(at: member).map { "\nThe site of \(member.id) is known to have wrong data in \($0)." } ?? ""
+    }
+
     /// The last entry that the member's agent has stored, and its site has applied.
     private func position(of member: Member) -> LSN {
         let applied = cluster.reports[member.number]?.content.applied ?? .zero
@@ -283,6 +317,7 @@ final class SiteSwitchover: GaleraSiteComponent {
                     + "What that site wrote after LSN \(cluster.committed) is not here: it will be missing, and is exported there as "
                     + "orphans when it comes back. Writes that clients still make there now belong to it."
                     + (needsRepair ? trouble ?? "" : "") + (mayDiffer ? Self.differenceRisk : "")
+                    + wrongDataRisk(at: own)
                     + (applyDelay.gap != nil && runner.policy.facts.running == nil ? Self.gapRisk : "")
                     + (state == .drilling
                         ? "\nThis ends the drill. Its writes are discarded before this site takes any others." : ""))

@@ -36,4 +36,6 @@ struct PersistedSiteState: Codable, Sendable, Equatable {
     var provenPosition: GTIDState?
     /// Identifies the latest reload or resynchronisation in the API.
     var transferID: String?
+    /// Nil while nothing is known about the site's rows.
+    var differences: DifferenceLedger?
 }

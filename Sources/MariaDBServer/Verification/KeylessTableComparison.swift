@@ -128,7 +128,8 @@ final class FollowerSnapshotResponder: UsesMariaDBSupervisor {
                 guard let snapshot else { throw AgentError("its snapshot is closed") }
                 return .checks(try await checksum.poll(table, in: snapshot))
             case .close: close()
-            case .sum, .rows, .otherNodes, .atNode, .definitionSums, .definitions, .agentUser, .keptAccounts, .repair:
+            case .sum, .rows, .otherNodes, .atNode, .definitionSums, .definitions, .agentUser, .keptAccounts, .repair,
+                .verdict:
                 return .refused(reason: "there is no Galera cluster here")
             }
             return .done

@@ -198,6 +198,8 @@ package enum SiteComparisonRequest: Codable, Sendable {
     /// The accounts that a reload of the site has kept.
     case keptAccounts
     case repair(TableRepairStep)
+    /// Reports the result of a comparison.
+    case verdict(ComparisonVerdict)
 }
 
 /// A step in one round of a table's repair at a standby site. The round starts after ``SiteComparisonRequest/hold``.

@@ -86,6 +86,8 @@ package struct PeerStatusReport: Codable, Sendable {
     package var backup: BackupStatus?
     /// Sent by the leader: the status of `wolfscale verify`.
     package var verification: DataVerificationStatus?
+    /// Sent by a standby site: the tables that the primary site should compare with it now.
+    package var tableComparisons: [TableComparisonRequest]?
     /// Identifies a pending backup request at the sender. It is a time in milliseconds, but is used only as an id.
     package var backupAskedMs: Int64?
     /// The sender's commit and link counters, for the web console.

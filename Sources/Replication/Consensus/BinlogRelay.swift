@@ -19,6 +19,8 @@ package final class BinlogRelay: NodeComponent {
     package weak var barrier: (any DurabilityBarrier)?
     /// Only a Galera site sets one.
     package weak var ddlBarrier: (any DDLBarrier)?
+    /// Called for each DDL statement that a new session sends, with its transaction.
+    package var onDefinition: (@NodeLoop (BinlogDDLStatement, GTID) -> Void)?
     package let skipped = ReplicaIgnoredTables()
     /// Each new session starts with a copy of this batcher. Only a Galera site sets one.
     package var batcher: RowTransactionMerger?
@@ -87,6 +89,7 @@ package final class BinlogRelay: NodeComponent {
         }
         (feed.barrier, feed.ddlBarrier) = (barrier, ddlBarrier)
         feed.holdsCreateSelect = holdsCreateSelect
+        feed.onDefinition = onDefinition
         (feed.delay, feed.released) = (applyDelay, applyDelay.limit ?? .limit)
         feeds[ObjectIdentifier(session)] = feed
         logger.debug("the local server asks for the log", metadata: ["position": "\(position)"])

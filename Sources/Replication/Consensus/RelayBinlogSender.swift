@@ -56,6 +56,7 @@ final class RelayBinlogSender {
     /// Whether a `CREATE TABLE … SELECT` with rows is held back for good.
     var holdsCreateSelect: Bool = false
     private(set) var heldCreateSelect: GTID?
+    var onDefinition: (@NodeLoop (BinlogDDLStatement, GTID) -> Void)?
     /// How many entries of the batch at `next` were passed before a pause.
     private var passedEntries: Int = 0
     /// The fragmented transaction that begins at `next`, as far as it is known.
@@ -277,6 +278,11 @@ final class RelayBinlogSender {
             GaleraDDLOrder.canBeOvertaken(BinlogDDLStatement(entry.body)?.text ?? "")
         {
             ddlBarrier.didSend(ddl: gtid)
+        }
+        if let onDefinition, entry.kind == .transaction, BinlogDDLStatement.isDDL(entry.body),
+            let statement = BinlogDDLStatement(entry.body)
+        {
+            onDefinition(statement, gtid)
         }
         sent.advance(to: gtid)
         sentEntries += 1

@@ -167,7 +167,8 @@ package final class ModelSite: ModelAgent {
         host.configuration.replication.mode = .async
         host.configuration.relay.advertiseAddress = "\(Self.relayAddress(of: galera))"
         host.configuration.galera.endpoints = galera.nodes.map { .init(host: $0.address.host) }
-        // A verification reads tables by SQL.
+        // A verification and the row check read tables by SQL.
+        host.configuration.galera.rowCheck = .off
         host.configuration.database.verifyHours = 0
         try super.init(on: host, in: bridge)
     }

@@ -39,6 +39,7 @@ public struct SiteFacts: Sendable, Hashable {
     // MARK: The site's data
 
     public var hasUsableNode: Bool = true
+    public var areAllNodesSynced: Bool = true
     /// Whether the site has a problem from which its rows may differ, such as a replication filter.
     public var hasAlarm: Bool = false
     public var isUnproven: Bool = false

@@ -72,3 +72,14 @@ public enum AutomaticOperation: Sendable, Hashable, CaseIterable {
     /// Adopts a new site if that needs no change to any channel.
     case adopt
 }
+
+/// Why a standby site's table is not compared or repaired without a command.
+public enum AutomaticRepairObstacle: Sendable, Hashable, CaseIterable {
+    case paused
+    case delayed
+    /// The site has an operation in progress, such as a drill, or does not replicate soundly.
+    case siteIsBusy
+    /// No other site takes writes with data that is proven to match the log.
+    case noProvenPrimary
+    case nodeIsNotSynced
+}

@@ -30,6 +30,9 @@ public struct SiteOperationPolicy: Sendable, Hashable {
     public var sourceObstacle: String? {
         switch (facts.authority, facts.primary) {
         case (_, .none): "there is no other site to copy the data from; `wolfscale members` lists the sites"
+        case (.elected, .answers(let id, _)) where isPrimary, (.sole, .answers(let id, _)) where isPrimary,
+            (.elected, .silent(let id)) where isPrimary, (.sole, .silent(let id)) where isPrimary:
+            "this is the primary site, whose data the standby site gets. Run this command on \(id)"
         case (.elected, _), (.sole, _): "this site leads. Let the other one lead first: wolfscale switchover"
         case (.interim, _): "the primary site's agent is being replaced; try again when `wolfscale status` is healthy"
         case (.standby, .silent(let id)): "\(id) does not answer; see `wolfscale status` there"
@@ -39,6 +42,8 @@ public struct SiteOperationPolicy: Sendable, Hashable {
             "the site of \(id) is \(state). Only the primary site can be copied; try again when `wolfscale status` shows one"
         }
     }
+
+    private var isPrimary: Bool { facts.state.serving == .primary }
 
     public static func heldObstacle(at id: String) -> String {
         "\(id) is held, and a new copy would replace its delayed data. Run `wolfscale delay resume` there first"
@@ -95,6 +100,23 @@ public struct SiteOperationPolicy: Sendable, Hashable {
         case .loadRebuiltSite: mayLoad(.reload) && facts.isRebuilt
         case .adopt: mayStartAutomatically(.adopt) && facts.awaitsAdoption && facts.hasUsableNode
         }
+    }
+
+    // MARK: May tables be compared and repaired without a command?
+
+    /// Why the site cannot ask the primary site to compare a table now; nil if it can.
+    public var obstacleToAutomaticComparison: AutomaticRepairObstacle? {
+        if facts.isPaused { return .paused }
+        if facts.delay != .off { return .delayed }
+        if facts.running != nil || facts.state.serving != .replica || facts.hasAlarm || facts.isUnproven {
+            return .siteIsBusy
+        }
+        return isPrimaryWritable && !facts.isPrimaryUnproven && !facts.isSwitchingOver ? nil : .noProvenPrimary
+    }
+
+    /// Why a table that differs is not repaired now; nil if it is. A node that rejoins by IST would keep its wrong rows.
+    public var obstacleToAutomaticRepair: AutomaticRepairObstacle? {
+        obstacleToAutomaticComparison ?? (facts.areAllNodesSynced ? nil : .nodeIsNotSynced)
     }
 
     private var isPrimaryWritable: Bool { if case .answers(_, .primary) = facts.primary { true } else { false } }

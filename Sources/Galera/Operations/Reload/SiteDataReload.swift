@@ -223,6 +223,7 @@ final class SiteDataReload: SiteOperationSteps, GaleraSiteComponent {
         try journal.finish()
         // The reload has replaced whatever external sources had written to this site.
         site.memory.foreignBaseline = nil
+        site.memory.differences?.forgetAcceptedOrphans()
         site.endReplacement()
         let result: String = seeded == nil ? "the other site's data is loaded" : "this site continues from its seed"
         logger.notice("\(result)", metadata: ["position": "\(position)"])

@@ -42,6 +42,7 @@ final class SiteFactsReader: GaleraSiteComponent {
         facts.running = running
         facts.unfinishedResync = journal.unfinished.map { _ in journal.isIntact ? .required : .writing }
         facts.hasUsableNode = site.chosen != nil
+        facts.areAllNodesSynced = site.managedNodes.allSatisfy(\.verdict.isSynced)
         facts.hasAlarm = monitor.problem?.isAlarm == true
         facts.isUnproven = continuity.unproven != nil
         facts.isPrimaryUnproven = !cluster.isLeader && cluster.sourceSite?.galera?.unproven != nil

@@ -14,15 +14,16 @@ import Replication
 import Statements
 import Verification
 
-/// Compares the rows and definitions of a bridge's primary site with those of each standby site while clients write.
-///
-/// It compares the nodes in use first, and then each other node in place of the one in use at its site.
+/// Runs `wolfscale verify` on a bridge, on request and on schedule: a ``SiteComparison`` with each standby site.
 @NodeLoop
 final class CrossSiteDataCheck: DataVerificationBackend, GaleraSiteComponent {
     let site: GaleraSite
 
     let verifier: DataVerificationRunner
     let snapshots: SiteSnapshotAligner
+    private let differences: SiteDifferences
+    /// When the findings of the last verification may have been read.
+    private var findingsReadAt: ClusterCore.Instant = .zero
     private lazy var rotation: NodeRotation =
         loadState(Self.rotationKey, "cannot read which Galera node was compared last") ?? NodeRotation()
     /// Whether a verification is due regardless of the schedule.
@@ -31,18 +32,13 @@ final class CrossSiteDataCheck: DataVerificationBackend, GaleraSiteComponent {
     private var suspects: Set<ExactText> = []
     private var suspectsDueAt: ClusterCore.Instant = .zero
 
-    /// How long a pair of snapshots is used before it is renewed. A snapshot keeps InnoDB from purging old row versions.
-    static let roundMax = Duration.seconds(20)
-    /// A scheduled verification uses its snapshots for this long, and then sleeps without any.
-    private static let scheduledRound: Duration = .seconds(2)
-    private static let statementTarget = Duration.milliseconds(200)
-    private static let failuresPerTableMax = 3
     private static let suspectRetryDelay: Duration = .seconds(30)
     /// How long a client has to read the result of its verification, before that of the suspects replaces it.
     private static let resultReadDelay: Duration = .seconds(5)
     private static let rotationKey: String = "verification_rotation"
 
-    init(_ capture: BridgeBinlogCapture) {
+    init(_ capture: BridgeBinlogCapture, _ differences: SiteDifferences) {
+        self.differences = differences
         site = capture.site
         snapshots = SiteSnapshotAligner(capture)
         verifier = DataVerificationRunner(jobs: site.jobs, clock: site.clock)
@@ -71,6 +67,7 @@ final class CrossSiteDataCheck: DataVerificationBackend, GaleraSiteComponent {
     func reconcile() {
         guard case .sourcing(.running, _) = site.state else { return }
         verifier.failInheritedRun()
+        withdrawSettledFindings()
         let hasSuspects: Bool = !suspects.isEmpty && !verifier.isRunning && clock.now >= suspectsDueAt
         guard !cluster.isPaused, continuity.unproven == nil,
             hasSuspects || isRequested && !verifier.isRunning || verifier.isDue(everyHours: intervalHours),
@@ -125,20 +122,22 @@ final class CrossSiteDataCheck: DataVerificationBackend, GaleraSiteComponent {
                 suspectsDueAt = clock.now + (unchecked.isEmpty ? Self.resultReadDelay : Self.suspectRetryDelay)
             }
             snapshots.hasSentMarksTable = false
-            var run: Run = Run(
-                repairs: request.repair == true, isScheduled: isScheduled, mayLackTable: !suspects.isEmpty)
-            let others: [ComparedNodes] = try await otherNodes()
+            var options: SiteComparison.Options = SiteComparison.Options(
+                repairs: request.repair == true, share: isScheduled ? DataVerificationRunner.scheduledShare : 1,
+                mayLackTable: !suspects.isEmpty)
+            let others: [ComparedNodes] = try await SiteComparison.otherNodes(of: standbys, verifier, snapshots)
             let places: [String] = others.map { $0.place(primary: identity.nodeID) }
-            run.places = request.allNodes == true ? Set(places) : rotation.choose(from: places, advances: isScheduled)
+            options.places =
+                request.allNodes == true ? Set(places) : rotation.choose(from: places, advances: isScheduled)
             defer { saveState(rotation, as: Self.rotationKey) }
             for other in standbys {
                 verifier.status.tables = 0
                 for only in selection {
-                    try await compare(only: only, with: other, and: others.filter { $0.standby == other }, run)
+                    try await compare(only: only, with: other, and: others.filter { $0.standby == other }, options)
                 }
             }
-            let left: [String] = others.filter { !run.places.contains($0.place(primary: identity.nodeID)) }.compactMap(
-                \.endpoint)
+            let left: [String] = others.filter { !options.places.contains($0.place(primary: identity.nodeID)) }
+                .compactMap(\.endpoint)
             verifier.status.nodesLeft = left.isEmpty ? nil : left
             try Task.checkCancellation()
             unchecked = []
@@ -156,216 +155,29 @@ final class CrossSiteDataCheck: DataVerificationBackend, GaleraSiteComponent {
         }
     }
 
-    // MARK: Comparing
-
-    /// The options of one verification.
-    private struct Run {
-        let repairs: Bool
-        let isScheduled: Bool
-        /// Whether a table that was asked for may have been dropped meanwhile.
-        let mayLackTable: Bool
-        /// The nodes whose rows are compared besides those in use.
-        var places: Set<String> = []
-    }
-
-    /// The nodes of all sites that are not in use. Those that cannot be compared are recorded as skipped.
-    private func otherNodes() async throws -> [ComparedNodes] {
-        var found: [(nodes: ComparedNodes, obstacle: String)] = []
-        for node in site.managedNodes where node.id != site.inUse {
-            guard let standby = standbys.first else { break }
-            found.append((ComparedNodes(standby: standby, replacement: .primary(node)), node.comparisonObstacle ?? ""))
-        }
-        for other in standbys {
-            do {
-                found += try await snapshots.ask(.otherNodes, other).map {
-                    (ComparedNodes(standby: other, replacement: .standby($0.item)), $0.rows)
-                }
-            } catch {
-                try Task.checkCancellation()
-                verifier.skip("the nodes of \(other.id) that are not in use: \(error)")
-            }
-        }
-        for (nodes, obstacle) in found where !obstacle.isEmpty {
-            verifier.skip("\(nodes.place(primary: identity.nodeID)), because \(obstacle)")
-        }
-        return found.filter(\.obstacle.isEmpty).map(\.nodes)
-    }
-
-    private func compare(only: String?, with other: Member, and others: [ComparedNodes], _ run: Run) async throws {
-        let inUse: ComparedNodes = ComparedNodes(standby: other)
-        let known: [SchemaAndGrantDefinitions.Difference] = try await compareDefinitions(only: only, inUse, except: [])
-        var differing: [TableChecksumQueries] = try await compareRows(only: only, inUse, drift: known, run)
-        let outvoted: [TableChecksumQueries] = try await outvotedTables(among: differing, by: others, run)
-        differing = try await repair(differing.filter { !outvoted.contains($0) }, inUse, run) + outvoted
-        let tables: Int = status.tables
-        for nodes in others {
-            let place: String = nodes.place(primary: identity.nodeID)
-            do {
-                let drift: [SchemaAndGrantDefinitions.Difference] = try await compareDefinitions(
-                    only: only, nodes, except: known)
-                guard run.places.contains(place) else { continue }
-                // Where the nodes in use differ, a difference could not be attributed to this one.
-                var own: [TableChecksumQueries] = try await compareRows(
-                    only: only, nodes, drift: known + drift, except: differing, run)
-                if nodes.primaryNode == nil { own = try await repair(own, nodes, run) }
-                if !own.isEmpty {
-                    rotation.differing.insert(place)
-                } else if only == nil {
-                    rotation.differing.remove(place)
-                }
-            } catch {
-                try Task.checkCancellation()
-                verifier.skip("\(place): \(error)")
-            }
-            verifier.status.tables = tables
-        }
-    }
-
-    /// Finds the tables in which another node of this site agrees with the standby site, and attributes their differences
-    /// to the node in use. A repair would spread its rows.
-    private func outvotedTables(among differing: [TableChecksumQueries], by others: [ComparedNodes], _ run: Run)
-        async throws -> [TableChecksumQueries]
-    {
-        var outvoted: [TableChecksumQueries] = []
-        for nodes in others where nodes.primaryNode != nil {
-            for table in differing where !outvoted.contains(table) {
-                let before: DataVerificationStatus = status
-                let found: [TableChecksumQueries] = try await compare(
-                    [table], nodes, startingWith: snapshots.align(nodes), isScheduled: run.isScheduled)
-                let agrees: Bool = found.isEmpty && status.tables > before.tables
-                verifier.status = before
-                guard agrees, let used = site.inUse else { continue }
-                let keys: [String] = verifier.takeDifference(in: table, at: nodes.standby.id, endpoint: nil)?.keys ?? []
-                verifier.recordDifference(in: table, at: identity.nodeID, endpoint: site[used].name, keys: keys)
-                outvoted.append(table)
-            }
-        }
-        return outvoted
-    }
-
-    /// - Returns: The tables whose rows differ.
-    private func compareRows(
-        only: String?, _ nodes: ComparedNodes, drift: [SchemaAndGrantDefinitions.Difference],
-        except excluded: [TableChecksumQueries] = [], _ run: Run
-    ) async throws -> [TableChecksumQueries] {
-        let snapshot: ConsistentReadSession = try await snapshots.align(nodes)
-        let tables: [TableChecksumQueries]
-        do {
-            let drifted: TablesWithSchemaDrift = TablesWithSchemaDrift(names: Set(drift.map(\.object.exact)))
-            tables = try await find(
-                only, mayBeMissing: run.mayLackTable || nodes.endpoint != nil, except: drifted, snapshot)
-        } catch {
-            await snapshots.close(snapshot, nodes.standby)
-            throw error
-        }
-        return try await compare(
-            tables.filter { !excluded.contains($0) }, nodes, startingWith: snapshot, isScheduled: run.isScheduled)
-    }
-
-    /// Repairs the tables at the standby site if that was asked for, and returns those that still differ.
-    private func repair(_ differing: [TableChecksumQueries], _ nodes: ComparedNodes, _ run: Run) async throws
-        -> [TableChecksumQueries]
-    {
-        guard run.repairs else { return differing }
-        var left: [TableChecksumQueries] = []
-        for table in differing where try await !repair(table, nodes) { left.append(table) }
-        return left
-    }
-
-    /// Returns whether the table was repaired. A failure is recorded, and does not keep other tables from being repaired.
-    private func repair(_ table: TableChecksumQueries, _ nodes: ComparedNodes) async throws -> Bool {
-        verifier.status.table = table.description
-        let other: Member = nodes.standby
-        do { try await CrossSiteTableRepair(table: table, nodes: nodes, snapshots: snapshots).run() } catch {
-            try Task.checkCancellation()
-            let text =
-                "cannot repair \(table.description) at \(other.id): \((error as? SQLError)?.redactedMessage ?? "\(error)")"
-            let failure: String = "\(text). Fix the cause and try again, or run `wolfscale bridge reload` at that site"
-            logger.error("\(failure)")
-            verifier.status.failure = status.failure ?? failure
-            return false
-        }
-        verifier.recordRepair(of: table, at: other.id, endpoint: nodes.endpoint)
-        let text = "repaired the rows of \(table.description) at \(other.id)"
-        logger.notice("\(text)")
-        history.record("verification", text)
-        return true
-    }
-
-    /// Closes the snapshots, and returns the tables whose rows differ.
     private func compare(
-        _ tables: [TableChecksumQueries], _ nodes: ComparedNodes, startingWith first: ConsistentReadSession,
-        isScheduled: Bool
-    ) async throws -> [TableChecksumQueries] {
-        let round = isScheduled ? Self.scheduledRound : Self.roundMax
-        var (snapshot, differing): (ConsistentReadSession, [TableChecksumQueries]) = (first, [])
-        var walk = TableRangeIterator(tables, rows: 1_000, limits: 500...200_000, target: Self.statementTarget)
-        var (failures, renewAt) = (0, clock.now + round)
-        while let table = walk.table, !Task.isCancelled {
-            if clock.now >= renewAt {
-                await snapshots.close(snapshot, nodes.standby)
-                if isScheduled { try await clock.sleep(for: round / DataVerificationRunner.scheduledShare - round) }
-                snapshot = try await snapshots.align(nodes)
-                renewAt = clock.now + round
-                continue
-            }
-            verifier.status.table = table.description
-            do {
-                let begin = clock.now
-                let (range, differs) = try await compareNext(of: table, walk, nodes, snapshot)
-                if differs, differing.last != table { differing.append(table) }
-                walk.advance(past: range, took: clock.now - begin)
-                if range.through == nil { verifier.status.tables += 1 }
-                failures = 0
-            } catch {
-                // A DDL statement on the table ends both snapshots, so retry with new ones.
-                (failures, renewAt) = (failures + 1, .zero)
-                guard failures == Self.failuresPerTableMax || error is ComparisonRefused, !Task.isCancelled else {
-                    continue
-                }
-                verifier.skip("\(table.description): \(error)")
-                walk.nextTable()
-                failures = 0
-            }
+        only: String?, with other: Member, and others: [ComparedNodes], _ options: SiteComparison.Options
+    )
+        async throws
+    {
+        let comparison: SiteComparison = SiteComparison(only: only, with: other, options, verifier, snapshots)
+        try await comparison.run(others: others)
+        for (place, differs) in comparison.differsAt {
+            if differs { rotation.differing.insert(place) } else if only == nil { rotation.differing.remove(place) }
         }
-        await snapshots.close(snapshot, nodes.standby)
-        try Task.checkCancellation()
-        return differing
+        try await differences.publish(comparison.verdicts, to: other)
+        findingsReadAt = clock.now + Self.resultReadDelay
     }
 
-    /// Compares the walk's next range, and records its differences.
-    private func compareNext(
-        of table: TableChecksumQueries, _ walk: TableRangeIterator, _ nodes: ComparedNodes,
-        _ snapshot: ConsistentReadSession
-    ) async throws -> (TableChecksumQueries.Range, differs: Bool) {
-        let comparison = CrossSiteRowComparison(table: table, snapshot: snapshot) {
-            try await self.snapshots.ask($0, nodes.standby)
+    /// Withdraws the findings of the last verification that a repair, a copy or accepted orphans have settled since.
+    private func withdrawSettledFindings() {
+        guard !verifier.isRunning, clock.now >= findingsReadAt, !status.differences.isEmpty else { return }
+        verifier.status.differences.removeAll { found in
+            guard let member = standbys.first(where: { $0.id == found.node }),
+                let rows = cluster.recentReport(of: member.number)?.site?.rows
+            else { return false }
+            return rows.differences.isEmpty
         }
-        let id: String = nodes.memberID(primary: identity.nodeID)
-        guard table.hasKey else {
-            let differs: Bool = try await comparison.differsAsWhole(clock: clock)
-            if differs { verifier.recordDifference(in: table, at: id, endpoint: nodes.endpoint) }
-            return (TableChecksumQueries.Range(), differs)
-        }
-        let range: TableChecksumQueries.Range = try await comparison.prefix(walk.rows, of: walk.remainder)
-        guard try await comparison.differs(range) else { return (range, false) }
-        try await verifier.recordRows(
-            in: [range], of: table, at: id, endpoint: nodes.endpoint, mayVanish: false, using: comparison)
-        return (range, true)
-    }
-
-    private func find(
-        _ only: String?, mayBeMissing: Bool, except differing: TablesWithSchemaDrift, _ snapshot: ConsistentReadSession
-    ) async throws -> [TableChecksumQueries] {
-        let found = try await snapshot.read { session throws(SQLError) in
-            try TableChecksumQueries.find(only: only, session)
-        }
-        if let only, found.tables.isEmpty, !status.differs, !mayBeMissing {
-            throw DataVerificationRunner.noTable(only, reason: found.skipped.first)
-        }
-        if let (table, reason) = found.unreadable.first {
-            throw AgentError("\(table) cannot be read at this site: \(reason). Run CHECK TABLE on this site's nodes")
-        }
-        return verifier.comparableTables(in: found, except: differing)
+        if !status.differs { verifier.status.differedAt = nil }
     }
 }

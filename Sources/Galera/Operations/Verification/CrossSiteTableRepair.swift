@@ -22,16 +22,14 @@ struct CrossSiteTableRepair {
     nonisolated static let rowBytesMax: Int = 8 << 20
     /// Each request costs several round trips, so even the smallest range is large. Its digests fit into one frame.
     private static let rangeRows: ClosedRange<Int> = 2_000...200_000
+    private nonisolated static let keylessRowsMax: Int = 10_000
     private static let rangesPerRound: Int = 10
     private static let batchBytesMax: Int = 1 << 20
     private static let fragmentBytesMax: Int = 256 << 10
     private static let requestTimeout: Duration = .seconds(120)
 
     func run() async throws {
-        guard table.hasKey else {
-            throw AgentError(
-                "it has no primary key, or one with an ENUM, SET or geometry, so single rows cannot be repaired")
-        }
+        guard table.hasKey else { return try await repairWithoutKey() }
         var remainder: KeyRange? = KeyRange()
         var differing: [KeyRange] = []
         while let start = remainder {
@@ -39,6 +37,21 @@ struct CrossSiteTableRepair {
             guard differing.count == Self.rangesPerRound || remainder == nil && !differing.isEmpty else { continue }
             try await snapshots.withSnapshots(nodes, repairing: table) { try await repair(differing, from: $0) }
             differing = []
+        }
+    }
+
+    /// Each statement scans such a table while the applier is paused, so only a small one is repaired, and in one round.
+    private func repairWithoutKey() async throws {
+        try await snapshots.withSnapshots(nodes, repairing: table) { snapshot in
+            let head: KeyRange = try await snapshot.read { [table] session throws(SQLError) in
+                try table.prefix(Self.keylessRowsMax + 1, of: KeyRange(), session)
+            }
+            guard head.through == nil else {
+                throw AgentError(
+                    "it has more than \(Self.keylessRowsMax) rows, and no primary key by which they can be read in ranges"
+                )
+            }
+            try await repair([KeyRange()], from: snapshot)
         }
     }
 
@@ -51,7 +64,7 @@ struct CrossSiteTableRepair {
         let comparison = CrossSiteRowComparison(table: table, snapshot: snapshot) {
             try await snapshots.ask($0, nodes.standby)
         }
-        let renewAt = snapshots.clock.now + CrossSiteDataCheck.roundMax
+        let renewAt = snapshots.clock.now + SiteComparison.roundMax
         var (rest, rows) = (keys, Self.rangeRows.lowerBound)
         while differing.count < Self.rangesPerRound, snapshots.clock.now < renewAt {
             try Task.checkCancellation()

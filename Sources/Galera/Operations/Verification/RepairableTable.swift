@@ -9,9 +9,10 @@ import NIOCore
 struct RepairableTable: Sendable {
     let queries: TableChecksumQueries
     private let definition: TableDefinition
-    private let encoder: RowEventEncoder
+    let encoder: RowEventEncoder
 
     private static let rowsPerDelete: Int = 1_000
+    private static let unfitValue: SQLError = failure("a value does not fit its column's type")
 
     /// Reads the table's definition. Throws if row events cannot reproduce its rows.
     init(_ queries: TableChecksumQueries, _ session: SQLSession) throws(SQLError) {
@@ -22,11 +23,11 @@ struct RepairableTable: Sendable {
         if let column = table.columns.first(where: { $0.rowImageEncoder == nil }) {
             throw Self.failure("the column \(column.quotedName) has the unsupported type \(column.columnType)")
         }
-        guard let key = table.primaryKey else { throw Self.failure("it has no primary key") }
         self.queries = queries
         definition = table
         encoder = RowEventEncoder(
-            table: table.name, columns: table.columns.compactMap(\.rowImageEncoder), key: key.columns)
+            table: table.name, columns: table.columns.compactMap(\.rowImageEncoder),
+            key: table.primaryKey?.columns ?? Array(table.columns.indices))
     }
 
     /// The events that insert the range's rows with these digests; empty if there are none.
@@ -37,14 +38,27 @@ struct RepairableTable: Sendable {
     }
 
     /// Deletes the range's rows, except those with these digests.
-    func deleteRows(in range: TableChecksumQueries.Range, except digests: [String], _ session: SQLSession)
-        throws(SQLError)
-    {
+    ///
+    /// - Parameter willDelete: Gets the image of each row first.
+    func deleteRows(
+        in range: TableChecksumQueries.Range, except digests: [String], _ session: SQLSession,
+        willDelete: ([UInt8]) throws(SQLError) -> Void
+    ) throws(SQLError) {
         var rest = range
         repeat {
             let part = try queries.prefix(Self.rowsPerDelete, of: rest, session)
-            let query = queries.select(encoder.selection(for: .delete), in: part, digests: digests, areExcluded: true)
-            try Self.apply(events(.delete, query, session), session)
+            func query(_ operation: RowEventEncoder.Operation) -> SQL {
+                queries.select(encoder.selection(for: operation), in: part, digests: digests, areExcluded: true)
+            }
+            var failure: SQLError?
+            try session.stream(query(.insert)) { row in
+                do throws(SQLError) {
+                    guard let image = encoder.image(of: row.copiedValues) else { throw Self.unfitValue }
+                    if failure == nil { try willDelete(image) }
+                } catch { failure = error }
+            }
+            if let failure { throw failure }
+            try Self.apply(events(.delete, query(.delete), session), session)
             rest.after = part.through
         } while rest.after != range.through
     }
@@ -67,9 +81,7 @@ struct RepairableTable: Sendable {
         var rows: [[[UInt8]?]] = []
         try session.stream(query) { rows.append($0.copiedValues) }
         if rows.isEmpty { return Data() }
-        guard let events = encoder.events(operation, rows: rows) else {
-            throw Self.failure("a value does not fit its column's type")
-        }
+        guard let events = encoder.events(operation, rows: rows) else { throw Self.unfitValue }
         return events.withUnsafeReadableBytes { Data($0) }
     }
 

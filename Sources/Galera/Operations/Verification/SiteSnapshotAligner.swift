@@ -15,6 +15,9 @@ final class SiteSnapshotAligner: GaleraSiteComponent {
     private let capture: BridgeBinlogCapture
     /// Whether this verification has logged the DDL statement of ``MarkerTransactionTable``.
     var hasSentMarksTable: Bool = false
+    /// A standby site has one snapshot, so comparisons take turns. This is the queue, led by the one whose turn it is.
+    private var turns: [Int] = []
+    private var turnCount: Int = 0
 
     private static let attemptsMax: Int = 5
     private static let retryDelay: Duration = .seconds(1)
@@ -40,8 +43,29 @@ final class SiteSnapshotAligner: GaleraSiteComponent {
         await close(snapshot, nodes.standby)
     }
 
-    /// Opens snapshots of the same transaction at both sites, with retries, and returns this site's.
+    /// Opens snapshots of the same transaction at both sites, and returns this site's. Other comparisons wait until it is
+    /// passed to ``close(_:_:)``.
     func align(_ nodes: ComparedNodes, repairing table: TableChecksumQueries? = nil) async throws
+        -> ConsistentReadSession
+    {
+        turnCount += 1
+        let turn: Int = turnCount
+        turns.append(turn)
+        do {
+            while turns.first != turn { try await clock.sleep(for: Self.capturePoll) }
+            return try await alignWithRetries(nodes, repairing: table)
+        } catch {
+            turns.removeAll { $0 == turn }
+            throw error
+        }
+    }
+
+    func close(_ snapshot: ConsistentReadSession, _ other: Member) async {
+        await closeSnapshots(snapshot, other)
+        turns.removeFirst()
+    }
+
+    private func alignWithRetries(_ nodes: ComparedNodes, repairing table: TableChecksumQueries?) async throws
         -> ConsistentReadSession
     {
         var reason = ""
@@ -57,7 +81,7 @@ final class SiteSnapshotAligner: GaleraSiteComponent {
         throw AgentError("the two sites did not reach the same transaction in time: \(reason)")
     }
 
-    func close(_ snapshot: ConsistentReadSession, _ other: Member) async {
+    private func closeSnapshots(_ snapshot: ConsistentReadSession, _ other: Member) async {
         snapshot.close()
         do { _ = try await ask(.close, other) } catch {
             logger.debug("the other site closes its snapshot later", metadata: ["reason": "\(error)"])
@@ -98,7 +122,7 @@ final class SiteSnapshotAligner: GaleraSiteComponent {
             _ = try await ask(repair ?? nodes.addressed(.look(through: lsn, gtid: "\(last)")), other)
             return snapshot
         } catch {
-            await close(snapshot, other)
+            await closeSnapshots(snapshot, other)
             throw error
         }
     }

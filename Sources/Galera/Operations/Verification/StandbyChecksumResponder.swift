@@ -2,9 +2,11 @@ import APIModel
 import ClusterCore
 import Config
 import DataTransfer
+import Logging
 import MariaDBClient
 import Platform
 import Probes
+import Reconciler
 import Replication
 import Verification
 
@@ -14,6 +16,7 @@ import Verification
 final class StandbyChecksumResponder: GaleraSiteComponent {
     private let operations: SiteOperationRunner
     private let monitor: SiteMonitor
+    private let differences: SiteDifferences
     private var snapshot: ConsistentReadSession?
     private var release: ScheduledTimer?
     private var expiry: ScheduledTimer?
@@ -35,7 +38,8 @@ final class StandbyChecksumResponder: GaleraSiteComponent {
     /// The number of rows that fit into a response frame. It exceeds ``partRows``, for rows that only the standby has.
     static let rowsListedMax = 700
 
-    init(_ operations: SiteOperationRunner, _ monitor: SiteMonitor) {
+    init(_ operations: SiteOperationRunner, _ monitor: SiteMonitor, _ differences: SiteDifferences) {
+        self.differences = differences
         self.operations = operations
         self.monitor = monitor
         // A repair's open transactions would block the operation, and commit rows that it has replaced.
@@ -74,6 +78,7 @@ final class StandbyChecksumResponder: GaleraSiteComponent {
             case .rows(let table, let range):
                 return .checks(try await read(table.sums(of: range, rowsMax: Self.rowsListedMax)))
             case .close: close()
+            case .verdict(let verdict): differences.apply(verdict)
             case .definitionSums, .definitions, .agentUser, .keptAccounts:
                 return .checks(try await readDefinitions(request, at: node))
             }
@@ -199,7 +204,12 @@ extension StandbyChecksumResponder {
             return .checks(missing.map { ChecksumResult(name: $0) })
         case .insert(let fragment, let isLast):
             try await continueRepair { try await $0.insert(fragment, isLast: isLast) }
-        case .commit: try await continueRepair { try await $0.commit() }
+        case .commit:
+            differences.noteRepair()
+            guard let directory = try await continueRepair({ try await $0.commit() }) else { break }
+            let text: String = "the rows that a repair has replaced are in \(directory)"
+            logger.notice("\(text)")
+            history.record("repair", text)
         }
         return .done
     }
@@ -238,8 +248,9 @@ extension StandbyChecksumResponder {
         let holder = site.channelHolder
         let nodes = site.managedNodes.filter { $0.id != holder } + site.managedNodes.filter { $0.id == holder }
         for node in nodes { try await node.require(.repair) }
+        let export: RepairExport = RepairExport(in: orphanDirectory, at: clock.date)
         let started: StandbyTableRepair
-        do { started = try await StandbyTableRepair(table, on: nodes) } catch {
+        do { started = try await StandbyTableRepair(table, on: nodes, export: export) } catch {
             return .refused(reason: (error as? SQLError)?.redactedMessage ?? "\(error)")
         }
         guard pause == pauseCount, consensus.relay.limit != nil else {

@@ -12,6 +12,7 @@ final class StandbyTableRepair {
     let nodeNames: [String]
     private let sessions: [SQLRunner]
     private let table: RepairableTable
+    private let export: RepairExport
     /// The primary site's checksum of each range in this round.
     private var expected: [(query: SQL, checksum: [ChecksumResult])] = []
     private var pendingEvents: Data = Data()
@@ -28,7 +29,8 @@ final class StandbyTableRepair {
     ]
 
     /// - Parameter nodes: All nodes of the site, in the order in which they commit.
-    init(_ queries: TableChecksumQueries, on nodes: [MonitoredGaleraNode]) async throws {
+    init(_ queries: TableChecksumQueries, on nodes: [MonitoredGaleraNode], export: RepairExport) async throws {
+        self.export = export
         nodeNames = nodes.map(\.name)
         sessions = nodes.map { node in
             var login = node.login
@@ -53,12 +55,24 @@ final class StandbyTableRepair {
     {
         expected.append((table.queries.sum(of: range), checksum))
         let query = table.queries.select(table.queries.rowDigest, in: range, digests: digests)
-        var common = Set(digests)
-        for session in sessions { common.formIntersection(try await session.query(query).rows.compactMap { $0[0] }) }
-        try await onEachNode { [table, common] session throws(SQLError) in
-            try table.deleteRows(in: range, except: Array(common), session)
+        // A table without a key may have several copies of a row.
+        var common: [String: Int] = Self.countCopies(digests)
+        for session in sessions {
+            let copies: [String: Int] = Self.countCopies(try await session.query(query).rows.compactMap { $0[0] })
+            common = common.filter { copies[$0.key] == $0.value }
         }
-        return digests.filter { !common.contains($0) }
+        try await onEachNode { [table, common, export] session throws(SQLError) in
+            var copies: [Int: Int] = [:]
+            try table.deleteRows(in: range, except: Array(common.keys), session) { image throws(SQLError) in
+                copies[image.hashValue, default: 0] += 1
+                try export.add(image, copy: copies[image.hashValue, default: 1], table.encoder)
+            }
+        }
+        return digests.filter { common[$0] == nil }
+    }
+
+    private static func countCopies(_ digests: [String]) -> [String: Int] {
+        Dictionary(digests.map { ($0, 1) }, uniquingKeysWith: +)
     }
 
     func insert(_ fragment: Data, isLast: Bool) async throws {
@@ -71,13 +85,16 @@ final class StandbyTableRepair {
         try await onEachNode { session throws(SQLError) in try RepairableTable.apply(events, session) }
     }
 
-    /// Commits only if every range on every node has the primary site's checksum.
-    func commit() async throws {
+    /// Commits only if every range on every node has the primary site's checksum, and the deleted rows are on disk. (I19)
+    ///
+    /// - Returns: The folder of those rows; nil if none was deleted.
+    func commit() async throws -> String? {
         try await onEachNode { [expected] session throws(SQLError) in
             for (query, checksum) in expected where try session.query(query).rows.map(ChecksumResult.init) != checksum {
                 throw SQLError(kind: .client, message: "the rows still differed, so the changes were rolled back")
             }
         }
+        let directory: String? = try await BlockingThread.run("repair-export", export.publish)
         try await onEachNode { session throws(SQLError) in
             // A runner replaces a lost session, in which COMMIT would succeed.
             guard try session.query("SELECT @@in_transaction").scalar == "1" else {
@@ -87,6 +104,7 @@ final class StandbyTableRepair {
         }
         // No log could replay these commits after a power cut, and Galera nodes rarely sync their commits. (I20)
         try await onEachNode { session throws(SQLError) in try RedoLogProbe.awaitSync(session) }
+        return directory
     }
 
     private func onEachNode(_ body: @escaping @Sendable (SQLSession) throws(SQLError) -> Void) async throws {

@@ -63,6 +63,7 @@ public struct RowChange: Sendable {
     public var before: [BinlogColumnValue]? { beforeImage.map(values) }
     /// The row after the change; nil for a delete.
     public var after: [BinlogColumnValue]? { afterImage.map(values) }
+    public var isInsert: Bool { beforeImage == nil }
     /// Whether each image has all of these columns.
     public func hasValues(for columns: [Int]) -> Bool {
         [beforeImage, afterImage].compactMap(\.self).allSatisfy { image in

@@ -9,7 +9,7 @@ import Replication
 import Verification
 
 /// The comparison of the sites' schema and account definitions.
-extension CrossSiteDataCheck {
+extension SiteComparison {
     private static let passesMax = 3
     private nonisolated static let definitionsTimeout = Duration.seconds(75)
 

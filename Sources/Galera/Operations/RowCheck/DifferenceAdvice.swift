@@ -1,0 +1,65 @@
+import ClusterCore
+
+/// Decides what status says about a table that differs. No advice moves the writes to a site that differs. (I21)
+struct DifferenceAdvice {
+    var doubt: DifferenceLedger.Doubt
+    /// The `node.id` of the site's agent.
+    var member: String
+    var isPrimary: Bool = false
+    var affectsAllNodes: Bool = false
+    var hasAcceptedOrphans: Bool = false
+    var isRepairedAutomatically: Bool = true
+    var obstacle: AutomaticRepairObstacle?
+
+    private static let stateTransfer: String = "stop it, remove its grastate.dat, and start it"
+
+    /// What the agent is doing, and what an administrator can do.
+    var nextStep: (action: String?, advice: String?) {
+        if isPrimary { return (nil, adviceAtPrimary) }
+        if obstacle == .delayed {
+            return (
+                "keeping its older data, because it is delayed",
+                "run `wolfscale delay suspend` on \(member) when you no longer need that data, so that the table can be "
+                    + "repaired; run `wolfscale delay resume` afterwards"
+            )
+        }
+        if doubt.isDefinition {
+            let advice: String =
+                affectsAllNodes
+                ? "run `wolfscale bridge resync` on \(member)"
+                : "give each of those nodes an SST: \(Self.stateTransfer)"
+            return (nil, advice)
+        }
+        if hasAcceptedOrphans {
+            return (nil, "\(repairCommand). That also removes the orphans that you have accepted in this table")
+        }
+        guard isRepairedAutomatically else { return (nil, repairCommand) }
+        switch obstacle {
+        case .paused?: return ("waiting, because repairs are paused", "run `wolfscale resume`")
+        case .nodeIsNotSynced?: return ("waiting to repair the table until all its nodes are Synced", nil)
+        case .noProvenPrimary?: return ("waiting to repair the table until the primary site ships its writes", nil)
+        case .siteIsBusy?, .delayed?: return ("waiting to repair the table until the site replicates again", nil)
+        case nil: break
+        }
+        guard doubt.failure != nil else { return ("repairing the table", nil) }
+        return (
+            "trying again from time to time",
+            "\(repairCommand). If that fails too, run `wolfscale bridge reload` on \(member)"
+        )
+    }
+
+    private var repairCommand: String {
+        "look at the rows that `wolfscale verify --table \(doubt.table) --all-nodes` lists, and add --repair to give "
+            + "\(member) the primary site's"
+    }
+
+    private var adviceAtPrimary: String {
+        let verify: String = "`wolfscale verify --table \(doubt.table) --all-nodes`"
+        guard affectsAllNodes else {
+            return "save what only that node has, and give it an SST: \(Self.stateTransfer). Then run \(verify)"
+        }
+        return
+            "run \(verify): this site became the primary with these rows, and the standby site may have the right ones. "
+            + "Correct the rows that it lists at this site, and then add --repair"
+    }
+}

@@ -1,0 +1,307 @@
+import APIModel
+import ClusterCore
+import DataTransfer
+import Logging
+import MariaDBClient
+import Platform
+import ReplicatedLog
+import Replication
+import Verification
+
+/// Compares one table, or all, between the primary site and one standby site while clients write.
+///
+/// It compares the nodes in use first, and then each other node in place of the one in use at its site.
+@NodeLoop
+final class SiteComparison: GaleraSiteComponent {
+    struct Options {
+        var repairs: Bool = false
+        /// The share of time for which rows are read. The comparison sleeps for the rest, without snapshots.
+        var share: Double = 1
+        /// Whether a table that was asked for may have been dropped meanwhile.
+        var mayLackTable: Bool = false
+        /// The nodes whose rows are compared besides those in use.
+        var places: Set<String> = []
+        /// Whether the comparison only asks which nodes of the standby site differ. It then compares each of them even
+        /// in a table that differs on the node in use, and the primary site's other nodes only to settle a dispute.
+        var isAboutStandby: Bool = false
+    }
+
+    let verifier: DataVerificationRunner
+    let snapshots: SiteSnapshotAligner
+    private let standby: Member
+    private let only: String?
+    private let options: Options
+    /// What was found about the standby site, and about this site's own nodes.
+    private(set) var verdicts: (standby: ComparisonVerdict, primary: ComparisonVerdict)
+    /// Whether each node besides those in use has differed, by its place.
+    private(set) var differsAt: [String: Bool] = [:]
+
+    /// How long a pair of snapshots is used before it is renewed. A snapshot keeps InnoDB from purging old row versions.
+    static let roundMax: Duration = .seconds(20)
+    /// The same for a comparison that sleeps between its rounds.
+    private static let pacedRound: Duration = .seconds(2)
+    private static let statementTarget: Duration = .milliseconds(200)
+    private static let failuresPerTableMax: Int = 3
+
+    /// - Parameter only: The table to compare; nil for all.
+    init(
+        only: String?, with standby: Member, _ options: Options, _ verifier: DataVerificationRunner,
+        _ snapshots: SiteSnapshotAligner
+    ) {
+        self.only = only
+        self.standby = standby
+        self.options = options
+        self.verifier = verifier
+        self.snapshots = snapshots
+        let empty: ComparisonVerdict = ComparisonVerdict(table: only, beganAt: snapshots.cluster.last)
+        verdicts = (empty, empty)
+    }
+
+    var site: GaleraSite { snapshots.site }
+
+    /// The nodes of this site and of `standbys` that are not in use. Those that cannot be compared are recorded as skipped.
+    static func otherNodes(of standbys: [Member], _ verifier: DataVerificationRunner, _ snapshots: SiteSnapshotAligner)
+        async throws -> [ComparedNodes]
+    {
+        let site: GaleraSite = snapshots.site
+        var found: [(nodes: ComparedNodes, obstacle: String)] = []
+        for node in site.managedNodes where node.id != site.inUse {
+            guard let standby = standbys.first else { break }
+            found.append((ComparedNodes(standby: standby, replacement: .primary(node)), node.comparisonObstacle ?? ""))
+        }
+        for other in standbys {
+            do {
+                found += try await snapshots.ask(.otherNodes, other).map {
+                    (ComparedNodes(standby: other, replacement: .standby($0.item)), $0.rows)
+                }
+            } catch {
+                try Task.checkCancellation()
+                verifier.skip("the nodes of \(other.id) that are not in use: \(error)")
+            }
+        }
+        for (nodes, obstacle) in found where !obstacle.isEmpty {
+            verifier.skip("\(nodes.place(primary: site.identity.nodeID)), because \(obstacle)")
+        }
+        return found.filter(\.obstacle.isEmpty).map(\.nodes)
+    }
+
+    /// - Parameter others: The nodes of both sites that are not in use.
+    func run(others: [ComparedNodes]) async throws {
+        let inUse: ComparedNodes = ComparedNodes(standby: standby)
+        let known: [SchemaAndGrantDefinitions.Difference] = try await compareDefinitions(only: only, inUse, except: [])
+        var differing: [TableChecksumQueries] = try await compareRows(inUse, drift: known)
+        let outvoted: [TableChecksumQueries] = try await outvotedTables(among: differing, by: others)
+        differing = try await repair(differing.filter { !outvoted.contains($0) }, inUse)
+        let sharing: [ComparedNodes] = others.filter { $0.primaryNode == nil }
+        for nodes in [inUse] + sharing { note([], known, at: nodes) }
+        for nodes in [inUse] + (options.isAboutStandby ? [] : sharing) { note(differing, [], at: nodes) }
+
+        let tables: Int = verifier.status.tables
+        for nodes in options.isAboutStandby ? sharing : others {
+            // Where the nodes in use differ, a difference could not be attributed to this one.
+            try await compare(nodes, known: known, except: outvoted + (options.isAboutStandby ? [] : differing))
+            verifier.status.tables = tables
+        }
+    }
+
+    private func compare(
+        _ nodes: ComparedNodes, known: [SchemaAndGrantDefinitions.Difference], except excluded: [TableChecksumQueries]
+    ) async throws {
+        let place: String = nodes.place(primary: identity.nodeID)
+        do {
+            let drift: [SchemaAndGrantDefinitions.Difference] = try await compareDefinitions(
+                only: only, nodes, except: known)
+            note([], drift, at: nodes)
+            guard options.isAboutStandby || options.places.contains(place), let endpoint = nodes.endpoint else {
+                return
+            }
+            var own: [TableChecksumQueries] = try await compareRows(nodes, drift: known + drift, except: excluded)
+            if nodes.primaryNode == nil { own = try await repair(own, nodes) }
+            note(own, [], at: nodes)
+            differsAt[place] = !own.isEmpty
+            update(nodes) { $0.otherNodes.append(endpoint) }
+        } catch {
+            try Task.checkCancellation()
+            verifier.skip("\(place): \(error)")
+            update(nodes) { $0.failure = $0.failure ?? "\(place): \(error)" }
+        }
+    }
+
+    // MARK: Verdicts
+
+    private func update(_ nodes: ComparedNodes, _ change: (inout ComparisonVerdict) -> Void) {
+        if nodes.primaryNode == nil { change(&verdicts.standby) } else { change(&verdicts.primary) }
+    }
+
+    private func note(
+        _ tables: [TableChecksumQueries], _ definitions: [SchemaAndGrantDefinitions.Difference], at nodes: ComparedNodes
+    ) {
+        // A sequence can be behind without any row being wrong.
+        let redefined: [String] = definitions.filter { !$0.name.hasSuffix(": sequence") }
+            .compactMap { $0.object.after(prefix: "table ") }
+        update(nodes) { verdict in
+            for table in tables { verdict.add(.init(table: table.description, endpoint: nodes.endpoint)) }
+            for table in redefined { verdict.add(.init(table: table, endpoint: nodes.endpoint, isDefinition: true)) }
+        }
+        // This site's rows are not proven right while another site has others.
+        for table in tables.map(\.description) + redefined where nodes.endpoint == nil { verdicts.primary.skip(table) }
+    }
+
+    // MARK: Rows
+
+    /// Finds the tables in which another node of this site agrees with the standby site, and attributes their differences
+    /// to the node in use. A repair would spread its rows.
+    private func outvotedTables(among differing: [TableChecksumQueries], by others: [ComparedNodes]) async throws
+        -> [TableChecksumQueries]
+    {
+        var outvoted: [TableChecksumQueries] = []
+        for nodes in others where nodes.primaryNode != nil {
+            for table in differing where !outvoted.contains(table) {
+                let before: DataVerificationStatus = verifier.status
+                let found: [TableChecksumQueries] = try await compare(
+                    [table], nodes, startingWith: snapshots.align(nodes))
+                let agrees: Bool = found.isEmpty && verifier.status.tables > before.tables
+                verifier.status = before
+                guard agrees, let used = site.inUse else { continue }
+                let keys: [String] = verifier.takeDifference(in: table, at: nodes.standby.id, endpoint: nil)?.keys ?? []
+                verifier.recordDifference(in: table, at: identity.nodeID, endpoint: site[used].name, keys: keys)
+                verdicts.primary.add(.init(table: table.description, endpoint: site[used].name))
+                verdicts.standby.skip(table.description)
+                verdicts.standby.failure = "the nodes of the primary site differ from each other in that table"
+                outvoted.append(table)
+            }
+        }
+        return outvoted
+    }
+
+    /// - Returns: The tables whose rows differ.
+    private func compareRows(
+        _ nodes: ComparedNodes, drift: [SchemaAndGrantDefinitions.Difference],
+        except excluded: [TableChecksumQueries] = []
+    ) async throws -> [TableChecksumQueries] {
+        let snapshot: ConsistentReadSession = try await snapshots.align(nodes)
+        let tables: [TableChecksumQueries]
+        do {
+            let drifted: TablesWithSchemaDrift = TablesWithSchemaDrift(names: Set(drift.map(\.object.exact)))
+            tables = try await find(
+                only, mayBeMissing: options.mayLackTable || nodes.endpoint != nil, except: drifted, snapshot)
+        } catch {
+            await snapshots.close(snapshot, nodes.standby)
+            throw error
+        }
+        return try await compare(tables.filter { !excluded.contains($0) }, nodes, startingWith: snapshot)
+    }
+
+    /// Repairs the tables at the standby site if that was asked for, and returns those that still differ.
+    private func repair(_ differing: [TableChecksumQueries], _ nodes: ComparedNodes) async throws
+        -> [TableChecksumQueries]
+    {
+        guard options.repairs else { return differing }
+        var left: [TableChecksumQueries] = []
+        for table in differing where try await !repair(table, nodes) { left.append(table) }
+        return left
+    }
+
+    /// Returns whether the table was repaired. A failure is recorded, and does not keep other tables from being repaired.
+    private func repair(_ table: TableChecksumQueries, _ nodes: ComparedNodes) async throws -> Bool {
+        verifier.status.table = table.description
+        do { try await CrossSiteTableRepair(table: table, nodes: nodes, snapshots: snapshots).run() } catch {
+            try Task.checkCancellation()
+            let reason: String = (error as? SQLError)?.redactedMessage ?? "\(error)"
+            let failure: String =
+                "cannot repair \(table.description) at \(standby.id): \(reason). Fix the cause and try again, or run "
+                + "`wolfscale bridge reload` at that site"
+            logger.error("\(failure)")
+            verifier.status.failure = verifier.status.failure ?? failure
+            verdicts.standby.failure = reason
+            return false
+        }
+        verifier.recordRepair(of: table, at: standby.id, endpoint: nodes.endpoint)
+        verdicts.standby.add(.init(table: table.description, endpoint: nodes.endpoint), isRepaired: true)
+        let text: String = "repaired the rows of \(table.description) at \(standby.id)"
+        logger.notice("\(text)")
+        history.record("verification", text)
+        return true
+    }
+
+    /// Closes the snapshots, and returns the tables whose rows differ.
+    private func compare(
+        _ tables: [TableChecksumQueries], _ nodes: ComparedNodes, startingWith first: ConsistentReadSession
+    ) async throws -> [TableChecksumQueries] {
+        let round: Duration = options.share < 1 ? Self.pacedRound : Self.roundMax
+        var (snapshot, differing): (ConsistentReadSession, [TableChecksumQueries]) = (first, [])
+        var walk = TableRangeIterator(tables, rows: 1_000, limits: 500...200_000, target: Self.statementTarget)
+        var (failures, renewAt) = (0, clock.now + round)
+        while let table = walk.table, !Task.isCancelled {
+            if clock.now >= renewAt {
+                await snapshots.close(snapshot, nodes.standby)
+                if options.share < 1 { try await clock.sleep(for: round / options.share - round) }
+                snapshot = try await snapshots.align(nodes)
+                renewAt = clock.now + round
+                continue
+            }
+            verifier.status.table = table.description
+            do {
+                let begin = clock.now
+                let (range, differs) = try await compareNext(of: table, walk, nodes, snapshot)
+                if differs, differing.last != table { differing.append(table) }
+                walk.advance(past: range, took: clock.now - begin)
+                if range.through == nil { verifier.status.tables += 1 }
+                failures = 0
+            } catch {
+                // A DDL statement on the table ends both snapshots, so retry with new ones.
+                (failures, renewAt) = (failures + 1, .zero)
+                guard failures == Self.failuresPerTableMax || error is ComparisonRefused, !Task.isCancelled else {
+                    continue
+                }
+                verifier.skip("\(table.description): \(error)")
+                update(nodes) { verdict in
+                    verdict.skip(table.description)
+                    verdict.failure = verdict.failure ?? "\(error)"
+                }
+                if nodes.endpoint == nil { verdicts.primary.skip(table.description) }
+                walk.nextTable()
+                failures = 0
+            }
+        }
+        await snapshots.close(snapshot, nodes.standby)
+        try Task.checkCancellation()
+        return differing
+    }
+
+    /// Compares the walk's next range, and records its differences.
+    private func compareNext(
+        of table: TableChecksumQueries, _ walk: TableRangeIterator, _ nodes: ComparedNodes,
+        _ snapshot: ConsistentReadSession
+    ) async throws -> (TableChecksumQueries.Range, differs: Bool) {
+        let comparison = CrossSiteRowComparison(table: table, snapshot: snapshot) {
+            try await self.snapshots.ask($0, nodes.standby)
+        }
+        let id: String = nodes.memberID(primary: identity.nodeID)
+        guard table.hasKey else {
+            let differs: Bool = try await comparison.differsAsWhole(clock: clock)
+            if differs { verifier.recordDifference(in: table, at: id, endpoint: nodes.endpoint) }
+            return (TableChecksumQueries.Range(), differs)
+        }
+        let range: TableChecksumQueries.Range = try await comparison.prefix(walk.rows, of: walk.remainder)
+        guard try await comparison.differs(range) else { return (range, false) }
+        try await verifier.recordRows(
+            in: [range], of: table, at: id, endpoint: nodes.endpoint, mayVanish: false, using: comparison)
+        return (range, true)
+    }
+
+    private func find(
+        _ only: String?, mayBeMissing: Bool, except differing: TablesWithSchemaDrift, _ snapshot: ConsistentReadSession
+    ) async throws -> [TableChecksumQueries] {
+        let found = try await snapshot.read { session throws(SQLError) in
+            try TableChecksumQueries.find(only: only, session)
+        }
+        if let only, found.tables.isEmpty, !verifier.status.differs, !mayBeMissing {
+            throw DataVerificationRunner.noTable(only, reason: found.skipped.first)
+        }
+        if let (table, reason) = found.unreadable.first {
+            throw AgentError("\(table) cannot be read at this site: \(reason). Run CHECK TABLE on this site's nodes")
+        }
+        return verifier.comparableTables(in: found, except: differing)
+    }
+}

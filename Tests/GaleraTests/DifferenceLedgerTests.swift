@@ -1,0 +1,110 @@
+import ClusterCore
+import Foundation
+import Replication
+import Testing
+
+@testable import Galera
+
+@Suite struct DifferenceLedgerTests {
+    private var ledger = DifferenceLedger()
+
+    init() { ledger.conclusiveAfter = LSN(10) }
+
+    private mutating func mismatch(at node: String, entry: UInt64, now: UInt64 = 30) {
+        ledger.noteMismatch(in: "s.t", at: node, entries: LSN(entry)...LSN(entry), isDefinition: false, now: LSN(now))
+    }
+
+    private mutating func compare(
+        table: String? = "s.t", at lsn: UInt64 = 40, others: [String] = [], differing: [String?] = []
+    ) {
+        var verdict = ComparisonVerdict(table: table, beganAt: LSN(lsn))
+        verdict.otherNodes = others
+        for node in differing { verdict.add(.init(table: "s.t", endpoint: node)) }
+        ledger.apply(verdict, inUse: "b1")
+    }
+
+    @Test mutating func aRowFromBeforeACopyDiffersOnlyIfThePrimarySiteSaysSo() {
+        mismatch(at: "b1", entry: 10)
+        #expect(ledger.known.isEmpty && ledger["s.t"]?.isSuspect == true)
+        compare()
+        #expect(ledger.doubts.isEmpty)
+
+        mismatch(at: "b1", entry: 10)
+        compare(differing: [nil])
+        #expect(ledger["s.t"]?.differing == ["b1"] && ledger["s.t"]?.cause == .log)
+    }
+
+    @Test mutating func onlyALaterComparisonOfThatTableAndNodeClearsADifference() throws {
+        mismatch(at: "b2", entry: 11)
+        compare(at: 29, others: ["b2"])
+        compare(table: "s.other", others: ["b2"])
+        compare(table: nil, others: ["b3"])
+        var skipped = ComparisonVerdict(table: nil, beganAt: LSN(40))
+        skipped.otherNodes = ["b2"]
+        skipped.skip("s.t")
+        ledger.apply(skipped, inUse: "b1")
+        ledger = try JSONDecoder().decode(DifferenceLedger.self, from: JSONEncoder().encode(ledger))
+        #expect(ledger["s.t"]?.differing == ["b2"])
+        compare(table: nil, others: ["b2"])
+        #expect(ledger.doubts.isEmpty)
+    }
+
+    @Test mutating func onlyTheLogDecidesADifferenceThatAVerificationHasFound() {
+        compare(differing: [nil])
+        ledger.noteDoubt(.unproven, in: "s.t", at: ["b1"], entries: nil, now: LSN(50))
+        #expect(ledger["s.t"]?.cause == .verification)
+        mismatch(at: "b1", entry: 45, now: 50)
+        #expect(ledger["s.t"]?.cause == .log)
+    }
+
+    @Test mutating func acceptedOrphansHideAComparisonsDifferenceButNotALaterLoss() {
+        mismatch(at: "b1", entry: 11)
+        ledger.acceptOrphans(export: "one", tables: ["s.t"], through: LSN(30))
+        compare(differing: [nil])
+        #expect(ledger.doubts.isEmpty && ledger.ignoredThrough == LSN(30))
+        mismatch(at: "b1", entry: 45, now: 50)
+        #expect(ledger["s.t"]?.isKnown == true && ledger.hasAcceptedOrphans(in: "s.t"))
+        compare(at: 60)
+        #expect(ledger.doubts.isEmpty && !ledger.hasAcceptedOrphans(in: "s.t"))
+    }
+
+    @Test mutating func aPromotedSiteKeepsOnlyWhatIsKnown() {
+        mismatch(at: "b1", entry: 11)
+        ledger.noteDoubt(.unproven, in: "s.u", at: ["b1"], entries: nil, now: LSN(30))
+        ledger.becomePrimary()
+        #expect(ledger.doubts.map(\.table) == ["s.t"])
+    }
+
+    @Test func noAdviceMovesTheWrites() {
+        for obstacle in [nil] + AutomaticRepairObstacle.allCases {
+            for bits in 0..<64 {
+                var doubt = DifferenceLedger.Doubt(table: "s.t", cause: .log, differing: ["b1"], foundAt: .zero)
+                doubt.isDefinition = bits & 1 != 0
+                doubt.failure = bits & 2 != 0 ? "it has failed" : nil
+                let (action, advice) = DifferenceAdvice(
+                    doubt: doubt, member: "b", isPrimary: bits & 4 != 0, affectsAllNodes: bits & 8 != 0,
+                    hasAcceptedOrphans: bits & 16 != 0, isRepairedAutomatically: bits & 32 != 0, obstacle: obstacle
+                ).nextStep
+                #expect((action ?? advice) != nil && advice?.contains("switchover") != true)
+            }
+        }
+    }
+
+    @Test func aRepairWaitsForEachObstacle() {
+        let healthy = SiteFacts(
+            id: "b", state: .following(.running(GaleraNodeID(0))), primary: .answers(id: "a", .primary))
+        #expect(SiteOperationPolicy(healthy).obstacleToAutomaticRepair == nil)
+        let obstacles: [(AutomaticRepairObstacle, (inout SiteFacts) -> Void)] = [
+            (.paused, { $0.isPaused = true }), (.delayed, { $0.delay = .scheduled }), (.delayed, { $0.delay = .held }),
+            (.siteIsBusy, { $0.running = .drill(.finishing) }), (.siteIsBusy, { $0.state = .drilling }),
+            (.siteIsBusy, { $0.hasAlarm = true }), (.nodeIsNotSynced, { $0.areAllNodesSynced = false }),
+            (.noProvenPrimary, { $0.isPrimaryUnproven = true }), (.noProvenPrimary, { $0.primary = .silent(id: "a") }),
+            (.noProvenPrimary, { $0.primary = .answers(id: "a", .provisioning) }),
+        ]
+        for (obstacle, change) in obstacles {
+            var facts = healthy
+            change(&facts)
+            #expect(SiteOperationPolicy(facts).obstacleToAutomaticRepair == obstacle)
+        }
+    }
+}

@@ -1,0 +1,189 @@
+import Foundation
+import Glibc
+import LabSupport
+import MariaDBClient
+import Testing
+
+/// A standby site notices rows that differ from the log, has them repaired, and is not trusted meanwhile. (I27)
+@Suite(.serialized)
+struct BridgeRowCheckTests {
+    private struct Scene {
+        let lab: BridgeLab
+        let client: SQLSession
+
+        init(_ lab: BridgeLab) throws {
+            self.lab = lab
+            try BridgeWorkload.prepare(lab.a)
+            client = try lab.a.nodes[0].client()
+            try write("CREATE TABLE t (id INT PRIMARY KEY, v INT)")
+            try waitUntilChecked()
+        }
+
+        func write(_ statements: String...) throws {
+            for statement in statements { try client.query(statement) }
+            try lab.waitUntilEqualPositions(from: lab.a)
+        }
+
+        /// Changes rows after their arrival. A restart of the agent then has them read again at once.
+        func spoil(_ write: String, with tampering: String, on nodes: [GaleraNode]) throws {
+            try self.write(write)
+            try tamper(tampering, on: nodes)
+            lab.agentB.endAgent()
+            try lab.agentB.start(.again)
+            try lab.waitUntil(lab.agentB, is: "replica")
+        }
+
+        func tamper(_ statement: String, on nodes: [GaleraNode]) throws {
+            for node in nodes {
+                try node.execute("SET wsrep_on = OFF, sql_log_bin = 0", "USE \(LabNode.schema)", statement)
+            }
+        }
+
+        @discardableResult
+        func run(_ agent: LabNode, _ arguments: String..., expecting status: Int32 = 0) throws -> String {
+            try Lab.run(agent.agent, arguments + ["--config", agent.configuration], expecting: status).output
+        }
+
+        func waitForStatus(_ parts: String...) throws {
+            try Lab.eventually("status has \(parts)", every: .milliseconds(200)) {
+                let status = try run(lab.agentA, "status")
+                guard parts.allSatisfy(status.contains) else { throw LabError(status) }
+                return true
+            }
+        }
+
+        func waitUntilChecked() throws { try waitForStatus("Healthy", "Every change at site b, up to") }
+
+        func waitUntilRepaired() throws {
+            try Lab.eventually("the sites are equal", every: .milliseconds(200)) { try lab.requireEqual() >= 0 }
+            try waitUntilChecked()
+        }
+
+        func isOffered(_ role: String, _ node: GaleraNode, by agent: LabNode) throws -> Bool {
+            try agent.http("GET", "/health/\(role)?endpoint=\(node.address)").status == 200
+        }
+    }
+
+    @Test func aDifferenceHasConsequencesUntilItIsRepairedAutomatically() throws {
+        try BridgeTests.withBridge("row-check", nodes: 2) { lab in
+            let scene = try Scene(lab)
+            let holder = try #require(try lab.nodeInUse(lab.agentB))
+            let other = try #require(lab.b.nodes.first { $0 !== holder })
+
+            try scene.run(lab.agentA, "pause")
+            try scene.write("INSERT INTO t SELECT seq, seq FROM seq_1_to_100")
+            try scene.tamper("UPDATE t SET v = 4711 WHERE id = 7", on: [other])
+            try scene.waitForStatus("Degraded", "has different data", "the rows of shop.t differ on \(other.name)")
+            #expect(try !scene.isOffered("readable", other, by: lab.agentB))
+            #expect(try !scene.isOffered("replica", other, by: lab.agentB))
+            #expect(try scene.isOffered("replica", holder, by: lab.agentB))
+            #expect(try lab.agentA.http("GET", "/health/writable").status == 200)
+            #expect(try lab.agentB.metric("wolfscale_row_check_differing_tables") == 1)
+            let refusal = try scene.run(lab.agentA, "switchover", "--to", "agent-b", expecting: 1)
+            #expect(refusal.contains("has wrong data in shop.t") && refusal.contains("--accept-differences"))
+            let advice = try scene.run(lab.agentA, "bridge", "resync", "--yes", expecting: 1)
+            #expect(advice.contains("Run this command on agent-b") && !advice.contains("switchover"), "\(advice)")
+            try scene.write("INSERT INTO t VALUES (101, 0)")
+
+            try scene.run(lab.agentA, "resume")
+            try scene.waitUntilRepaired()
+            #expect(try lab.agentB.metric("wolfscale_row_check_repairs_total") == 1)
+            let exports = try Lab.run("grep", ["-rl", "4711", lab.agentB.dataDirectory + "/orphans"]).output
+            #expect(exports.contains("-replaced/"))
+
+            // The rows of a table without a key are doubled, and a converted table lacks older rows on one node.
+            try scene.write("CREATE TABLE keyless (v INT)", "CREATE TABLE converted (id INT PRIMARY KEY)")
+            try scene.spoil(
+                "INSERT INTO keyless VALUES (1), (1), (2)", with: "INSERT INTO keyless VALUES (1)", on: lab.b.nodes)
+            try scene.tamper("INSERT INTO converted VALUES (1), (2)", on: lab.a.nodes + [holder])
+            try scene.write("ALTER TABLE converted ENGINE = InnoDB")
+            try scene.waitUntilRepaired()
+
+            // One node gets another definition.
+            try scene.tamper("CREATE INDEX stray ON t (v)", on: [other])
+            try scene.write("ALTER TABLE t ADD w INT")
+            try scene.waitForStatus("the definition of shop.t differs on \(other.name)", "SST")
+            try scene.tamper("DROP INDEX stray ON t", on: [other])
+            try scene.waitUntilChecked()
+        }
+    }
+
+    @Test func aDifferenceThatTheLogCannotDecideWaitsForAnAdministrator() throws {
+        try BridgeTests.withBridge("row-check-undecided", nodes: 1) { lab in
+            let scene = try Scene(lab)
+
+            // Neither site has what the log says.
+            try scene.write("INSERT INTO t VALUES (1, 1), (2, 2)")
+            try scene.tamper("UPDATE t SET v = 10 WHERE id = 1", on: lab.a.nodes)
+            try scene.spoil(
+                "UPDATE t SET v = 3 WHERE id = 2", with: "UPDATE t SET v = 20 WHERE id = 1", on: lab.b.nodes)
+            try scene.waitForStatus("Degraded", "the primary site's rows differ from the log too", "--repair")
+            #expect(try lab.b.nodes[0].execute("SELECT v FROM shop.t WHERE id = 1").scalar == "20")
+            try scene.run(lab.agentA, "verify", "--table", "shop.t", "--repair")
+            try scene.waitUntilRepaired()
+
+            // Only a verification finds a row that the log never had. Its finding survives restarts of both agents.
+            try scene.tamper("INSERT INTO t VALUES (3, 3)", on: lab.a.nodes)
+            try scene.run(lab.agentA, "verify", expecting: 1)
+            for agent in [lab.agentA, lab.agentB] {
+                agent.endAgent()
+                try agent.start(.again)
+            }
+            try lab.waitUntil(lab.agentA, is: "primary")
+            try scene.waitForStatus("Degraded", "has different data", "All data at")
+            #expect(try scene.run(lab.agentB, "switchover", "--to", "agent-b", expecting: 1).contains("wrong data"))
+
+            // The site that has the row keeps it after an override.
+            try scene.run(lab.agentA, "switchover", "--to", "agent-b", "--accept-differences")
+            try scene.waitForStatus("its data may be wrong", "the standby site may have the right ones")
+            #expect(try lab.agentB.http("GET", "/health/writable").status == 200)
+            #expect(try lab.agentB.http("GET", "/health/readable").status == 200)
+            #expect(try lab.a.nodes[0].execute("SELECT v FROM shop.t WHERE id = 3").scalar == "3")
+        }
+    }
+
+    @Test func acceptedOrphansAreNoDifference() throws {
+        try BridgeTests.withBridge("row-check-orphans", nodes: 1) { lab in
+            let scene = try Scene(lab)
+            try scene.write("INSERT INTO t VALUES (1, 1), (2, 2)")
+            try lab.b.nodes[0].execute("UPDATE shop.t SET v = 10 WHERE id = 1")
+            lab.agentB.endAgent()
+            try lab.agentB.start(.again)
+            try lab.waitUntil(lab.agentB, is: "diverged")
+            try Lab.eventually("the orphans are accepted") {
+                try !scene.run(lab.agentB, "bridge", "retry", "--accept-orphans").isEmpty
+            }
+            try scene.waitUntilChecked()
+            try scene.run(lab.agentA, "verify", expecting: 1)
+            try scene.write("INSERT INTO t VALUES (3, 3)")
+            try scene.waitUntilChecked()
+            #expect(try lab.agentB.metric("wolfscale_row_check_differences_total") == 0)
+            #expect(try lab.b.nodes[0].execute("SELECT v FROM shop.t WHERE id = 1").scalar == "10")
+        }
+    }
+
+    @Test func aDelayedSiteIsCheckedButNotRepaired() throws {
+        let lab = try BridgeLab(name: "row-check-delayed", nodes: 1, timeouts: GaleraCluster.patient)
+        try BridgeTests.run(lab) {
+            try lab.start()
+            let scene = try Scene(lab)
+            lab.agentB.endAgent()
+            try lab.agentB.start(.again, environment: ["WOLFSCALE_REPLICATION_DELAY_SECONDS": "3"])
+            try lab.waitUntil(lab.agentB, is: "replica")
+            try scene.client.query("INSERT INTO t VALUES (1, 0), (2, 0)")
+            let begun = try lab.agentB.metric("wolfscale_row_check_differences_total")
+            try Lab.eventually("rows that change all the time were read back", every: .milliseconds(50)) {
+                try scene.client.query("UPDATE t SET v = v + 1 WHERE id = 1")
+                return try lab.agentB.metric("wolfscale_row_check_rows_total{endpoint=\"\(lab.b.nodes[0].address)\"}")
+                    > 40
+            }
+            #expect(try lab.agentB.metric("wolfscale_row_check_differences_total") == begun)
+
+            try scene.write("UPDATE t SET v = 1 WHERE id = 2")
+            try scene.tamper("DELETE FROM t WHERE id = 2", on: lab.b.nodes)
+            try scene.waitForStatus("Degraded", "wolfscale delay suspend")
+            try scene.run(lab.agentB, "delay", "suspend")
+            try scene.waitUntilRepaired()
+        }
+    }
+}
