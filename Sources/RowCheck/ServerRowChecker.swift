@@ -5,6 +5,7 @@ import MariaDBClient
 import MariaDBWire
 import Platform
 import ReplicatedLog
+import Synchronization
 
 /// Reads back on one server the rows that the log has changed, in a session and a thread of its own. (I27, decision 73)
 package final class ServerRowChecker: Sendable {
@@ -30,6 +31,7 @@ package final class ServerRowChecker: Sendable {
     /// The GTID domain of the server's own site. The server has all of it that the log has.
     private let ownDomain: UInt32
     private let cache: Cache = Cache()
+    private let callsInFlight: Atomic<Int> = Atomic(0)
 
     /// The window after a break: this many entries before the break, and all since, within the two other limits.
     package static let windowEntries: UInt64 = 10_000
@@ -62,8 +64,8 @@ package final class ServerRowChecker: Sendable {
         self.ownDomain = ownDomain
     }
 
-    /// Ends a round in progress too.
-    package func close() { runner.close() }
+    /// Ends a round in progress too. The server logs a warning for that, so an idle session is closed politely.
+    package func close() { runner.close(interrupting: callsInFlight.load(ordering: .relaxed) > 0) }
 
     /// Checks the rows of a standby site's server.
     ///
@@ -110,7 +112,9 @@ package final class ServerRowChecker: Sendable {
     private func withSession<Value: Sendable>(_ body: @escaping @Sendable (SQLSession) throws -> Value) async throws
         -> Value
     {
-        try await runner.run { session in Result { try body(session) } }.get()
+        callsInFlight.add(1, ordering: .relaxed)
+        defer { callsInFlight.subtract(1, ordering: .relaxed) }
+        return try await runner.run { session in Result { try body(session) } }.get()
     }
 
     private func renewCatalog() {

@@ -24,8 +24,14 @@ package enum TableInspection: Sendable, Hashable {
             self = .defined(
                 ([table.type, table.engine ?? ""] + columns + indexes.sorted()).joined(separator: ",").exact)
         } catch {
-            guard error.isBrokenTable else { throw error }
-            self = [1049, 1146].contains(error.errno) ? .missing : .broken(reason: error.redactedMessage)
+            guard error.kind == .server, !error.isTransactionConflict else { throw error }
+            // Any other error may be the same everywhere, as after `DISCARD TABLESPACE`.
+            self =
+                if [1049, 1146].contains(error.errno) {
+                    .missing
+                } else if error.isBrokenTable {
+                    .broken(reason: error.redactedMessage)
+                } else { .defined("error \(error.errno)") }
         }
     }
 

@@ -36,8 +36,8 @@ final class LoggedServer {
     func reset(_ setup: [String]) throws {
         log.close()
         log = try Self.openLog(in: server)
-        try run(["SET binlog_row_image = FULL, time_zone = DEFAULT, sql_mode = DEFAULT, foreign_key_checks = 1"])
-        try run(["CREATE OR REPLACE DATABASE s CHARACTER SET utf8mb4", "USE s"] + setup)
+        try run(["SET binlog_row_image = FULL, time_zone = DEFAULT, sql_mode = DEFAULT, foreign_key_checks = 0"])
+        try run(["CREATE OR REPLACE DATABASE s CHARACTER SET utf8mb4", "USE s", "SET foreign_key_checks = 1"] + setup)
     }
 
     /// Runs statements, and appends their transactions to the log. Those over 100 KB are fragmented.

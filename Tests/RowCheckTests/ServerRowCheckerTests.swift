@@ -272,10 +272,7 @@ import Testing
             try server.tamper("DROP INDEX k ON t")
             #expect(try await checker.inspect([Self.table])[0] == first[0])
             try server.tamper("ALTER TABLE t DISCARD TABLESPACE")
-            guard case .broken = try await checker.inspect([Self.table])[0] else {
-                Issue.record("the table counts as intact")
-                return
-            }
+            #expect(try await checker.inspect([Self.table])[0] != first[0])
         }
     }
 }

@@ -182,7 +182,7 @@ struct BridgeRowCheckTests {
             try scene.write("UPDATE t SET v = 1 WHERE id = 2")
             try scene.tamper("DELETE FROM t WHERE id = 2", on: lab.b.nodes)
             try scene.waitForStatus("Degraded", "wolfscale delay suspend")
-            try scene.run(lab.agentB, "delay", "suspend")
+            try scene.run(lab.agentB, "delay", "suspend", "--yes")
             try scene.waitUntilRepaired()
         }
     }
