@@ -108,6 +108,8 @@ public final class BinlogClient: @unchecked Sendable {  // all state is confined
 
     /// The number of heartbeats received. Each shows that the server had sent its whole binlog.
     public var heartbeats: UInt64 { stream.heartbeats }
+    /// The place in the server's binlog through which the stream has arrived.
+    public var position: SourceBinlogPosition { SourceBinlogPosition(file: stream.file, offset: stream.serverOffset) }
 
     /// Sends the semi-sync ACK that lets everything up to `offset` in `file` commit. Both come from a
     /// ``CapturedTransaction`` with `ackWanted`, possibly of an earlier connection.

@@ -32,6 +32,8 @@ struct BinlogDumpDecoder {
     private(set) var formatDescription: ByteBuffer?
     /// The number of heartbeats received. The server only sends them while it has no new events.
     private(set) var heartbeats: UInt64 = 0
+    /// The offset in the last event, if that was a heartbeat. It includes the events that the server has skipped.
+    private var heartbeatOffset: UInt64?
 
     init(semiSync: Bool, fragmentBytesMax: Int, allocator: ByteBufferAllocator) {
         self.semiSync = semiSync
@@ -42,6 +44,8 @@ struct BinlogDumpDecoder {
     var isEstablished: Bool { formatDescription != nil }
     var file: String { assembler.file }
     var offset: UInt64 { assembler.offset }
+    /// How far the server has read ``file``.
+    var serverOffset: UInt64 { heartbeatOffset ?? assembler.offset }
     /// The bytes buffered: incomplete input, and the unfinished fragment.
     var heldBytes: Int { inbound.readableBytes + assembler.fragmentBytes }
 
@@ -105,6 +109,9 @@ struct BinlogDumpDecoder {
             frameContinues ? length >= frameEventBytes : length == frameEventBytes
         else { throw Self.violation("event of \(length) bytes in a packet of \(frameEventBytes)") }
 
+        // Beyond 4 GiB, the header of a heartbeat has no position.
+        let hasOffset: Bool = header.type == .heartbeat && header.logPosition != 0 && assembler.offset <= UInt32.max
+        heartbeatOffset = hasOffset ? UInt64(header.logPosition) : nil
         if isControl(header.type) {
             guard length <= Self.controlBytesMax else { throw Self.violation("\(header.type) of \(length) bytes") }
             guard inbound.readableBytes >= prefixBytes + length else { return false }

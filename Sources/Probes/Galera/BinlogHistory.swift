@@ -24,7 +24,7 @@ public struct BinlogRestart: Sendable, Hashable, Codable {
 }
 
 /// A place in a node's binary logs.
-public struct NodeBinlogOffset: Sendable, Hashable {
+public struct NodeBinlogOffset: Sendable, Hashable, Comparable {
     public var name: String
     public var offset: UInt64
 
@@ -32,6 +32,8 @@ public struct NodeBinlogOffset: Sendable, Hashable {
 
     /// The number at the end of the file's name.
     public var file: Int { Int(name.split(separator: ".").last ?? "") ?? 0 }
+
+    public static func < (left: Self, right: Self) -> Bool { (left.file, left.offset) < (right.file, right.offset) }
 }
 
 /// The GTID sequence number that a node has given to a Galera seqno.
@@ -69,6 +71,13 @@ public final class BinlogHistoryReader: Sendable {
         /// The newest file that was read.
         var file: Int = 0
         var restarts: [BinlogRestart] = []
+
+        /// Whether `RESET MASTER` has replaced files that were read.
+        func isOutdated(by seen: GaleraObservation) -> Bool {
+            if file > seen.binlogEnd.file { return true }
+            guard let first = restarts.first, let start = seen.binlogStart else { return false }
+            return first.file == seen.oldestBinlogFile && first.state.isEmpty != start.isEmpty
+        }
     }
 
     private let cache: Mutex<Cache> = Mutex(Cache())
@@ -82,7 +91,7 @@ public final class BinlogHistoryReader: Sendable {
     /// The restarts, oldest first. This blocks. If it is interrupted, the next call continues where it stopped.
     public func restarts(of seen: GaleraObservation, _ session: SQLSession) throws(SQLError) -> [BinlogRestart] {
         var known = cache.withLock { $0 }
-        if known.nodeID != seen.nodeID || known.file > seen.binlogEnd.file { known = Cache(nodeID: seen.nodeID) }
+        if known.nodeID != seen.nodeID || known.isOutdated(by: seen) { known = Cache(nodeID: seen.nodeID) }
         guard known.file < seen.binlogEnd.file else { return known.restarts }
         let ends = try session.query("SHOW BINARY LOGS").rows.map(NodeBinlogOffset.init(row:))
         for (index, end) in ends.enumerated() where end.file > known.file {

@@ -1,3 +1,4 @@
+import ClusterCore
 import MariaDBWire
 import NIOCore
 import Platform
@@ -7,6 +8,7 @@ import Platform
 package protocol BinlogStream: AnyObject, Sendable {
     var isClosed: Bool { get }
     var heartbeats: UInt64 { get }
+    var position: SourceBinlogPosition { get }
     func acknowledge(file: String, offset: UInt64)
     func setReading(_ on: Bool)
     func close()

@@ -3,6 +3,7 @@ import ControlPlaneSupport
 import MariaDBWire
 import NIOCore
 import Platform
+import Probes
 import Replication
 
 /// An agent's dump connection to a model node. What is still in flight when the node exits is lost.
@@ -10,6 +11,14 @@ import Replication
 final class ModelBinlogStream: BinlogStream, ModelBinlogReader {
     private(set) var isClosed: Bool = false
     var heartbeats: UInt64 { inFlight.isEmpty && finalError == nil && !isDisconnected ? 1 : 0 }
+    var position: SourceBinlogPosition {
+        if let stalledAt { return stalledAt }
+        // Transactions in flight have no offsets. Any place before the end of the binlog stands for them.
+        guard inFlight.isEmpty else { return SourceBinlogPosition(file: "binlog.0", offset: offset) }
+        return SourceBinlogPosition(file: node.binlogEnd.name, offset: node.binlogEnd.offset)
+    }
+    /// Set once the server's dump thread sends nothing more.
+    private var stalledAt: SourceBinlogPosition?
     private unowned let node: ModelGaleraNode
     private weak var receiver: BinlogDumpReceiver?
     private let agent: ProcessClock
@@ -32,11 +41,14 @@ final class ModelBinlogStream: BinlogStream, ModelBinlogReader {
     func close() { end(nil) }
 
     func send(_ transactions: [ModelTransaction]) {
-        if !isClosed { inFlight += transactions }
+        if !isClosed, stalledAt == nil { inFlight += transactions }
         deliverLater()
     }
 
+    func stall() { stalledAt = position }
+
     func fail(_ message: String) {
+        guard stalledAt == nil else { return }
         finalError = .fatal(message)
         deliverLater()
     }

@@ -46,6 +46,7 @@ package final class ModelGaleraNode {
     private var hasLostCounter: Bool = false
     private var startCount: Int = 0
     private var seqnoAtStart: UInt64 = 0
+    private var xidAtReset: UInt64 = 0
     /// Whether the cluster was last bootstrapped from this node, and its binlogs still show that.
     package private(set) var hasBinlogOfBootstrap: Bool = false
 
@@ -80,6 +81,10 @@ package final class ModelGaleraNode {
     var groupID: String { "\(name)-\(startCount)" }
     /// The number in the XID event of the last commit. An ordinary server counts from its start.
     var xid: UInt64 { disk.engine.seqno - (cluster.isOrdinaryServer ? seqnoAtStart : 0) }
+    /// `SHOW MASTER STATUS`. An offset counts commits.
+    var binlogEnd: NodeBinlogOffset {
+        NodeBinlogOffset(name: "binlog.\(disk.binlog.currentFile)", offset: xid - min(xid, xidAtReset))
+    }
     /// The sequence number of the last GTID that the node has given out.
     var lastSequence: UInt64 {
         cluster.isOrdinaryServer
@@ -99,6 +104,7 @@ package final class ModelGaleraNode {
     package func start() {
         guard server == nil else { return }
         (startCount, seqnoAtStart) = (startCount + 1, disk.engine.seqno)
+        xidAtReset = 0
         server = ModelServer(options, in: cluster.world)
         server?.startPosition = RecoveredPosition(
             stateID: disk.engine.stateID,
@@ -204,6 +210,17 @@ package final class ModelGaleraNode {
     package func purgeBinlogs() {
         disk.binlog.purge()
         hasBinlogOfBootstrap = false
+        sync()
+    }
+
+    /// Runs `RESET MASTER`. A dump thread notices that only if the new file has another name than the one that it reads.
+    package func resetBinlog() {
+        for reader in server?.binlogReaders ?? [] {
+            if disk.binlog.currentFile == 1 { reader.stall() } else { reader.fail("could not find next log") }
+        }
+        disk.binlog = ModelBinlog()
+        disk.binlog.openFile(beginsRun: true)
+        xidAtReset = xid
         sync()
     }
 

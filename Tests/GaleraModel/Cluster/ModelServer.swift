@@ -12,6 +12,13 @@ protocol ModelBinlogReader: AnyObject {
     /// Ends the stream with error 1236, after all that was sent.
     func fail(_ message: String)
     func disconnect()
+    /// Keeps the connection open, but sends nothing more.
+    func stall()
+}
+
+extension ModelBinlogReader {
+    /// Only an agent's capture is modelled with a stalled dump thread. A native replica reconnects.
+    func stall() { disconnect() }
 }
 
 /// One run of `mariadbd` on a ``ModelGaleraNode``: the global variables and the statements that end with it.
@@ -62,6 +69,8 @@ package final class ModelServer {
     }
 
     package func killBinlogReaders() { for reader in exchange(&binlogReaders, with: []) { reader.disconnect() } }
+
+    package func stallBinlogReaders() { for reader in binlogReaders { reader.stall() } }
 
     func fence() { (isReadOnly, runsEvents, isGuarded) = (true, false, true) }
 

@@ -31,6 +31,17 @@ import Testing
         #expect(stream.formatDescription == Make.artificial.formatDescription())
     }
 
+    @Test func aHeartbeatShowsHowFarTheServerHasRead() throws {
+        let first = [Make.gtid("0-1-7", end: 100), Make.xid(end: 450)]
+        let heartbeat = Make.artificial.heartbeat(file: "binlog.000007", position: 700)
+        let next = [Make.gtid("0-1-8", end: 750), Make.xid(end: 800)]
+        for (events, offset) in [(first, 450), (first + [heartbeat], 700), (first + [heartbeat] + next, 800)] {
+            var stream = BinlogDumpDecoder.make()
+            _ = try stream.feed(Make.stream(events.map { ($0, false) }), pieceBytes: 1_000)
+            #expect(stream.serverOffset == UInt64(offset))
+        }
+    }
+
     @Test(arguments: [1, 1_000]) func theFillerEventOfStreamingReplicationIsSkipped(_ pieceBytes: Int) throws {
         var filler = ByteBuffer()
         filler.writeMultipleIntegers(

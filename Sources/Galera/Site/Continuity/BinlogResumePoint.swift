@@ -14,6 +14,8 @@ struct BinlogDefect: Error, Equatable, CustomStringConvertible {
         case otherHistory
         /// The node is in step with its cluster, but its GTIDs repeat, jump or are shifted.
         case misnumbered
+        /// `RESET MASTER` has deleted the node's binlogs, perhaps with transactions that the log lacks.
+        case reset
     }
 
     let kind: Kind
@@ -33,6 +35,7 @@ struct BinlogDefect: Error, Equatable, CustomStringConvertible {
     }
 
     static let crash: BinlogDefect = BinlogDefect(.crash, "it did not stop cleanly, so its binary log may have a hole")
+    static let reset: BinlogDefect = BinlogDefect(.reset, "its binary log was reset (RESET MASTER)")
 }
 
 /// Where one node's binlog meets the end of the log, and how far it can be read from there. (Decision 58)
@@ -47,8 +50,12 @@ struct BinlogResumePoint {
     private let start: UInt64
     /// Whether the binlog is too new to show a crash of the cluster, as after a state transfer.
     var mayHideCrash: Bool = false
+    /// Whether the node has other binlogs than at its sync point although it has not restarted. Only a state transfer
+    /// and `RESET MASTER` have that effect; a restore from a backup does not.
+    let hasReplacedBinlogs: Bool
 
     init(_ seen: GaleraObservation, syncPoint: BinlogSyncPoint?, to end: LogEnd) {
+        hasReplacedBinlogs = syncPoint.map { $0.nodeID == seen.nodeID && !$0.describes(seen) } ?? false
         let syncPoint = syncPoint.flatMap { $0.sequence <= end.sequence && $0.describes(seen) ? $0 : nil }
         let oldest = seen.binlogStart?.sequence(in: end.domain) ?? 0
         (self.seen, self.end, self.syncPoint) = (seen, end, syncPoint)
@@ -97,6 +104,8 @@ struct BinlogResumePoint {
 
     /// What is known to be wrong before the stream is read. ``BinlogStreamCheck`` finds the rest.
     var defect: BinlogDefect? {
+        // An ordinary server takes its GTID counter from its binlog, so its GTIDs prove nothing after a reset.
+        if hasReplacedBinlogs, seen.isOrdinaryServer { return .reset }
         let need = BinlogRangeNeededByReader(after: end.position, domains: [end.domain])
         if let missing = need.missing(whenLogsBeginAfter: seen.binlogStart) { return BinlogDefect(.purged, missing) }
         if crashAhead != nil { return .crash }

@@ -152,7 +152,7 @@ final class SiteMonitor: GaleraSiteComponent {
     private func stall(_ now: ClusterCore.Instant) -> SiteProblem.ReplicationStall? {
         switch site.state {
         case .sourcing(.running, _):
-            let isBehind = continuity.unproven == nil && !capture.captured.covers(written)
+            let isBehind = continuity.unproven == nil && (capture.isStalled || !capture.captured.covers(written))
             let progress = isBehind ? "\(capture.captured) \(capture.intake.bytes)" : nil
             guard stallTimer.observe(progress, now: now) >= Self.captureStallMax else { return nil }
             return capture.isPaused ? .fullLog : .capture

@@ -35,8 +35,8 @@ final class UnshippedWriteMonitor: GaleraSiteComponent {
         if cluster.isLeader, var captured = capture.resumePosition {
             captured.advance(to: capture.captured)
             let lag = estimate.advance(
-                isCaughtUp: captured.covers(written) && !site.mayTakeUnseenWrites, lastCaptured: capture.lastEventTime,
-                now: clock.date)
+                isCaughtUp: captured.covers(written) && !capture.isStalled && !site.mayTakeUnseenWrites,
+                lastCaptured: capture.lastEventTime, now: clock.date)
             captureLagSeconds = lag
             if !cluster.otherSites.isEmpty {
                 let acknowledged = cluster.peers.map(\.match).max() ?? .zero

@@ -203,8 +203,9 @@ final class CaptureStarter: GaleraSiteComponent {
     {
         // A node that has not restarted since its sync point cannot have been restored from a backup.
         let misnumbered = readings.first { node, resumePoint in
-            node.defect?.cause.kind == .misnumbered
-                || node.defect?.cause.kind != .purged && resumePoint.isUpSinceSyncPoint
+            let hasKeptRunning: Bool = resumePoint.isUpSinceSyncPoint || resumePoint.hasReplacedBinlogs
+            return [.misnumbered, .reset].contains(node.defect?.cause.kind)
+                || node.defect?.cause.kind != .purged && hasKeptRunning
         }
         if let node = misnumbered?.node, let defect = node.defect {
             try site.discovery.requireAllMembers(in: readings)

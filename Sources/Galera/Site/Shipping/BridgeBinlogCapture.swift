@@ -41,6 +41,7 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
     /// Its `wsrep_gcomm_uuid` when the stream began.
     private var nodeID: String = ""
     private var check: BinlogStreamCheck?
+    private var progress: BinlogStreamProgress = BinlogStreamProgress()
     /// Why the latest stream has ended.
     private var failure: (any Error)?
     /// Set while the stream is expected to break off, which would drop the batch that is being gathered.
@@ -74,6 +75,11 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
     /// Whether every transaction that was read is committed in the log.
     private var isSettled: Bool { intake.gate.isIdle }
     var isPaused: Bool { isAttached && intake.gate.isHeld }
+    /// Whether the stream is not at the end of the node's binlog and does not move, whatever the GTIDs say.
+    var isStalled: Bool { isAttached && progress.isStalled }
+    private var streamPosition: NodeBinlogOffset? {
+        (intake.source?.position).map { NodeBinlogOffset(name: $0.file, offset: $0.offset) }
+    }
     /// Once the others have caught up, waiting frees nothing more: the newest files go only after later entries.
     private var isLogFull: Bool {
         cluster.log.sizeBytes > logBytesMax && cluster.appliedByOthers ?? .zero < cluster.committed
@@ -97,6 +103,7 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
         detach()
         (shippedDomain, self.node, check, failure) = (resumePoint.end.domain, node, BinlogStreamCheck(resumePoint), nil)
         nodeID = resumePoint.seen.nodeID
+        progress = BinlogStreamProgress()
         let start = resumePoint.startPosition
         do {
             // The stream check decides what is a duplicate, so the gate is told only of the log.
@@ -178,6 +185,8 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
         var reached = GTIDPosition()
         var fenced: Set<String> = []
         var members: [GaleraMember] = []
+        let streamStart: NodeBinlogOffset? = streamPosition
+        var binlogEnd: NodeBinlogOffset?
         for endpoint in site.endpoints where endpoint.isReachable && !site.discovery.isOutside(endpoint) {
             let seen = try await site.observe(endpoint, inSync: true)
             endIfRestarted(endpoint, seen)
@@ -192,6 +201,7 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
             if endpoint === node || continuity.isInStep(endpoint) {
                 reached.advance(to: seen.binlogPosition.restricted(to: [domain]))
             }
+            if endpoint === node { binlogEnd = seen.binlogEnd }
             fenced.insert(seen.nodeID)
             members += seen.members ?? []
         }
@@ -202,8 +212,13 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
                 it
                 """)
         }
+        // The GTIDs of a binlog that was reset are all in the log, so the stream must also pass the end of the binlog.
+        func hasPassedEnd() -> Bool {
+            guard let streamStart, let binlogEnd, let streamPosition else { return false }
+            return streamStart <= binlogEnd && binlogEnd <= streamPosition
+        }
         let isDrained = try await clock.wait(upTo: deadline - clock.now, pollingEvery: .milliseconds(5)) {
-            if captured.covers(reached), isSettled { return true }
+            if captured.covers(reached), isSettled, hasPassedEnd() { return true }
             guard isAttached else {
                 throw ServerControlError.wrongState(
                     "the capture has ended before the last writes were read from the node's binary log")
@@ -212,8 +227,9 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
         }
         if isDrained { return }
         throw ServerControlError.wrongState(
-            "the last writes of this site were not committed to the log within 15 s: written \(reached), captured \(captured)"
-        )
+            hasPassedEnd() || !captured.covers(reached)
+                ? "the last writes of this site were not committed to the log within 15 s: written \(reached), captured \(captured)"
+                : "the capture has not reached the end of the binary log of \(node.name) within 15 s")
     }
 
     func detach() {
@@ -247,10 +263,31 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
         guard let domain = site.ownDomain else { return }
         let last = lastWrite(on: site.endpoints.filter(\.verdict.isUsable))
         recency.probed(sequence: last[domain]?.sequence ?? 0, at: start)
-        guard isAttached, isSettled, lastCapturedAt < start, captured.covers(last) else { return }
+        compareOffsets()
+        guard isAttached, !isStalled, isSettled, lastCapturedAt < start, captured.covers(last) else { return }
         watermark = CaptureWatermark(
             position: RaftLogPosition(lsn: cluster.last, term: cluster.lastTerm),
             time: clock.date - (clock.now - start) / .seconds(1))
+    }
+
+    private func compareOffsets() {
+        guard let node, node === site.chosen, let seen = node.observation, seen.binlog == .open,
+            let source = intake.source, let streamPosition
+        else { return progress = BinlogStreamProgress() }
+        progress.probed(
+            binlogEnd: seen.binlogEnd, stream: streamPosition, heartbeats: source.heartbeats, now: clock.now)
+        if let fault = progress.fault { endStream(after: fault) }
+    }
+
+    /// Gives up a stream that will not continue. A new one must prove that it continues the log.
+    private func endStream(after fault: BinlogStreamProgress.Fault) {
+        flush?.cancel()
+        proposeBatch()
+        guard isAttached else { return }
+        switch fault {
+        case .binlogReset: end(with: .reset)
+        case .eventsWithheld: intake.end("\(node?.name ?? "") has stopped sending its binary log")
+        }
     }
 
     /// The cluster's last transaction, according to the latest probes of `nodes`.

@@ -73,7 +73,11 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
             readings.contains { !$1.crashes.isEmpty } && !readings.contains { $1.seen.lastLogged >= end.sequence }
         let needsRecovery = !isStandby && (continuity.unproven != nil || readings.haveAllCrashed || hasLostInCrash)
         let ledLast: Bool = continuity.record.ledFrom?.position.covers(wanted.excluding(domain)) == true
-        if needsRecovery, lsn > .zero, wasLastPrimary || wroteLast || ledLast,
+        // A node that has kept running was not restored from a backup. Only `RESET MASTER` takes its own GTIDs away.
+        let hasResetBinlog: Bool =
+            !isStandby && continuity.record.syncPoints[endpoint.name]?.nodeID == seen.nodeID
+            && seen.position.sequence(in: domain) < end.sequence
+        if needsRecovery || hasResetBinlog, lsn > .zero, wasLastPrimary || wroteLast || ledLast,
             seen.position.covers(baseline.excluding(domain))
         {
             // The start of the capture finds out what the site has.
