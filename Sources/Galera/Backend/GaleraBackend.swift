@@ -90,6 +90,7 @@ package final class GaleraBackend: DatabaseBackend, GaleraSiteComponent {
         self.copies = SiteCopyServer(nodes, starter)
         seeds = SeedServer(nodes, starter)
 
+        channel.ddlBarrier.copyTable = { [unowned site] in await ConvertedTableCopy.run($0, from: $1, in: site) }
         applyDelay.obstacleToHolding = { [weak runner] in
             if case .refuse(let reason)? = runner?.policy.decide(.hold) { reason } else { nil }
         }

@@ -115,12 +115,18 @@ package struct GaleraSettingChecks {
             + "needed, but this warning stays until the next one"
     }
 
+    /// How to convert a table of a Galera cluster to InnoDB. With nodes that differ, a later change evicts some of them.
+    static let conversionAdvice: String =
+        "replace each such table by a new one with ENGINE=InnoDB, and fill that with INSERT … SELECT on the node that "
+        + "has the rows. Do not use ALTER TABLE, which leaves each node with its own rows; see "
+        + "/usr/share/doc/wolfscale/docs/bridge/operate.md#convert-a-table-to-innodb"
+
     /// Warns of MyISAM and Aria replication. Galera replicates such rows only from clients, not from a replica channel.
     static func otherEngines(_ name: String, mode: String) -> [DiagnosticCheck] {
         guard mode.contains("REPLICATE_MYISAM") || mode.contains("REPLICATE_ARIA") else { return [] }
         let text =
             "\(name): with wsrep_mode = \(mode), rows of MyISAM and Aria tables reach only one node of the other site. "
-            + "Its other nodes lack them. Convert each such table at the primary site: ALTER TABLE … ENGINE=InnoDB"
+            + "Its other nodes lack them. At the primary site, \(conversionAdvice)"
         return [.warning(text)]
     }
 
@@ -207,7 +213,7 @@ package struct GaleraSettingChecks {
             checks.append(
                 .warning(
                     "tables outside InnoDB are not replicated by Galera, and not shipped: "
-                        + foreign.map(\.description).joined(separator: ", ") + "; ALTER TABLE … ENGINE=InnoDB"))
+                        + foreign.map(\.description).joined(separator: ", ") + ". To fix that, \(conversionAdvice)"))
         }
         return checks
     }

@@ -1,4 +1,5 @@
 import ClusterCore
+import MariaDBWire
 import Platform
 
 /// Keeps the relay from sending row changes while DDL before them is still running somewhere.
@@ -6,7 +7,10 @@ import Platform
 package protocol DDLBarrier: AnyObject, Sendable {
     /// Whether all DDL that was sent has finished. When this becomes true, the barrier calls ``BinlogRelay/resume()``.
     var isOpen: Bool { get }
-    func didSend(ddl: GTID)
+    /// Whether further DDL must wait too.
+    var holdsDDL: Bool { get }
+    /// - Parameter statement: Nil unless the transaction is one DDL statement that has succeeded.
+    func didSend(ddl: GTID, _ statement: BinlogDDLStatement?)
 }
 
 package enum GaleraDDLOrder {

@@ -246,7 +246,8 @@ final class RelayBinlogSender {
         {
             heldCreateSelect = gtid
         } else if ddlBarrier?.isOpen != false
-            || GTIDEvent(entry.body)?.flags.isSuperset(of: [.ddl, .standalone]) == true
+            || ddlBarrier?.holdsDDL == false
+                && GTIDEvent(entry.body)?.flags.isSuperset(of: [.ddl, .standalone]) == true
         {
             return true
         }
@@ -272,11 +273,8 @@ final class RelayBinlogSender {
             let head: ByteBuffer? = entry.part == .first ? positions?.adding(to: entry.body, isWhole: false) : nil
             session.send(events: head ?? entry.body)
         }
-        if let ddlBarrier, entry.kind == .transaction || entry.part == .first,
-            BinlogDDLStatement.isDDL(entry.body),
-            GaleraDDLOrder.canBeOvertaken(BinlogDDLStatement(entry.body)?.text ?? "")
-        {
-            ddlBarrier.didSend(ddl: gtid)
+        if let ddlBarrier, entry.kind == .transaction || entry.part == .first, BinlogDDLStatement.isDDL(entry.body) {
+            ddlBarrier.didSend(ddl: gtid, BinlogDDLStatement(entry.body))
         }
         sent.advance(to: gtid)
         sentEntries += 1

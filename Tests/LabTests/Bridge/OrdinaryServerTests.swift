@@ -89,6 +89,45 @@ import Testing
         }
     }
 
+    /// The changes that follow the conversion would evict the node with the channel, if only that node had the rows.
+    @Test func aTableThatIsConvertedToInnoDBHasItsRowsOnEveryStandbyNode() throws {
+        let lab = try BridgeLab(name: "ordinary-engine", nodes: 2, timeouts: GaleraCluster.patient, ordinary: ["a"])
+        try BridgeTests.run(lab) {
+            try lab.start()
+            let server = lab.a.nodes[0]
+            try server.execute(
+                "USE shop", "CREATE TABLE old (id INT PRIMARY KEY, n INT UNIQUE) ENGINE=MyISAM",
+                "INSERT INTO old SELECT seq, seq FROM seq_1_to_5000", "ALTER TABLE old ENGINE=InnoDB",
+                "UPDATE old SET n = -n WHERE id > 4990", "RENAME TABLE old TO converted")
+            try lab.waitUntilEqualPositions(from: lab.a, within: .seconds(30))
+            #expect(try lab.requireEqual() == 5_000)
+            for node in lab.b.nodes { #expect(try node.wsrep("cluster_size") == "2") }
+        }
+    }
+
+    /// The first reset leaves the dump thread waiting in a deleted file of the same name, and the second ends it.
+    @Test func writesAfterResetMasterReachTheStandbySite() throws {
+        let lab = try BridgeLab(name: "ordinary-reset", ordinary: ["a", "b"])
+        try BridgeTests.run(lab) {
+            try lab.start()
+            let server = lab.a.nodes[0]
+            try server.execute("CREATE TABLE shop.t (id INT AUTO_INCREMENT PRIMARY KEY)")
+            func insert(_ count: Int, expecting total: Int) throws {
+                for _ in 0..<count { try server.execute("INSERT INTO shop.t VALUES (NULL)") }
+                try Lab.eventually("the standby site has \(total) rows", within: .seconds(60)) {
+                    try lab.b.nodes[0].execute("SELECT COUNT(*) FROM shop.t").scalar == "\(total)"
+                }
+                try lab.waitUntil(lab.agentB, is: "replica")
+            }
+            try insert(20, expecting: 20)
+            for total in [25, 30] {
+                try server.execute("RESET MASTER")
+                try insert(5, expecting: total)
+            }
+            #expect(try server.execute("SELECT @@read_only IN (0, 'OFF')").scalar == "1")
+        }
+    }
+
     @Test func theLeaseEndsAWriteThatWouldKeepTheServerWritable() throws {
         let lab = try BridgeLab(name: "ordinary-lease", witness: true, ordinary: ["a", "b"])
         try BridgeTests.run(lab) {

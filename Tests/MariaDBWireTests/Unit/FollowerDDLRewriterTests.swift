@@ -1,3 +1,4 @@
+import ClusterCore
 import LabSupport
 import NIOCore
 import Testing
@@ -67,6 +68,17 @@ import Testing
     ])
     func otherDefinitionsStayAsTheyAre(statement: String) {
         #expect(FollowerDDLRewriter.adapted(definition(statement)) == nil)
+    }
+
+    @Test(
+        arguments: [
+            ("ALTER TABLE t ENGINE=InnoDB", "t"),
+            ("alter online table if exists d.`a b` add v int, engine 'innodb'", "a b"),
+            ("ALTER TABLE t ADD engine INT, ENGINE = `InnoDB`", "t"), ("ALTER TABLE t ENGINE=Aria", nil),
+            ("ALTER TABLE t COMMENT 'ENGINE=InnoDB'", nil), ("CREATE TABLE t (a INT) ENGINE=InnoDB", nil),
+        ] as [(String, String?)])
+    func aConversionToInnoDBNamesItsTable(statement: String, table: String?) throws {
+        #expect(try #require(BinlogDDLStatement(definition(statement))).tableConvertedToInnoDB?.name == table)
     }
 
     /// With NO_BACKSLASH_ESCAPES, the first string ends at its backslash.

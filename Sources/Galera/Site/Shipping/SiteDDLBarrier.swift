@@ -1,6 +1,7 @@
 import ClusterCore
 import Jobs
 import Logging
+import MariaDBWire
 import Platform
 import Probes
 import Replication
@@ -15,6 +16,10 @@ final class SiteDDLBarrier: GaleraSiteComponent, DDLBarrier {
     let site: GaleraSite
     private(set) var isOpen: Bool = true
     private var lastDDL: GTIDPosition = GTIDPosition()
+    /// Copies a table from a node to the site's other nodes.
+    var copyTable: (@NodeLoop (TableName, MonitoredGaleraNode) async -> Void)?
+    /// The table that the last DDL converts to InnoDB, and the only node that has got its earlier changes.
+    private var conversion: (table: TableName, source: GaleraNodeID)?
     private lazy var waiting: Job = jobs.makeJob("waiting for all Galera nodes to finish DDL")
 
     /// Short DDL is noticed at once, and long DDL costs few queries.
@@ -33,7 +38,17 @@ final class SiteDDLBarrier: GaleraSiteComponent, DDLBarrier {
         close()
     }
 
-    func didSend(ddl: GTID) {
+    var holdsDDL: Bool { conversion != nil }
+
+    func didSend(ddl: GTID, _ statement: BinlogDDLStatement?) {
+        // Only an ordinary server ships changes outside InnoDB. Elsewhere, such a statement just rebuilds a table.
+        if site.endpoints.count > 1, cluster.otherSites.contains(where: { $0.galera?.isOrdinaryServer == true }),
+            let table = statement?.tableConvertedToInnoDB, let holder = site.channelHolder
+        {
+            conversion = (table, holder)
+        } else if !GaleraDDLOrder.canBeOvertaken(statement?.text ?? "") {
+            return
+        }
         lastDDL.advance(to: ddl)
         close()
     }
@@ -42,7 +57,9 @@ final class SiteDDLBarrier: GaleraSiteComponent, DDLBarrier {
         isOpen = false
         waiting.start { [self] in
             try await waitForNodes()
+            if let conversion, site.channelHolder != nil { await copyTable?(conversion.table, site[conversion.source]) }
             try Task.checkCancellation()
+            conversion = nil
             isOpen = true
             consensus.relay.resume()
         }

@@ -38,7 +38,7 @@ struct CopiedNodeSurvey: Sendable {
             : [
                 """
                 tables outside InnoDB are not replicated, so it has only the rows that \(server.address) had: \
-                \(names). Convert them with ALTER TABLE … ENGINE=InnoDB
+                \(names). To fix that, \(GaleraSettingChecks.conversionAdvice)
                 """
             ]
     }
