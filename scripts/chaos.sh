@@ -12,6 +12,8 @@
 #                     --without a,b leaves out sequences, keylessTable, createSelect or streaming
 #   bridge --commands N   N overlapping commands of an administrator, at three sites with a witness and backups.
 #                     --list only prints them, and --keep leaves the run's folder
+#   bridge --sabotage N   N wrong rows at the standby site, which its agent must notice and repair. --only takes
+#                     arrival, stoppedNode, stoppedSite and seed; --list and --keep are as above
 #   drills            --drills N drills under load, of which every fourth is interrupted; takes --witness and --ordinary
 #   install           no faults: adds a bridge to somebody else's clusters under load. --seeds N runs N seeds from --seed on
 #   copies            no faults: copies a site at a random point of a history, and compares each node and a restore afterwards.
@@ -44,6 +46,10 @@ while [ $# -gt 0 ]; do
         what+=-commands
         arguments+=("$1")
         ;;
+    --sabotage | --sabotage=*)
+        what+=-sabotage
+        arguments+=("$1")
+        ;;
     --mariadb | --mixed)
         run=("$1")
         series=${2:?"$1" needs a release, as 11.8}
@@ -53,7 +59,7 @@ while [ $# -gt 0 ]; do
     esac
     shift
 done
-[ "$what" != chaos-copies ] || need_packages galera-arbitrator-4 >&2
+[[ $what != chaos-copies && $what != *-sabotage ]] || need_packages galera-arbitrator-4 >&2
 [[ " ${arguments[*]} " != *" --mariadb-tests "* ]] || need_packages mariadb-test-data >&2
 if [ $wants_build = yes ]; then
     { need_build_packages; need_server_packages; need_packages iproute2 nftables e2fsprogs xfsprogs; build --product wolfscale; build --product wolfscale-lab; } >&2

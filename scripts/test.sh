@@ -199,6 +199,7 @@ slow_server_tests() {
     root_job "the tutorial, from the installed package" Tests/Tutorial/run.sh
     chaos "faults of a bridge" scripts/chaos.sh bridge --rest 40000 --faults 5 --restores 2 \
         --only sourceKilled,targetFrozen,agentAKilled,linkHangs,donor
+    chaos "a few wrong rows at a standby site" scripts/chaos.sh bridge --sabotage 10 --only arrival,stoppedNode
     power_job "a few power cuts of a bridge" scripts/chaos.sh bridge --power --seed 1 --faults 5
     root_job "a few faults under load" scripts/chaos.sh --no-build --seed "$seed" --faults 6 --rest 5000
     root_job "the files of a release" Tests/Deploy/release-test.sh
@@ -264,6 +265,7 @@ faults() {
     # With the slow tier's seed: an empty site, and two circular pairs, with steps in a wrong order.
     job "a bridge is added to clusters in production" scripts/chaos.sh install --no-build --seed 9 --seeds 2
     chaos "overlapping commands on a bridge" scripts/chaos.sh bridge --commands 30
+    chaos "wrong rows at a standby site" scripts/chaos.sh bridge --sabotage 32
     chaos "faults during DDL" scripts/chaos.sh --definitions --switchovers --rest 100000 --faults 6
     root_job "faults of WAN links" scripts/chaos.sh --no-build --seed "$seed" --wan --faults 5
     if need_minio; then

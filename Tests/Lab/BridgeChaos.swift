@@ -100,6 +100,8 @@ struct BridgeChaos: ParsableCommand {
             coldLoad?.sample()
             // Some faults hit a backup in progress.
             if restores > 0, index % 3 == 1 { _ = try lab.agentA.http("POST", "/backup") }
+            // A fault may restart an agent, which resets its counter.
+            try lab.requireNoRowDifferenceReported()
             let mark = Workload.now
             let before = workload.acknowledgedCount
             try injector.inflict(fault)
@@ -132,6 +134,7 @@ struct BridgeChaos: ParsableCommand {
         if let samples = standingBacklog?.stop() { report(samples) }
         try lab.waitUntilEqualPositions(from: try lab.primary().cluster)
         let rows = try lab.requireEqual()
+        try lab.requireNoRowDifferenceReported()
         let audit = BridgeAudit(lab: lab, workload: workload)
         let exported = try audit.requireNothingLost()
         try audit.requireOneWritableSite(except: injector.forcedPeriods)

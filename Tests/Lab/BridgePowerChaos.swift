@@ -60,7 +60,7 @@ struct BridgePowerChaos: ParsableCommand {
     }
 
     /// - Parameter names: Separated by commas; nil selects all cases.
-    private static func cases<Kind: CaseIterable & RawRepresentable<String>>(named names: String?) throws -> [Kind] {
+    static func cases<Kind: CaseIterable & RawRepresentable<String>>(named names: String?) throws -> [Kind] {
         guard let names else { return Array(Kind.allCases) }
         return try names.components(separatedBy: ",").map { name in
             guard let kind = Kind(rawValue: name) else {

@@ -72,6 +72,7 @@ struct HostileChaos: ParsableCommand {
             return "read_only \(nodes), \(repairs) fences and reloads, \(lab.resynchronisations) resynchronisations"
         }
         try lab.waitUntilEqualPositions(from: lab.a)
+        try lab.requireNoRowDifferenceReported()
         printLine(try Lab.run(Lab.agent, ["verify", "--all-nodes", "--config", lab.agentA.configuration]).output)
         failed = false
     }

@@ -12,7 +12,7 @@ struct LabCommand: ParsableCommand {
             BackupChaos.self, SiteCopyBenchmark.self, RestoreBenchmark.self, SitesBenchmark.self,
             RecordFormat.self, PowerChaos.self, StarvedHost.self, SiteBackupBenchmark.self, InstallationChaos.self,
             BridgePowerChaos.self, CopyChaos.self, HostileChaos.self, LargeCopyBenchmark.self,
-            ColdReplicaBenchmark.self, DrillChaos.self, BridgeCommandChaos.self,
+            ColdReplicaBenchmark.self, DrillChaos.self, BridgeCommandChaos.self, BridgeSabotageChaos.self,
         ])
 }
 

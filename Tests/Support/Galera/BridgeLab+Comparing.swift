@@ -78,6 +78,22 @@ extension BridgeLab {
         return first?.tables.values.reduce(0) { $0 + $1.rows } ?? 0
     }
 
+    /// How many differences the row checks of the running agents have confirmed since those agents started.
+    func rowDifferenceCount() throws -> Int {
+        try siteAgents.filter(\.agentIsRunning).flatMap { agent in
+            try PrometheusText.parse(String(decoding: agent.http("GET", "/metrics").body, as: UTF8.self))
+                .samples("wolfscale_row_check_differences_total")
+        }.reduce(0) { $0 + Int($1.value) }
+    }
+
+    /// Throws if the row check has reported a difference. Call this in a run that does nothing to make rows differ.
+    public func requireNoRowDifferenceReported() throws {
+        let count: Int = try rowDifferenceCount()
+        guard count == 0 else {
+            throw LabError("the row check has reported \(count) differences; see the agents' logs")
+        }
+    }
+
     /// So many rows, and a sum over them that does not depend on their order.
     private struct TableContent: Equatable {
         var rows = 0

@@ -216,6 +216,7 @@ public final class DrillLab {
         try workload.whilePaused {
             try bridge.waitUntilEqualPositions(from: bridge.primary().cluster)
             try bridge.requireEqual()
+            try bridge.requireNoRowDifferenceReported()
             _ = try BridgeAudit(lab: bridge, workload: workload).requireNothingLost()
         }
         let nodes = bridge.clusters.flatMap(\.nodes)

@@ -100,8 +100,8 @@ public final class GaleraNode: Sendable {
     /// - Parameters:
     ///   - peers: group addresses to join; empty makes a new primary component.
     ///   - position: where a killed node stands, as `--wsrep-recover` says it.
-    func start(joining peers: [GaleraNode]?, from position: String? = nil) throws {
-        var command = [Lab.server(of: name), "--defaults-file=\(folder)/my.cnf", "--user=root"]
+    func start(joining peers: [GaleraNode]?, from position: String? = nil, options: [String] = []) throws {
+        var command = [Lab.server(of: name), "--defaults-file=\(folder)/my.cnf", "--user=root"] + options
         if let peers, !isOrdinary {
             command.append(
                 peers.isEmpty
@@ -113,6 +113,17 @@ public final class GaleraNode: Sendable {
         let shell = ["/bin/sh", "-c", "echo $$ >\"$0\"; exec \"$@\"", pidFile]
         let started = try GuardedProcess(place.prefix + shell + command)
         process.withLock { $0 = started }
+    }
+
+    /// Starts the stopped node without Galera, its binlog and its port, calls `body` with a session, and stops it.
+    func runStandalone(_ body: (SQLSession) throws -> Void) throws {
+        try start(
+            joining: nil, options: ["--wsrep-on=OFF", "--wsrep-provider=none", "--skip-log-bin", "--skip-networking"])
+        try body(
+            Lab.eventually("\(name) runs standalone") {
+                try SQLSession(SQLConfiguration(address: .unix(socket), user: "root"))
+            })
+        try stop()
     }
 
     public var isRunning: Bool { process.withLock { $0?.isRunning ?? false } }

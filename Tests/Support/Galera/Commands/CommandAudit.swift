@@ -35,6 +35,7 @@ struct CommandAudit {
     /// - Parameter mayHaveFailedOver: Whether an agent was stopped since the last check point.
     mutating func requireCorrectData(mayHaveFailedOver: Bool) throws {
         try GaleraNode.requireEqualDumps(nodes, options: Self.dumpOptions)
+        try bridge.requireNoRowDifferenceReported()
         let found: [Substring] = try nodes[0].dump(Self.constantDump)
         guard found == constantData else {
             throw LabError("data has changed that only drills write: \(GaleraNode.difference(constantData, found))")

@@ -95,6 +95,7 @@ public struct CopyDifferential {
             try requireEqual(expected, $0.configuration, as: "the restore")
         }
         if !isPhysical { try restoreSingleTables(lab, through: gtid) }
+        try lab.requireNoRowDifferenceReported()
         Lab.tell("seed \(seed): equal after \(count) statements in \(histories.count) schemas")
     }
 

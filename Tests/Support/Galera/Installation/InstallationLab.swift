@@ -106,6 +106,7 @@ public final class InstallationLab {
             throw LabError("site B was reloaded, although it could be adopted")
         }
         try GaleraNode.requireEqualDumps(servers)
+        try bridge.requireNoRowDifferenceReported()
         for cluster in bridge.clusters {
             for node in cluster.nodes { try cluster.existing?.requireServiceAccounts(on: node, site: cluster.name) }
         }
