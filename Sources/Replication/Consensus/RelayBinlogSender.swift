@@ -247,7 +247,8 @@ final class RelayBinlogSender {
         {
             heldCreateSelect = gtid
         } else if ddlBarrier?.isOpen != false
-            || GTIDEvent(entry.body)?.flags.isSuperset(of: [.ddl, .standalone]) == true
+            || ddlBarrier?.holdsDDL == false
+                && GTIDEvent(entry.body)?.flags.isSuperset(of: [.ddl, .standalone]) == true
         {
             return true
         }
@@ -273,11 +274,8 @@ final class RelayBinlogSender {
             let head: ByteBuffer? = entry.part == .first ? positions?.adding(to: entry.body, isWhole: false) : nil
             session.send(events: head ?? entry.body)
         }
-        if let ddlBarrier, entry.kind == .transaction || entry.part == .first,
-            BinlogDDLStatement.isDDL(entry.body),
-            GaleraDDLOrder.canBeOvertaken(BinlogDDLStatement(entry.body)?.text ?? "")
-        {
-            ddlBarrier.didSend(ddl: gtid)
+        if let ddlBarrier, entry.kind == .transaction || entry.part == .first, BinlogDDLStatement.isDDL(entry.body) {
+            ddlBarrier.didSend(ddl: gtid, BinlogDDLStatement(entry.body))
         }
         if let onDefinition, entry.kind == .transaction, BinlogDDLStatement.isDDL(entry.body),
             let statement = BinlogDDLStatement(entry.body)
