@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Faults at random on a cluster under load; nothing acknowledged may be missing, nothing refused may be there.
-#   scripts/chaos.sh [bridge | drills | install | copies | backup | hostile] [--faults N] [--seed S] [--acts] [--json] [--only a,b] [--through-proxy [--pool N]] [--tls] [--no-build]
+#   scripts/chaos.sh [bridge | drills | install | copies | alarms | backup | hostile] [--faults N] [--seed S] [--acts] [--json] [--only a,b] [--through-proxy [--pool N]] [--tls] [--no-build]
 #   bridge            two Galera clusters and the bridge between them; --witness adds automatic failover.
 #                     The standby site is kept behind, so that faults hit batches; --no-backlog lets it keep up
 #                     --cold adds order entry and DDL on tables larger than memory
@@ -18,6 +18,7 @@
 #   install           no faults: adds a bridge to somebody else's clusters under load. --seeds N runs N seeds from --seed on
 #   copies            no faults: copies a site at a random point of a history, and compares each node and a restore afterwards.
 #                     --seeds N runs N seeds; --mariadb-tests takes the histories from MariaDB's own test files
+#   alarms            no faults: runs such histories through a bridge, whose row check must report nothing; options as for copies
 #   backup            backups to MinIO, and restores to random moments
 #   hostile           no faults: a badly behaved application for --minutes N, against a cluster or a --bridge
 #   --power           power cuts and hung disks, on loop devices, with the server settings that the seed picks; needs root.
@@ -34,7 +35,7 @@ set -euo pipefail
 arguments=()
 wants_build=yes
 what=chaos
-case "${1:-}" in bridge | drills | install | copies | backup | hostile) what=chaos-$1; shift ;; esac
+case "${1:-}" in bridge | drills | install | copies | alarms | backup | hostile) what=chaos-$1; shift ;; esac
 [ "$what" != chaos-backup ] || need_minio || die "this needs MinIO: install micromamba, or set WOLFSCALE_MINIO to the program"
 series=
 run=()

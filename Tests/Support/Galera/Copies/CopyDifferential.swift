@@ -13,31 +13,18 @@ public struct CopyDifferential {
     private let histories: [SchemaHistory]
 
     private static let timeZones: [String] = ["UTC", "America/New_York", "Asia/Kathmandu"]
-    private static let mariaDBTests: [String] = ["/usr/share/mysql/mysql-test", "/usr/share/mariadb/mariadb-test"]
 
     /// Six consecutive seeds cover both kinds of copy in each time zone.
     ///
     /// - Parameter testFiles: How many of MariaDB's own test files make the history; 0 for a generated one.
     public init(seed: UInt64, testFiles: Int = 0) throws {
         (self.seed, isPhysical, timeZone) = (seed, seed % 2 == 0, Self.timeZones[Int(seed % 3)])
-        var (generator, random): (SchemaHistoryGenerator, SplitMix64) = (.init(seed: seed), SplitMix64(seed: seed))
+        var generator: SchemaHistoryGenerator = SchemaHistoryGenerator(seed: seed)
         guard testFiles > 0 else {
             histories = [.knownHazards] + (1...3).map { generator.history(of: "generated_\($0)") }
             return
         }
-        guard let root = Self.mariaDBTests.first(where: { FileManager.default.fileExists(atPath: $0 + "/main") }) else {
-            throw LabError("MariaDB's test files are missing; install mariadb-test-data")
-        }
-        let files: [String] = try FileManager.default.contentsOfDirectory(atPath: root + "/main").filter {
-            $0.hasSuffix(".test")
-        }
-        var found: [SchemaHistory] = []
-        for file in files.sorted().shuffled(using: &random) where found.count < testFiles {
-            if let history = SchemaHistory(mariaDBTest: "\(root)/main/\(file)", using: &random) {
-                found.append(history)
-            }
-        }
-        histories = found
+        histories = try SchemaHistory.fromMariaDBTests(count: testFiles, seed: seed)
     }
 
     /// Throws at the first difference, after printing the logs.

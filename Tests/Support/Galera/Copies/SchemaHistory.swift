@@ -69,6 +69,26 @@ public struct SchemaHistory: Sendable {
         after.removeAll { $0.lowercased().hasPrefix("drop") }
     }
 
+    /// Histories from random files of MariaDB's main test suite.
+    static func fromMariaDBTests(count: Int, seed: UInt64) throws -> [SchemaHistory] {
+        var random: SplitMix64 = SplitMix64(seed: seed)
+        guard let root = Self.mariaDBTests.first(where: { FileManager.default.fileExists(atPath: $0 + "/main") }) else {
+            throw LabError("MariaDB's test files are missing; install mariadb-test-data")
+        }
+        let files: [String] = try FileManager.default.contentsOfDirectory(atPath: root + "/main").filter {
+            $0.hasSuffix(".test")
+        }
+        var found: [SchemaHistory] = []
+        for file in files.sorted().shuffled(using: &random) where found.count < count {
+            if let history = SchemaHistory(mariaDBTest: "\(root)/main/\(file)", using: &random) {
+                found.append(history)
+            }
+        }
+        return found
+    }
+
+    private static let mariaDBTests: [String] = ["/usr/share/mysql/mysql-test", "/usr/share/mariadb/mariadb-test"]
+
     /// From 11.2 on, even the nodes of one cluster get different generated values from a session in another zone.
     fileprivate static let foreignZone: String = "IF(0 /*M!110200 + 1 */, 'SYSTEM', '+11:00')"
 
