@@ -100,8 +100,6 @@ struct BridgeChaos: ParsableCommand {
             coldLoad?.sample()
             // Some faults hit a backup in progress.
             if restores > 0, index % 3 == 1 { _ = try lab.agentA.http("POST", "/backup") }
-            // A fault may restart an agent, which resets its counter.
-            try lab.requireNoRowDifferenceReported()
             let mark = Workload.now
             let before = workload.acknowledgedCount
             try injector.inflict(fault)

@@ -98,9 +98,12 @@ import Testing
             try server.execute(
                 "USE shop", "CREATE TABLE old (id INT PRIMARY KEY, n INT UNIQUE) ENGINE=MyISAM",
                 "INSERT INTO old SELECT seq, seq FROM seq_1_to_5000", "ALTER TABLE old ENGINE=InnoDB",
-                "UPDATE old SET n = -n WHERE id > 4990", "RENAME TABLE old TO converted")
+                "UPDATE old SET n = -n WHERE id > 4990", "RENAME TABLE old TO converted",
+                "CREATE TABLE keyless (n INT) ENGINE=Aria", "INSERT INTO keyless SELECT seq MOD 3 FROM seq_1_to_10",
+                "ALTER TABLE keyless ENGINE=InnoDB", "UPDATE keyless SET n = 7 WHERE n = 1")
             try lab.waitUntilEqualPositions(from: lab.a, within: .seconds(30))
-            #expect(try lab.requireEqual() == 5_000)
+            #expect(try lab.requireEqual() == 5_010)
+            try lab.requireNoRowDifferenceReported()
             for node in lab.b.nodes { #expect(try node.wsrep("cluster_size") == "2") }
         }
     }

@@ -88,7 +88,7 @@ extension BridgeLab {
 
     /// Throws if the row check has reported a difference. Call this in a run that does nothing to make rows differ.
     public func requireNoRowDifferenceReported() throws {
-        let count: Int = try rowDifferenceCount()
+        let count: Int = try max(rowDifferenceCount(), differencesLogged)
         guard count == 0 else {
             throw LabError("the row check has reported \(count) differences; see the agents' logs")
         }

@@ -264,6 +264,9 @@ public final class BridgeLab: @unchecked Sendable {
     /// How often a resynchronisation has begun to change rows.
     var replacementsBegun: Int { timesLogged("that will be replaced are saved") }
 
+    /// How often the agents have logged that a table differs. Unlike their metrics, this survives restarts.
+    var differencesLogged: Int { timesLogged("`wolfscale status` shows what happens next") }
+
     /// - Parameter agent: Nil for all agents.
     private func timesLogged(_ text: String, by agent: LabNode? = nil) -> Int {
         let logs: [String] = agent.map { [$0.log] } ?? agents.map(\.log)

@@ -5,6 +5,7 @@ import Logging
 import MariaDBClient
 import Platform
 import Probes
+import Reconciler
 import Replication
 
 /// Copies a table that was just converted to InnoDB from the node with the replica channel to the site's other nodes.
@@ -51,12 +52,15 @@ struct ConvertedTableCopy {
             if try await runner.query(table.wholeChecksum).rows != expected { differing.append(node) }
         }
         if differing.isEmpty { return }
-        guard table.hasKey else { throw AgentError("it has no primary key by which its rows can be read in ranges") }
+        let rowCount: Int = expected.first?[0].flatMap { Int($0) } ?? 0
+        guard table.hasKey || rowCount <= CrossSiteTableRepair.keylessRowsMax else {
+            throw AgentError("it has \(rowCount) rows, and no primary key by which they can be read in ranges")
+        }
         for node in differing { try await node.require(.repair) }
-        try await copy(table, from: reader, to: differing)
+        let replaced: String? = try await copy(table, from: reader, to: differing)
         let text: String =
             "copied \(name) from \(source.name) to \(differing.map(\.name).joined(separator: ", ")) after its "
-            + "conversion to InnoDB"
+            + "conversion to InnoDB" + (replaced.map { "; the rows that it has replaced are in \($0)" } ?? "")
         site.logger.notice("\(text)")
         site.history.record("galera", text)
     }
@@ -67,13 +71,15 @@ struct ConvertedTableCopy {
         return SQLRunner(login, deadline: readDeadline, name: "converted-table")
     }
 
+    /// - Returns: The folder with the rows that were replaced; nil if there were none.
     private func copy(_ table: TableChecksumQueries, from reader: SQLRunner, to nodes: [MonitoredGaleraNode])
-        async throws
+        async throws -> String?
     {
         let source: RepairableTable = try await reader.run { session throws(SQLError) in
             try RepairableTable(table, session)
         }
-        let repair: StandbyTableRepair = try await StandbyTableRepair(table, on: nodes)
+        let export: RepairExport = RepairExport(in: site.orphanDirectory, at: site.clock.date)
+        let repair: StandbyTableRepair = try await StandbyTableRepair(table, on: nodes, export: export)
         defer { repair.close() }
         // All deletes precede all inserts, because a wrong row may hold the unique key of a row in another range.
         for inserts in [false, true] {
@@ -97,14 +103,15 @@ struct ConvertedTableCopy {
                 rest.after = range.through
             } while rest.after != nil
         }
-        try await repair.commit()
+        return try await repair.commit()
     }
 
     /// Groups the digests of rows by the rows' size, to bound the agent's memory.
     private static func batches(of rows: [TableChecksumQueries.RowSummary]) -> [[String]] {
         var batches: [[String]] = []
         var bytes: Int = 0
-        for row in rows {
+        // A digest selects all copies of a row in a table without a key.
+        for row in rows where row.digest != batches.last?.last {
             if batches.isEmpty || bytes + row.bytes > batchBytesMax {
                 batches.append([])
                 bytes = 0

@@ -22,7 +22,7 @@ struct CrossSiteTableRepair {
     nonisolated static let rowBytesMax: Int = 8 << 20
     /// Each request costs several round trips, so even the smallest range is large. Its digests fit into one frame.
     private static let rangeRows: ClosedRange<Int> = 2_000...200_000
-    private nonisolated static let keylessRowsMax: Int = 10_000
+    nonisolated static let keylessRowsMax: Int = 10_000
     private static let rangesPerRound: Int = 10
     private static let batchBytesMax: Int = 1 << 20
     private static let fragmentBytesMax: Int = 256 << 10

@@ -55,8 +55,7 @@ public struct SabotageAct: Sendable, CustomStringConvertible {
         }
     }
 
-    /// No table's name is the beginning of another's.
-    var table: String { "\(LabNode.schema).act_\(number)_rows" }
+    var table: String { "\(LabNode.schema).act_\(number)" }
     public var kind: String { "\(moment.rawValue) \(damage.rawValue)" }
     public var description: String { "\(table): \(kind) on \(node.map { "b\($0 + 1)" } ?? "all nodes")" }
 

@@ -55,16 +55,17 @@ public final class SabotageLab {
         let begun: Double = Workload.now
         var hidden: [SabotageAct] = acts
         while !hidden.isEmpty {
-            let reasons: [String] = try reportedDifferences()
-            if let reason = reasons.first(where: { text in !acts.contains { text.contains($0.table) } }) {
-                throw LabError("status reports a difference that the saboteur has not made: \(reason)")
+            let reported: [String: Set<String>] = try reportedDifferences()
+            for (table, nodes) in reported
+            where !acts.contains(where: { $0.table == table && nodes.isSubset(of: damagedNodes(by: $0)) }) {
+                throw LabError("status reports \(table) on \(nodes.sorted()), but the acts are \(acts)")
             }
             let seconds: Double = Workload.now - begun
             guard seconds <= Self.noticeSecondsMax else {
                 throw LabError("not noticed within \(Int(Self.noticeSecondsMax)) s: \(hidden)")
             }
             hidden.removeAll { act in
-                let isReported: Bool = reasons.contains { $0.contains(act.table) }
+                let isReported: Bool = reported[act.table] != nil
                 // A table can be unreadable for a moment, as during a state transfer.
                 guard isReported || (try? saboteur.hasEqualRows(act)) == true else { return false }
                 outcomes.append((act, seconds, isReported))
@@ -74,9 +75,17 @@ public final class SabotageLab {
         }
     }
 
-    private func reportedDifferences() throws -> [String] {
-        let problems: [[String: Any]] = try bridge.status(bridge.agentB)["problems"] as? [[String: Any]] ?? []
-        return problems.filter { $0["code"] as? String == "rows_differ" }.compactMap { $0["reason"] as? String }
+    /// The tables that the standby site's status lists as different, with the addresses of their nodes.
+    private func reportedDifferences() throws -> [String: Set<String>] {
+        let status: [String: Any] = try bridge.status(bridge.agentB)
+        let sites: [[String: Any]]? = (status["bridge"] as? [String: Any])?["sites"] as? [[String: Any]]
+        let listed: [[String: Any]] =
+            (sites?.first?["rows"] as? [String: Any])?["differences"] as? [[String: Any]] ?? []
+        return listed.reduce(into: [:]) { $0[$1["table"] as? String ?? ""] = Set($1["endpoints"] as? [String] ?? []) }
+    }
+
+    private func damagedNodes(by act: SabotageAct) -> Set<String> {
+        Set(bridge.b.nodes.enumerated().filter { act.hits(nodeAt: $0.offset) }.map(\.element.address))
     }
 
     private func awaitHealthy() throws {
