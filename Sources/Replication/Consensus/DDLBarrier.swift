@@ -1,11 +1,14 @@
 import ClusterCore
 import Platform
 
-/// Keeps the relay from sending row changes while DDL before them is still running somewhere.
+/// Keeps the relay from sending row changes while DDL before them is still running somewhere, and from sending DDL that
+/// would damage a state transfer.
 @NodeLoop
 package protocol DDLBarrier: AnyObject, Sendable {
     /// Whether all DDL that was sent has finished. When this becomes true, the barrier calls ``BinlogRelay/resume()``.
     var isOpen: Bool { get }
+    /// Whether DDL may be sent now. If not, the barrier calls ``BinlogRelay/resume()`` when it may.
+    func admitsDDL() -> Bool
     func didSend(ddl: GTID)
 }
 

@@ -240,19 +240,27 @@ final class RelayBinlogSender {
         return false
     }
 
-    /// DDL itself passes, because every node runs it after all that came before. `CREATE TABLE … SELECT` has rows too.
+    /// DDL does not wait for earlier DDL, because every node runs it after all that came before. `CREATE TABLE … SELECT`
+    /// has rows too.
     private func passesDDLBarrier(_ entry: RaftLogEntry) -> Bool {
         if holdsCreateSelect, CreateTableSelect(entry.body)?.hasRows == true, let gtid = entry.gtid, !skip.covers(gtid)
         {
             heldCreateSelect = gtid
-        } else if ddlBarrier?.isOpen != false
-            || GTIDEvent(entry.body)?.flags.isSuperset(of: [.ddl, .standalone]) == true
+        } else if !isHeldDDL(entry),
+            ddlBarrier?.isOpen != false || GTIDEvent(entry.body)?.flags.isSuperset(of: [.ddl, .standalone]) == true
         {
             return true
         }
         pause = .barrier
         session.flush()
         return false
+    }
+
+    private func isHeldDDL(_ entry: RaftLogEntry) -> Bool {
+        guard let ddlBarrier, let gtid = entry.gtid, !skip.covers(gtid), BinlogDDLStatement.isDDL(entry.body) else {
+            return false
+        }
+        return !ddlBarrier.admitsDDL()
     }
 
     private func serveFragment(_ batch: LogBatch) throws {

@@ -109,6 +109,7 @@ package final class ModelSiteNode: SiteNode {
             seen.members = cluster.members.map { GaleraMember(id: $0.groupID, name: $0.name, address: "\($0.address)") }
             (seen.confID, seen.clusterSize) = (cluster.confID, cluster.members.count)
             seen.view = GaleraView(id: cluster.confID, seqno: cluster.viewSeqno)
+            seen.localState = node.localState
         } else {
             (seen.isPrimaryComponent, seen.clusterStatus, seen.confID) = (false, "non-Primary", .max)
             (seen.isReady, seen.localState, seen.localStateComment) = (false, 0, "Initialized")

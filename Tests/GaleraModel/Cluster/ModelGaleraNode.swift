@@ -61,6 +61,8 @@ package final class ModelGaleraNode {
     package var isCutOffFromAgent: Bool = false
     /// Whether the node is cut off from the other nodes.
     package var isPartitioned: Bool = false { didSet { if isPartitioned { cluster.suspect(self) } } }
+    /// The `wsrep_local_state` of a member: 1 while it is joining, 2 while it is a donor, and 4 when it is synced.
+    package var localState: Int = 4
     package var isDiskHung: Bool = false { didSet { if isResponsive { catchUp() } } }
 
     init(number: Int, of cluster: ModelGaleraCluster) {

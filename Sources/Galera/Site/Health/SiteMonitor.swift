@@ -170,6 +170,7 @@ final class SiteMonitor: GaleraSiteComponent {
                 return .restarting(reason: reason)
             }
             guard channel.hasBacklog, still >= Self.applierPauseMax else { return nil }
+            if let donor = channel.ddlBarrier.awaitedDonor { return .stateTransfer(donor: donor.name) }
             return still >= Self.applierStallMax ? .applierStalled : .applierPaused
         case .waiting, .following, .promoting, .sourcing, .draining, .fenced, .diverged, .needsCopy, .drilling,
             .stopped:

@@ -69,6 +69,8 @@ extension SiteProblem {
         case fetching(reason: String)
         /// The channel was restarted, and has applied nothing since.
         case restarting(reason: String)
+        /// The next transaction is DDL, which waits until this donor has finished a state transfer.
+        case stateTransfer(donor: String)
         /// The channel runs and has applied nothing for a few seconds.
         case applierPaused
         /// The channel runs and has applied nothing for a minute.

@@ -218,6 +218,10 @@ enum SiteProblem {
             Problem(
                 .repairsPaused, reason: "nothing arrives at this site, because its replica channel is stopped",
                 action: "waiting, because repairs are paused until \(until)", advice: "run `wolfscale resume`")
+        case .stateTransfer(let donor):
+            Problem(
+                .applierSlow, reason: "this site applies nothing, because DDL would damage the node that is joining it",
+                action: "waiting until \(donor) has finished its state transfer")
         case .applierPaused:
             Problem(
                 .applierSlow, reason: "this site has applied nothing for several seconds, although the log has more",

@@ -17,7 +17,7 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
     let comparator: SiteGTIDHistoryCheck
     private let relayServer: any RelayListener
     private let relayAddress: PeerAddress
-    private let ddlBarrier: SiteDDLBarrier
+    let ddlBarrier: SiteDDLBarrier
     private var loginCount: UInt64 = 0
     /// The node that has, or may have, the replica channel.
     var holder: GaleraNodeID?

@@ -5,17 +5,20 @@ import Platform
 import Probes
 import Replication
 
-/// Holds back the rows after DDL until every synced node has finished that DDL.
+/// Holds back the rows after DDL until every synced node has finished that DDL, and holds back DDL during an SST.
 ///
 /// Galera's parallel appliers let a write overtake DDL that does not name its table. If a foreign key connects the two
 /// tables, the write takes a lock that the DDL needs, and then waits for its turn to commit. The node hangs until it is
 /// killed. A node with a backlog is nearly always far enough behind for that. (decision 64)
+///
+/// DDL that a donor applies during an SST can leave the joiner with a `.frm` file that disagrees with InnoDB.
 @NodeLoop
 final class SiteDDLBarrier: GaleraSiteComponent, DDLBarrier {
     let site: GaleraSite
     private(set) var isOpen: Bool = true
     private var lastDDL: GTIDPosition = GTIDPosition()
     private lazy var waiting: Job = jobs.makeJob("waiting for all Galera nodes to finish DDL")
+    private lazy var holding: Job = jobs.makeJob("holding back DDL during a state transfer")
 
     /// Short DDL is noticed at once, and long DDL costs few queries.
     private static let pollIntervals: ClosedRange<Duration> = .milliseconds(2) ... .milliseconds(250)
@@ -31,6 +34,32 @@ final class SiteDDLBarrier: GaleraSiteComponent, DDLBarrier {
     func channelWillStart(after preamble: GTID?) {
         lastDDL = GTIDPosition(preamble.map { [$0] } ?? [])
         close()
+    }
+
+    /// The donor of the state transfer for which DDL is waiting; nil if none is waiting.
+    var awaitedDonor: MonitoredGaleraNode? { holding.isRunning ? donorOfJoiner : nil }
+
+    func admitsDDL() -> Bool {
+        guard let donor = donorOfJoiner else { return true }
+        holding.startIfDue { [self] in
+            logger.notice("DDL is held back until \(donor.name) has finished its state transfer")
+            while donorOfJoiner != nil { try await clock.sleep(for: Self.pollIntervals.upperBound) }
+            consensus.relay.resume()
+        }
+        return false
+    }
+
+    /// A node that sends its files to a joining node. The donor waits ten seconds before it begins, so the last probe is
+    /// recent enough. A backup lock and the agent's own copies make a donor too, but have no joiner, and are safe.
+    private var donorOfJoiner: MonitoredGaleraNode? {
+        // A promotion needs the whole log, and must not wait for hours.
+        guard case .following = site.state, !cluster.isLeader,
+            let donor = site.endpoints.first(where: { $0.isReachable && $0.observation?.isDonor == true })
+        else { return nil }
+        // A joiner usually accepts no connections until it has the files.
+        let hasJoiner: Bool =
+            !site.discovery.unreachedMembers.isEmpty || site.endpoints.contains { $0.verdict == .joining }
+        return hasJoiner ? donor : nil
     }
 
     func didSend(ddl: GTID) {
