@@ -51,6 +51,8 @@ package struct MBStreamChunk {
 package struct MBStreamInfoReader {
     /// The complete info files, by their names without the prefix that MariaDB 11.1 has changed: `binlog_info`.
     package private(set) var files: [String: String] = [:]
+    /// The tables and views whose definitions the stream has, as the paths of their `.frm` files without that suffix.
+    package private(set) var tables: Set<String> = []
     private var open: [String: [UInt8]] = [:]
     /// The beginning of a chunk that cannot be handled yet.
     private var pending: [UInt8] = []
@@ -72,6 +74,7 @@ package struct MBStreamInfoReader {
         var input: ByteBuffer = ByteBuffer(bytes: exchange(&pending, with: []))
         input.writeBytes(piece[exchange(&remainingBytes, with: 0)...])
         while remainingBytes == 0, let chunk = MBStreamChunk(startOf: input) {
+            if chunk.kind == .endOfFile, chunk.path.hasSuffix(".frm") { tables.insert(String(chunk.path.dropLast(4))) }
             let name: String? = Self.prefixes.first(where: chunk.path.hasPrefix).flatMap { prefix in
                 chunk.path.utf8.contains(UInt8(ascii: "/")) ? nil : String(chunk.path.dropFirst(prefix.count))
             }

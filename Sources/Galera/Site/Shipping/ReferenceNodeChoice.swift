@@ -11,6 +11,15 @@ import Replication
 /// disabled, or that the agent has quarantined.
 @NodeLoop
 final class ReferenceNodeChoice: GaleraSiteComponent {
+    private struct Candidate {
+        let node: MonitoredGaleraNode
+        let tables: Int
+        let clients: Int
+        let isInUse: Bool
+
+        var cost: (Int, Int, Int) { (-tables, clients, isInUse ? 1 : 0) }
+    }
+
     private let capture: BridgeBinlogCapture
 
     /// How long the donor of the previous copy may take to catch up.
@@ -45,21 +54,24 @@ final class ReferenceNodeChoice: GaleraSiteComponent {
     ///
     /// A node with fewer tables than another is skipped. A power cut may have taken a `.frm` file from it, and its
     /// snapshot would make the other site drop that table.
-    func forSnapshot() async throws -> MonitoredGaleraNode {
-        var best: (node: MonitoredGaleraNode, cost: (Int, Int, Int))?
+    func forSnapshot() async throws -> MonitoredGaleraNode { try await candidates()[0].node }
+
+    /// The nodes that can be copied, the best first; never empty.
+    private func candidates() async throws -> [Candidate] {
+        var candidates: [Candidate] = []
         for node in syncedNodes where knowsPosition(node) {
             let clients: Int = try await node.connection.clientCount()
-            let cost: (Int, Int, Int) = (-(try await tableCount(at: node)), clients, node.id == site.inUse ? 1 : 0)
-            if best.map({ cost < $0.cost }) ?? true { best = (node, cost) }
+            let tables: Int = try await tableCount(at: node)
+            candidates.append(Candidate(node: node, tables: tables, clients: clients, isInUse: node.id == site.inUse))
         }
-        guard let best else {
+        guard !candidates.isEmpty else {
             throw ServerControlError.wrongState(
                 """
                 no Galera node of \(identity.nodeID) is synced and has proven GTIDs, so none can be copied; \
                 `wolfscale status` there shows each node's state
                 """)
         }
-        return best.node
+        return candidates.sorted { $0.cost < $1.cost }
     }
 
     /// The node to copy physically. Load balancers avoid a donor, so the cluster's last synced node is never taken.
@@ -72,7 +84,25 @@ final class ReferenceNodeChoice: GaleraSiteComponent {
                 "a physical copy needs two synced Galera nodes, so that applications keep one while the other is the donor; start another node"
             )
         }
-        return try await forSnapshot()
+        return try selectableDonor(among: try await candidates())
+    }
+
+    /// The best node that Galera selects when it is asked for it by name. A donor pauses its writes, so a node with
+    /// clients never stands in for one without.
+    private func selectableDonor(among candidates: [Candidate]) throws -> MonitoredGaleraNode {
+        let best: Candidate = candidates[0]
+        guard let other = best.node.observation?.donorSelectedInstead else { return best.node }
+        let substitute: Candidate? = candidates.first {
+            $0.node.observation?.donorSelectedInstead == nil && $0.tables == best.tables
+                && ($0.clients == 0 || best.clients > 0)
+        }
+        if let substitute { return substitute.node }
+        throw DataTransferError(
+            """
+            \(best.node.label) cannot be the donor, because Galera takes the first node whose name begins with the \
+            requested one, and that is \(other.name) (\(other.address)). Give each node a wsrep_node_name with which no \
+            other node's begins, and restart the renamed nodes
+            """)
     }
 
     private var syncedNodes: [MonitoredGaleraNode] {
@@ -104,5 +134,14 @@ final class ReferenceNodeChoice: GaleraSiteComponent {
             seen.logged(since: crash).contains { $0.domain == domain }
                 || seen.binlogPosition[domain] == seen.position[domain]
         }
+    }
+}
+
+extension GaleraObservation {
+    /// The member that Galera would make the donor if it were asked for this node; nil if that is this node. Galera takes
+    /// the first member, in the order of their ids, whose name begins with the requested one.
+    var donorSelectedInstead: GaleraMember? {
+        let first: GaleraMember? = members?.filter { $0.name.utf8.starts(with: nodeName.utf8) }.min { $0.id < $1.id }
+        return first?.id == nodeID ? nil : first
     }
 }

@@ -17,6 +17,7 @@ import WANLink
 final class PhysicalSiteCopy: Sendable {
     private let header: PhysicalCopyHeader
     private let donor: DonorProfile
+    private let conduct: DonorConduct
     private let listener: StateTransferListener
     /// The address from which the secret came. The copy is accepted only from there.
     private let donorHost: String
@@ -44,6 +45,7 @@ final class PhysicalSiteCopy: Sendable {
         if let obstacle = donor.obstacle(configuration.galera, requiresMethod: requiresMethod) {
             throw DataTransferError(obstacle)
         }
+        conduct = try DonorConduct(of: donor.nodeName, at: login)
         listener = try StateTransferListener(
             host: PeerAddress(configuration.relay.bindAddress)?.host ?? ownHost, configuration.galera)
         let request: StateTransferRequest = StateTransferRequest(
@@ -51,6 +53,7 @@ final class PhysicalSiteCopy: Sendable {
             listenerName: listener.name, secret: (0..<16).map { _ in UInt8.random(in: 0 ... .max) }.hex)
         try request.send(configuration)
         donorHost = try Self.awaitSecret(of: request, at: listener, clock)
+        try conduct.requireDonor()
         pause =
             donor.method.hasPrefix(DonorProfile.mariabackup)
             ? try GlobalVariableOverride(
@@ -96,6 +99,7 @@ final class PhysicalSiteCopy: Sendable {
                 "somebody has changed wsrep_sst_method at \(donor.nodeName), so the copy may be inconsistent; leave that variable unchanged during a copy"
             )
         }
+        try conduct.requireLocksAndTables(info.tables)
         result.withLock { $0 = logged }
         let trailer: PhysicalCopyTrailer = PhysicalCopyTrailer(
             wasPrimary: false, tables: header.version,
