@@ -50,6 +50,21 @@ package struct BackupStream: Sendable {
     /// Passes the encoded copy to a consumer, and blocks until all is read.
     package typealias Dump = @Sendable (_ consume: ([UInt8]) throws -> Void) throws -> Void
 
+    /// How a physical copy proves its position.
+    package struct Proof: Sendable {
+        /// Encodes what the copy must hold if it ends with this entry.
+        package var claim: @Sendable (LSN) async throws -> [UInt8]
+        /// The error for a copy that contradicts its claim for this reason.
+        package var rejection: @Sendable (String) -> any Error
+
+        package init(
+            claim: @escaping @Sendable (LSN) async throws -> [UInt8], rejection: @escaping @Sendable (String) -> any Error
+        ) {
+            self.claim = claim
+            self.rejection = rejection
+        }
+    }
+
     /// Whether the copy consists of the server's files, or else of statements.
     package var isPhysical: Bool
     /// The server's estimate of the size of all rows and indexes.
@@ -58,6 +73,8 @@ package struct BackupStream: Sendable {
     package var settings: [String: String]
     /// Messages about what the copy lacks.
     package var notes: [String] = []
+    /// Nil for a logical copy, which reads its position in its snapshot.
+    package var proof: Proof?
     package var dump: Dump
     /// The entry through which the copy has exactly the log. A physical copy knows that only after its ``dump``.
     package var end: @Sendable () async throws -> LSN

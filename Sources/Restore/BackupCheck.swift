@@ -18,11 +18,13 @@ extension ScratchRestoreServer {
     }
 
     /// Proves that the newest backup is restorable: restores it on this server and checks every table. A sample of
-    /// tables is compared with the live database at the same transaction.
+    /// tables is compared with the live database at the same transaction. Physical backups of a Galera node that have not
+    /// proved their position do so first.
     package func checkNewestBackup(
         in catalog: BackupCatalog, of configuration: Configuration, _ progress: @escaping (String) -> Void
     ) async throws -> BackupCheckResult {
         let begun = Date()
+        try proveStoredBackups(in: catalog, progress)
         var (point, sample) = (try BackupRestorePlan.find(.latest, in: catalog), LiveTableChecksums?.none)
         do {
             if let taken = try await LiveTableChecksums.take(configuration) {

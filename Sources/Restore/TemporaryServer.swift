@@ -1,4 +1,5 @@
 import Foundation
+import Galera
 import MariaDBClient
 import MariaDBServer
 import Platform
@@ -36,6 +37,46 @@ enum TemporaryServer {
         kill(server, SIGTERM)
         guard ChildProcess.wait(for: server) == 0 else { throw CLIError(ChildProcess.lastError(in: log)) }
         return value
+    }
+
+    /// Runs the server on a copy of a Galera node's files, and calls `body` with a session that has all privileges.
+    ///
+    /// - Parameter settings: Used only if the copy does not record InnoDB's options itself.
+    static func run<Value>(
+        _ program: String, onCopy directory: String, _ settings: SiteServerSettings = SiteServerSettings([:]),
+        log: String, _ body: (SQLSession) throws -> Value
+    ) throws -> Value {
+        // The server checks no passwords, so only this user may reach its socket.
+        let sockets: String = NSTemporaryDirectory() + "/wolfscale-\(UUID())"
+        try DurableFile.makeDirectory(sockets)
+        defer { try? DurableFile.remove(sockets) }
+        let recorded: String = directory + "/backup-my.cnf"
+        var command: [String] =
+            FileStatus(recorded) != nil
+            ? [program, "--defaults-file=" + recorded]
+            : [program, "--no-defaults"] + settings.serverOptions.filter { $0.hasPrefix("innodb_") }.map { "--" + $0 }
+        command += [
+            "--datadir=" + directory, "--socket=\(sockets)/socket", "--pid-file=\(sockets)/pid",
+            "--skip-grant-tables",
+            "--skip-slave-start", "--innodb-undo-directory=.",
+            "--innodb-log-file-size=32M",
+            "--innodb-buffer-pool-load-at-startup=0", "--innodb-buffer-pool-dump-at-shutdown=0",
+        ]
+        if geteuid() == 0 { command.append("--user=root") }
+        let login: SQLConfiguration = SQLConfiguration(address: .unix(sockets + "/socket"), user: "root")
+        func attempt(_ command: [String]) throws -> Value {
+            try DurableFile.remove(log)
+            return try TemporaryServer.run(command, login: login, log: log) {
+                let session: SQLSession = try SQLSession(login)
+                defer { session.close() }
+                return try body(session)
+            }
+        }
+        do { return try attempt(command + ["--tc-heuristic-recover=ROLLBACK"]) } catch {
+            // Some releases exit after they have rolled back the prepared transactions.
+            guard FileManager.default.text(atPath: log)?.contains("Please restart without") == true else { throw error }
+            return try attempt(command)
+        }
     }
 
     /// The path of `mariadbd`. Throws unless it can load a Galera node's backup.

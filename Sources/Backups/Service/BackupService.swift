@@ -140,7 +140,7 @@ package final class BackupService: NodeComponent {
         let (ring, policy, configuration) = (keys.ring, keys.policy, configuration)
         let owner = BackupCatalog.OwningCluster(id: identity.clusterID, name: identity.clusterName)
         let (state, isRequested) = (history.store, !coordinator.requests.isEmpty)
-        let (opened, inventory, intervals, lastTrial) = try await BlockingThread.run("backup") {
+        let (opened, inventory, intervals, lastTrial, unproven) = try await BlockingThread.run("backup") {
             let destination = configuration.backup.destination.flatMap { $0.hasPrefix("s3://") ? nil : $0 }
             let folder = destination.map { [UInt8]($0.utf8) }
             let isKnown = try folder != nil && state.value(Self.folderKey) == folder
@@ -152,7 +152,7 @@ package final class BackupService: NodeComponent {
             let inventory = try catalog.inventory()
             let intervals = try RestorableInterval.all(inventory, in: catalog)
             // An unreadable record only makes the next trial restore due, and must not stop the backups.
-            return (catalog, inventory, intervals, try? catalog.lastTrial())
+            return (catalog, inventory, intervals, try? catalog.lastTrial(), try catalog.unprovenCopies(in: inventory))
         }
         archiver.resume(inventory, orAfter: baseBackup.start)
         let era = archiver.era
@@ -162,6 +162,9 @@ package final class BackupService: NodeComponent {
                 "a backup cannot be read: \($0.value)".addingRemedy(
                     "Check the destination, and see `wolfscale backup list` for the backups that can be restored")
             ]
+        }
+        if let warning = BaseBackupMetadata.warning(forUnproven: unproven) {
+            status.warnings = (status.warnings ?? []) + [warning]
         }
         newest = inventory.copies.last { $0.era == era && !inventory.incomplete.contains($0.id) }
         status.lastCopy = newest?.id

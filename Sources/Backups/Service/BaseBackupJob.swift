@@ -129,12 +129,14 @@ final class BaseBackupJob: NodeComponent {
             {
                 try Task.checkCancellation()
                 logger.notice("the backup begins again: \(error)")
+                // If this fails, the parts are counted before the record is written.
+                try? await BlockingThread.run("backup") { try stored.discardParts() }
             }
         }
         return try await copyOnce(source, containing: lsn, to: stored, retryingFor: limit)
     }
 
-    /// Reads the stream into a spool file at the server's pace, so that a slow destination does not hold the server up.
+    /// Stores one copy. A physical one is unpacked meanwhile, and must agree with the log.
     private func copyOnce(
         _ source: any StreamedBackupSource, containing lsn: LSN, to stored: StoredBaseBackup,
         retryingFor limit: Duration
@@ -142,6 +144,42 @@ final class BaseBackupJob: NodeComponent {
         let (unloggedWrites, directory) = (source.unloggedWrites, configuration.node.dataDirectory)
         let stream: BackupStream = try await source.openStream(containing: lsn)
         defer { stream.close() }
+        var verdict: PositionProofProcess.Verdict?
+        var process: PositionProofProcess?
+        do {
+            process = try await BlockingThread.run("backup") { [configuration] in
+                stream.proof == nil ? nil : try PositionProofProcess(dataBytes: stream.dataBytes, configuration)
+            }
+        } catch { verdict = .unproven(reason: "\(error)") }
+        defer { if let process { OneShotThread("backup-proof") { process.end() } } }
+        let (size, last): (StoredBaseBackup.Size, LogPoint) = try await store(
+            stream, to: stored, alsoTo: process, spoolingIn: directory, retryingFor: limit)
+        if let process, let proof = stream.proof {
+            let claim: [UInt8] = try await proof.claim(last.lsn)
+            verdict = try await withTaskCancellationHandler {
+                try await BlockingThread.run("backup-proof") { process.verdict(on: claim) }
+            } onCancel: {
+                process.interrupt()
+            }
+            try Task.checkCancellation()
+            if case .contradicted(let reason)? = verdict { throw proof.rejection(reason) }
+        }
+        var notes: [String] = stream.notes
+        // A backup that this host cannot unpack is better than none. (I28)
+        if case .unproven(let reason)? = verdict { notes.append("it was not compared with the log: \(reason)") }
+        return StoredCopy(
+            size: size, end: last, version: stream.settings["version"] ?? "",
+            site: .init(
+                settings: stream.settings, unloggedWrites: unloggedWrites,
+                lastTransaction: last.lastTransaction?.description, isPhysical: stream.isPhysical,
+                notes: notes.isEmpty ? nil : notes, hasProvenPosition: verdict == .proven ? true : nil))
+    }
+
+    /// Reads the stream into a spool file at the server's pace, so that a slow destination does not hold the server up.
+    private func store(
+        _ stream: BackupStream, to stored: StoredBaseBackup, alsoTo process: PositionProofProcess?,
+        spoolingIn directory: String, retryingFor limit: Duration
+    ) async throws -> (size: StoredBaseBackup.Size, last: LogPoint) {
         let knownEnd: LogPoint? = stream.isPhysical ? nil : try await end(of: stream)
         let spool = try await BlockingThread.run("backup") {
             try TransferSpoolFile(in: directory, unsentBytesMax: DiskSpace(of: directory).availableBytes / 2)
@@ -165,20 +203,19 @@ final class BaseBackupJob: NodeComponent {
             let size = try await BlockingThread.run("backup") {
                 defer { abort() }
                 return try stored.write(retry: retry, progress: self.report) { append in
-                    _ = try spool.stream(from: 0, chunkBytes: Self.spoolChunkBytes, append)
+                    _ = try spool.stream(from: 0, chunkBytes: Self.spoolChunkBytes) { chunk in
+                        try append(chunk)
+                        process?.write(chunk)
+                    }
                 }
             }
             return (size, try await dumped)
         } onCancel: {
             abort()
+            process?.interrupt()
         }
         size.dataBytes = stream.dataBytes
-        return StoredCopy(
-            size: size, end: last, version: stream.settings["version"] ?? "",
-            site: .init(
-                settings: stream.settings, unloggedWrites: unloggedWrites,
-                lastTransaction: last.lastTransaction?.description, isPhysical: stream.isPhysical,
-                notes: stream.notes.isEmpty ? nil : stream.notes))
+        return (size, last)
     }
 
     private func end(of stream: BackupStream) async throws -> LogPoint {

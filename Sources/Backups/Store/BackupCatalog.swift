@@ -14,6 +14,7 @@ import Platform
 ///     events              ``DisabledSQLEventHistory``
 ///     timelines           ``BackupTimeline`` of each era, on a bridge
 ///     proof               ``TrialRestoreRecord``
+///     positions           the ids of the copies whose position `backup check` has proved
 package struct BackupCatalog: Sendable {
     struct OwningCluster: Codable, Sendable, Equatable {
         var id: String
@@ -31,8 +32,9 @@ package struct BackupCatalog: Sendable {
     static let eventsName = "events"
     static let trialName = "proof"
     static let timelinesName: String = "timelines"
+    static let positionsName: String = "positions"
     /// The objects that are overwritten instead of pruned.
-    static let metadataNames = [endName, eventsName, trialName, timelinesName]
+    static let metadataNames = [endName, eventsName, trialName, timelinesName, positionsName]
 
     static func recordName(_ id: String) -> String { "copies/\(id)/record" }
 
@@ -144,11 +146,11 @@ package struct BackupCatalog: Sendable {
         try save(events, as: Self.eventsName)
     }
 
-    private func save(_ value: some Encodable, as name: String) throws {
+    func save(_ value: some Encodable, as name: String) throws {
         try store.put(name, Array(JSONEncoder().encode(value)))
     }
 
-    private func load<Value: Decodable>(_ name: String) throws -> Value? {
+    func load<Value: Decodable>(_ name: String) throws -> Value? {
         try store.has(name) ? JSONDecoder().decode(Value.self, from: Data(store.get(name))) : nil
     }
 

@@ -42,6 +42,8 @@ package struct BaseBackupMetadata: Codable, Sendable, Equatable {
         var isPhysical: Bool?
         /// Messages about what the backup lacks.
         package var notes: [String]?
+        /// Whether a physical backup agreed with the log when it was made; nil if the two were not compared.
+        var hasProvenPosition: Bool?
     }
 
     /// Whether the backup consists of statements, or else of a server's files.

@@ -64,6 +64,9 @@ struct StoredBaseBackup {
         return size
     }
 
+    /// Deletes the parts of an attempt that has failed. The next attempt may have fewer.
+    func discardParts() throws { for name in try store.list(folder) { try store.delete(name) } }
+
     /// Reads the stored stream back.
     func source(parts: Int) -> any BlockingByteReader { PartReader(names: (1...max(1, parts)).map(name), store: store) }
 

@@ -10,7 +10,7 @@ struct BackupCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "backup", abstract: "Make, list, check and delete backups.",
         discussion: "Set backup.destination on all members first. They then make backups automatically.",
-        subcommands: [BackUpNow.self, List.self, TestRestore.self, Delete.self])
+        subcommands: [BackUpNow.self, List.self, TestRestore.self, Delete.self, ProvePosition.self])
 
     struct BackUpNow: AsyncParsableCommand {
         static let configuration = CommandConfiguration(commandName: "now", abstract: "Make a full backup now.")
@@ -99,7 +99,11 @@ struct BackupCommand: AsyncParsableCommand {
             let (copies, windows) = (
                 inventory.copies, RecoveryWindow.all(try RestorableInterval.all(inventory, in: catalog))
             )
+            let unproven: [BaseBackupMetadata] = try catalog.unprovenCopies(in: inventory)
             defer {
+                if let text = BaseBackupMetadata.warning(forUnproven: unproven).map({ "warning: " + $0 }) {
+                    json ? printError(text) : print(text)
+                }
                 for (id, reason) in inventory.unusable.sorted(by: <) {
                     let text = "The backup \(id) cannot be restored: \(reason)".addingRemedy(
                         "Use another one, or make a new one with `wolfscale backup now`")
@@ -108,8 +112,9 @@ struct BackupCommand: AsyncParsableCommand {
             }
             if json {
                 for copy in copies {
-                    try ListedBackup(copy, windows.last { $0.copies.contains(copy.id) }).printAsJSON(
-                        keys: .convertToSnakeCase)
+                    var listed: ListedBackup = ListedBackup(copy, windows.last { $0.copies.contains(copy.id) })
+                    listed.positionUnproven = unproven.contains(copy) ? true : nil
+                    try listed.printAsJSON(keys: .convertToSnakeCase)
                 }
                 return
             }
@@ -149,6 +154,8 @@ struct BackupCommand: AsyncParsableCommand {
         /// The times between `since` and `until` that can be restored only by GTID.
         var excluded: [[String: String]]
         var dataBytes, storedBytes: UInt64
+        /// True for a physical backup of a Galera node that nothing has compared with the log; otherwise nil.
+        var positionUnproven: Bool?
 
         init(_ copy: BaseBackupMetadata, _ window: RecoveryWindow?) {
             let start = max(copy.sinceTime, window?.since ?? .distantPast)
@@ -209,6 +216,23 @@ struct BackupCommand: AsyncParsableCommand {
                         `wolfscale backup now`
                         """))
             }
+        }
+    }
+
+    /// What an agent runs as its ``PositionProofProcess``.
+    struct ProvePosition: ParsableCommand {
+        static let configuration: CommandConfiguration = CommandConfiguration(
+            commandName: PositionProofProcess.commandName,
+            abstract: "Compare the physical backup on standard input with the log.", shouldDisplay: false)
+
+        @Argument(help: "Where the backup is unpacked.") var directory: String
+
+        func run() throws {
+            // A write to an unpacker that has failed must end in a verdict.
+            signal(SIGPIPE, SIG_IGN)
+            let server: ScratchRestoreServer = try ScratchRestoreServer(in: directory)
+            defer { server.remove() }
+            try server.proveNewBackup(from: BlockingFileDescriptor(STDIN_FILENO), to: BlockingFileDescriptor(STDOUT_FILENO))
         }
     }
 }

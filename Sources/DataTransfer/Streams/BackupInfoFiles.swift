@@ -16,6 +16,7 @@ package struct BackupInfoFiles {
                 MBStreamInfoReader.prefixes.compactMap { FileManager.default.text(atPath: "\(directory)/\($0)\(name)") }
                 .first
         }
+        files["donor"] = FileManager.default.text(atPath: directory + "/donor_galera_info")
         self.files = files
     }
 
@@ -42,6 +43,9 @@ package struct BackupInfoFiles {
         }
         return UInt64(seqno).map { (stateID, $0) }
     }
+
+    /// The Galera cluster's GTID domain. `--prepare` can overwrite it with 0 in `galera_info`, but not in this file.
+    package var galeraDomain: UInt32? { fields("donor").dropFirst().first.flatMap { UInt32($0) } }
 
     private func fields(_ name: String) -> [Substring] { files[name]?.split(whereSeparator: \.isWhitespace) ?? [] }
 }

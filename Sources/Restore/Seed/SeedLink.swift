@@ -16,6 +16,8 @@ package struct SeedLink: Sendable {
         let bridge: String
         let settings: SiteServerSettings
         let position: GTIDPosition?
+        /// Whether a ``CopyClaim`` ends the stream.
+        let sendsClaim: Bool
     }
 
     let address: PeerAddress
@@ -67,11 +69,11 @@ package struct SeedLink: Sendable {
         let channel: any Channel = try opening.wait()
         channel.writeAndFlush(ByteBuffer(bytes: try JSONLine.encode(request)), promise: nil)
         let reply: SeedReply? = try JSONLine.read(from: reader, bytesMax: SeedRequest.bytesMax)
-        if case .accepted(let bridge, let settings, let position)? = reply {
-            return (
-                Answer(bridge: bridge, settings: SiteServerSettings(settings), position: position?.position), reader,
-                channel
-            )
+        if case .accepted(let bridge, let settings, let position, let sendsClaim)? = reply {
+            let answer: Answer = Answer(
+                bridge: bridge, settings: SiteServerSettings(settings), position: position?.position,
+                sendsClaim: sendsClaim == true)
+            return (answer, reader, channel)
         }
         channel.close(promise: nil)
         if case .refused(let reason)? = reply { throw CLIError("\(address) refuses: \(reason)") }

@@ -41,9 +41,11 @@ package struct SiteSeed {
         try directory.requireRoom(for: header.dataBytes)
         progress("receiving about \(header.dataBytes >> 20) MB")
         var meter: RestoreProgressMeter = RestoreProgressMeter(totalBytes: header.dataBytes, report: progress)
+        var claim: Result<CopyClaim?, any Error> = .success(nil)
         try receiver.receive(from: download) {
             meter.update($0)
         } received: {
+            if download.answer.sendsClaim { claim = Result { try CopyClaim.read(from: download) } }
             download.close()
             progress("preparing the files")
         }
@@ -54,8 +56,14 @@ package struct SiteSeed {
                 again
                 """)
         }
-        return try finish(program, download.answer.settings) { _ in
-            SeedRecord(bridge: download.answer.bridge, position: position, isRestored: false)
+        return try finish(program, download.answer.settings) { session in
+            try prove(
+                try claim.get(), at: position, session,
+                otherwise: """
+                    The donor has not paused. Check that no node's wsrep_node_name begins with another's, and that no \
+                    node has no-lock in its options for mariadb-backup. Then run the command again
+                    """)
+            return SeedRecord(bridge: download.answer.bridge, position: position, isRestored: false)
         }
     }
 
@@ -97,13 +105,15 @@ package struct SiteSeed {
                 stateID: stateID, seqno: seqno, binlog: binlog, replicated: try Self.replicatedPosition(session),
                 positionRows: try PositionTable.read(session))
         }
-        let (answer, _, channel) = try link.askFirst(.locate(coordinates))
+        let (answer, reader, channel) = try link.askFirst(.locate(coordinates))
+        let claim: Result<CopyClaim?, any Error> = Result { answer.sendsClaim ? try CopyClaim.read(from: reader) : nil }
         channel.close(promise: nil)
         guard let position = answer.position else {
             throw CLIError("\(link.address) reports no position for this backup; run the same release on both hosts")
         }
-        return try finish(program, answer.settings) { _ in
-            SeedRecord(bridge: answer.bridge, position: position, isRestored: false)
+        return try finish(program, answer.settings) { session in
+            try prove(try claim.get(), at: position, session, otherwise: "Make a new backup, or seed without --backup-dir")
+            return SeedRecord(bridge: answer.bridge, position: position, isRestored: false)
         }
     }
 
@@ -117,6 +127,7 @@ package struct SiteSeed {
         let program: String = try TemporaryServer.program(for: point.copy.version, isPhysical: !point.copy.isLogical)
         let scratch: ScratchRestoreServer = try ScratchRestoreServer(in: directory.work)
         defer { scratch.remove() }
+        try scratch.proveStoredBackups(in: catalog, progress) { $0.id == point.copy.id }
         try await scratch.restore(point, from: catalog, of: configuration, progress).close()
         try scratch.stop()
         try DurableFile.move(MariaDBPaths(dataDirectory: scratch.folder).data, to: directory.draft)
@@ -128,6 +139,22 @@ package struct SiteSeed {
             let position: GTIDPosition = GTIDPosition(applied + (settings.baseline?.gtids ?? []))
             return SeedRecord(bridge: bridge, position: position, isRestored: true, disabledEvents: disabled)
         }
+    }
+
+    /// Throws unless the draft's InnoDB and rows agree with the log at `position`.
+    ///
+    /// - Parameter claim: Nil if the agent has sent none.
+    private func prove(_ claim: CopyClaim?, at position: GTIDPosition, _ session: SQLSession, otherwise remedy: String)
+        throws
+    {
+        guard let claim else {
+            return progress("the copy is not compared with the log, because the agent runs an earlier release")
+        }
+        // The comparison changes the settings of its session.
+        let reader: SQLSession = try SQLSession(session.configuration)
+        defer { reader.close() }
+        guard let reason = try claim.contradiction(in: BackupInfoFiles(in: directory.draft), reader) else { return }
+        throw CLIError("the copy does not stand at its position \(position): \(reason). \(remedy)")
     }
 
     private func makeReceiver() throws -> PhysicalCopyReceiver {
@@ -176,37 +203,6 @@ package struct SiteSeed {
     )
         throws -> Value
     {
-        // The server checks no passwords, so only this user may reach its socket.
-        let sockets: String = NSTemporaryDirectory() + "/wolfscale-\(UUID())"
-        try DurableFile.makeDirectory(sockets)
-        defer { try? DurableFile.remove(sockets) }
-        let recorded: String = directory.draft + "/backup-my.cnf"
-        var command: [String] =
-            FileStatus(recorded) != nil
-            ? [program, "--defaults-file=" + recorded]
-            : [program, "--no-defaults"] + settings.serverOptions.filter { $0.hasPrefix("innodb_") }.map { "--" + $0 }
-        command += [
-            "--datadir=" + directory.draft, "--socket=\(sockets)/socket", "--pid-file=\(sockets)/pid",
-            "--skip-grant-tables",
-            "--skip-slave-start", "--innodb-undo-directory=.",
-            "--innodb-log-file-size=32M",
-            "--innodb-buffer-pool-load-at-startup=0", "--innodb-buffer-pool-dump-at-shutdown=0",
-        ]
-        if geteuid() == 0 { command.append("--user=root") }
-        let login: SQLConfiguration = SQLConfiguration(address: .unix(sockets + "/socket"), user: "root")
-        let log: String = directory.work + "/server.log"
-        func run(_ command: [String]) throws -> Value {
-            try DurableFile.remove(log)
-            return try TemporaryServer.run(command, login: login, log: log) {
-                let session: SQLSession = try SQLSession(login)
-                defer { session.close() }
-                return try body(session)
-            }
-        }
-        do { return try run(command + ["--tc-heuristic-recover=ROLLBACK"]) } catch {
-            // Some releases exit after they have rolled back the prepared transactions.
-            guard FileManager.default.text(atPath: log)?.contains("Please restart without") == true else { throw error }
-            return try run(command)
-        }
+        try TemporaryServer.run(program, onCopy: directory.draft, settings, log: directory.work + "/server.log", body)
     }
 }

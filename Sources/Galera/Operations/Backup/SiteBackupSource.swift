@@ -101,13 +101,18 @@ final class SiteBackupSource: BackupCapableDatabase, StreamedBackupSource, Galer
         let required: GTIDPosition = try await awaitApplied(lsn, at: node)
         let survey: CopiedNodeSurvey = try await survey(node, isPhysical: true)
         let isOptional: Bool = configuration.backup.method == .auto
+        let origin: CopyClaim.Origin = CopyClaim.Origin(try await site.observe(node, inSync: true))
         let copy: PhysicalSiteCopy = try await openPhysicalCopy(of: node, survey, requiresMethod: isOptional)
+        @Sendable func failure(_ error: DataTransferError) -> any Error {
+            guard isOptional else { return error }
+            physicalFailure.withLock { $0 = error.description }
+            return TransientCopyError(error.description)
+        }
         var stream: BackupStream = BackupStream(
             isPhysical: true, dataBytes: survey.dataBytes, settings: survey.settings.values,
             dump: { consume in
-                do { try copy.run(atLeast: required, consume) } catch let error as DataTransferError where isOptional {
-                    self.physicalFailure.withLock { $0 = error.description }
-                    throw TransientCopyError(error.description)
+                do { try copy.run(atLeast: required, consume) } catch let error as DataTransferError {
+                    throw failure(error)
                 }
             },
             end: {
@@ -116,6 +121,11 @@ final class SiteBackupSource: BackupCapableDatabase, StreamedBackupSource, Galer
                 return try await self.lastEntry(in: copy.position, orIn: required, atLeast: lsn)
             }, close: copy.interrupt)
         stream.notes = survey.notes
+        stream.proof = BackupStream.Proof(
+            claim: { try await self.claim(endingAt: $0, of: origin, after: required).frame() },
+            rejection: { [name = node.name] reason in
+                failure(DataTransferError("the copy of \(name) does not stand at its position: \(reason)"))
+            })
         return stream
     }
 
@@ -152,14 +162,7 @@ final class SiteBackupSource: BackupCapableDatabase, StreamedBackupSource, Galer
     /// The last entry of a copy whose node's binlog was at `logged`. That lacks what a reload or a state transfer
     /// has brought, which is in `required`.
     private func lastEntry(in logged: GTIDPosition, orIn required: GTIDPosition, atLeast lsn: LSN) async throws -> LSN {
-        let position: GTIDPosition = GTIDPosition(logged.gtids + required.gtids)
-        try await wait(until: "the log has all writes in the copy") {
-            try await site.position(through: cluster.committed).covers(position.restricted(to: site.domains))
-        }
-        let end: LSN = try await readLog { [committed = cluster.committed] in
-            min(try $0.start(for: position).previous, committed)
-        }
-        return max(end, lsn)
+        max(try await awaitLastEntry(ofCopyAt: GTIDPosition(logged.gtids + required.gtids)), lsn)
     }
 
     private func wait(until goal: String, _ isReached: () async throws -> Bool) async throws {

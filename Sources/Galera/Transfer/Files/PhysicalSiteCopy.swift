@@ -62,7 +62,7 @@ final class PhysicalSiteCopy: Sendable {
             : nil
     }
 
-    /// The GTID position of the donor's binlog in the copy, once ``run(atLeast:prefersSpeed:_:)`` has returned.
+    /// The GTID position that the copy claims, once ``run(atLeast:prefersSpeed:_:)`` has returned.
     var position: GTIDPosition { result.withLock { $0 } }
 
     func interrupt() { listener.interrupt() }
@@ -100,10 +100,9 @@ final class PhysicalSiteCopy: Sendable {
             )
         }
         try conduct.requireLocksAndTables(info.tables)
-        result.withLock { $0 = logged }
+        result.withLock { $0 = GTIDPosition(logged.gtids + known.gtids) }
         let trailer: PhysicalCopyTrailer = PhysicalCopyTrailer(
-            wasPrimary: false, tables: header.version,
-            binlogPosition: GTIDPosition(logged.gtids + known.gtids).description)
+            wasPrimary: false, tables: header.version, binlogPosition: position.description)
         try send(PhysicalCopyCodec.encode(.end(trailer)))
     }
 

@@ -15,8 +15,9 @@ package enum SeedRequest: Codable, Sendable {
 /// The answer to a ``SeedRequest``, as a ``JSONLine``. A copy follows it, as a stream of ``PhysicalCopyMessage``s.
 package enum SeedReply: Codable, Sendable {
     case refused(reason: String)
-    /// `position` is nil for a copy, which has it at its end.
-    case accepted(bridge: String, settings: [String: String], position: GTIDState?)
+    /// `position` is nil for a copy, which has it at its end. With `sendsClaim`, a ``CopyClaim`` comes last. Earlier
+    /// releases send none.
+    case accepted(bridge: String, settings: [String: String], position: GTIDState?, sendsClaim: Bool?)
 }
 
 /// What the files of a Galera node's `mariadb-backup` show about its position.

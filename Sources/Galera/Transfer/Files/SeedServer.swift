@@ -2,6 +2,7 @@ import ClusterCore
 import Config
 import DataTransfer
 import Foundation
+import Jobs
 import Logging
 import Platform
 import Probes
@@ -23,6 +24,7 @@ final class SeedServer: GaleraSiteComponent {
     private let nodes: ReferenceNodeChoice
     private let starter: CaptureStarter
     private var copy: Copy?
+    private lazy var copying: Job = jobs.makeJob("copying a node for a seed")
     private var isOpening: Bool = false
     private var connections: Int = 0
     /// Discards the copy when its command has been offline for ``outageMax``.
@@ -64,6 +66,7 @@ final class SeedServer: GaleraSiteComponent {
 
     func stop() {
         guard let copy = copy.take() else { return }
+        copying.cancel()
         copy.spool.close()
         copy.source.interrupt()
     }
@@ -72,14 +75,15 @@ final class SeedServer: GaleraSiteComponent {
         let request: SeedRequest? = try await BlockingThread.run("seed") {
             try JSONLine.read(from: socket, bytesMax: SeedRequest.bytesMax)
         }
-        let reply: SeedReply
+        var reply: SeedReply
         var stream: (spool: TransferSpoolFile, offset: UInt64)?
+        var claim: [UInt8] = []
         do {
             switch request {
             case .copy(let id, let offset)?:
                 let copy: Copy = try await findCopy(id, offset: offset, for: address)
                 (reply, stream) = (copy.reply, (copy.spool, offset))
-            case .locate(let backup)?: reply = try await locate(backup)
+            case .locate(let backup)?: (reply, claim) = try await locate(backup)
             case nil: throw AgentError("the request cannot be read; run the same release on both hosts")
             }
         } catch {
@@ -88,8 +92,8 @@ final class SeedServer: GaleraSiteComponent {
             logger.warning("\(message)")
             reply = .refused(reason: "\(error)")
         }
-        try await BlockingThread.run("seed") { [stream] in
-            try socket.write(JSONLine.encode(reply))
+        try await BlockingThread.run("seed") { [reply, claim, stream] in
+            try socket.write(JSONLine.encode(reply) + claim)
             guard let stream else { return }
             _ = try stream.spool.stream(from: stream.offset, chunkBytes: SiteCopyServer.chunkBytes, socket.write)
         }
@@ -121,7 +125,7 @@ final class SeedServer: GaleraSiteComponent {
         try await starter.skipGap()
         let node: MonitoredGaleraNode = try await nodes.forStateTransfer()
         let known: GTIDPosition = try await site.requiredPosition(through: cluster.committed)
-        _ = try await site.observe(node, inSync: true)
+        let origin: CopyClaim.Origin = CopyClaim.Origin(try await site.observe(node, inSync: true))
         let survey: CopiedNodeSurvey = try await survey(node, isPhysical: true)
         let directory: String = configuration.node.dataDirectory
         let spool: TransferSpoolFile = try TransferSpoolFile(
@@ -129,28 +133,44 @@ final class SeedServer: GaleraSiteComponent {
             retainedBytes: SiteCopyServer.inFlightBytesMax)
         let source: PhysicalSiteCopy = try await openPhysicalCopy(of: node, survey)
         history.record("site.seed", "\(node.name) sends its files to \(address)")
-        OneShotThread("seed") { [logger, name = node.name] in
-            defer { spool.complete() }
-            do {
+        let reply: SeedReply = .accepted(
+            bridge: identity.clusterID, settings: survey.settings.values, position: nil, sendsClaim: true)
+        let opened: Copy = Copy(id: id, reply: reply, spool: spool, source: source)
+        copy = opened
+        copying.start { [self] in await fill(opened, from: node.name, origin, atLeast: known) }
+        return opened
+    }
+
+    /// Writes the copy into its spool, and then its claim or the reason for a failure.
+    private func fill(_ copy: Copy, from name: String, _ origin: CopyClaim.Origin, atLeast known: GTIDPosition) async {
+        let (spool, source): (TransferSpoolFile, PhysicalSiteCopy) = (copy.spool, copy.source)
+        defer { spool.complete() }
+        var isCopied: Bool = false
+        var last: [UInt8]?
+        do {
+            try await BlockingThread.run("seed") {
                 try source.run(atLeast: known, prefersSpeed: { spool.unsentBytes < Self.backlogBytesMin }) {
                     try spool.append($0, stallLimit: Self.stallMax)
                 }
-            } catch {
-                let message: String = "cannot copy \(name) for a seed: \(error)".addingRemedy(
-                    "Fix the cause, and run `wolfscale bridge seed` again on the new node")
-                logger.warning("\(message)")
-                try spool.append(PhysicalCopyCodec.encode(.failed(reason: "\(error)")))
             }
+            isCopied = true
+            let end: LSN = try await awaitLastEntry(ofCopyAt: source.position)
+            last = try await claim(endingAt: end, of: origin, after: known).frame()
+        } catch {
+            let message: String = "cannot copy \(name) for a seed: \(error)".addingRemedy(
+                "Fix the cause, and run `wolfscale bridge seed` again on the new node")
+            logger.warning("\(message)")
+            last =
+                isCopied
+                ? CopyClaim.frame(failure: "\(error)") : try? PhysicalCopyCodec.encode(.failed(reason: "\(error)"))
         }
-        let reply: SeedReply = .accepted(bridge: identity.clusterID, settings: survey.settings.values, position: nil)
-        let opened: Copy = Copy(id: id, reply: reply, spool: spool, source: source)
-        copy = opened
-        return opened
+        // This fails only if the copy has been discarded.
+        try? await BlockingThread.run("seed") { [last] in try spool.append(last ?? []) }
     }
 
     // MARK: Locating an administrator's backup
 
-    private func locate(_ backup: BackupCoordinates) async throws -> SeedReply {
+    private func locate(_ backup: BackupCoordinates) async throws -> (reply: SeedReply, claim: [UInt8]) {
         try requirePrimary()
         guard
             let origin = cluster.membership.members.compactMap(\.galera).first(where: { $0.stateID == backup.stateID })
@@ -171,7 +191,7 @@ final class SeedServer: GaleraSiteComponent {
             throw AgentError(
                 "the backup has transactions that the bridge has not shipped (\(claimed)); see `wolfscale status`")
         }
-        let logged: GTIDPosition = try await readLog { [backup, committed = cluster.committed] log in
+        let end: LSN = try await readLog { [backup, committed = cluster.committed] log in
             var entries: ReverseLogEntries = ReverseLogEntries(log, from: committed)
             let last: GTID? = try backup.lastTransaction(domain: origin.domain) {
                 while let entry = try entries.next() {
@@ -180,14 +200,18 @@ final class SeedServer: GaleraSiteComponent {
                 }
                 return nil
             }
-            return try log.state(through: last.flatMap { try log.locate($0) } ?? log.first.previous).position
+            return try last.flatMap { try log.locate($0) } ?? log.first.previous
         }
+        let logged: GTIDPosition = try await readLog { try $0.state(through: end).position }
         let baseline: GTIDPosition = cluster.membership.galeraBaseline.position
         guard claimed.covers(baseline), claimed.covers(logged) else {
             throw AgentError("the backup is older than the bridge's log, which cannot continue it. Make a new one")
         }
-        return .accepted(
+        let reply: SeedReply = .accepted(
             bridge: identity.clusterID, settings: try await survey(node, isPhysical: true).settings.values,
-            position: GTIDState(GTIDPosition(logged.gtids + baseline.gtids).gtids))
+            position: GTIDState(GTIDPosition(logged.gtids + baseline.gtids).gtids), sendsClaim: true)
+        let source: CopyClaim.Origin = CopyClaim.Origin(
+            stateID: backup.stateID, domain: origin.domain, seqno: backup.seqno)
+        return (reply, try await claim(endingAt: end, of: source, after: baseline).frame())
     }
 }
