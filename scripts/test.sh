@@ -52,7 +52,7 @@ upgrades=agentsOfAnEarlierRelease
 server_tests='^(Lab|Proxy)Tests\.'
 # The same for a patch release: the tests with Galera sites.
 bridge_tests='^LabTests\..*(Bridge|Galera|Standby|DelayedSite|SiteNodeContract'
-bridge_tests+='|\b(ChannelInfoFile|ColdReplica|CopyDifferential|Drill|HAProxy|OrdinaryServer|Orphan|PhysicalCopy|ReplicaChannelLock)Tests/)'
+bridge_tests+='|\b(ChannelInfoFile|ColdReplica|CopyDifferential|CopyProof|Drill|HAProxy|OrdinaryServer|Orphan|PhysicalCopy|ReplicaChannelLock)Tests/)'
 # Debian 12's main archive has a release with MDEV-38260. The slow tier repeats these tests on it.
 affected_release=10.11.18
 affected_tests=StandbyPositionTests

@@ -58,7 +58,8 @@ package struct BackupStream: Sendable {
         package var rejection: @Sendable (String) -> any Error
 
         package init(
-            claim: @escaping @Sendable (LSN) async throws -> [UInt8], rejection: @escaping @Sendable (String) -> any Error
+            claim: @escaping @Sendable (LSN) async throws -> [UInt8],
+            rejection: @escaping @Sendable (String) -> any Error
         ) {
             self.claim = claim
             self.rejection = rejection

@@ -59,7 +59,8 @@ extension ScratchRestoreServer {
         }
         let log: (next: RaftLogEntry?, previous: () throws -> RaftLogEntry?) = try catalog.entries(
             around: copy, in: inventory)
-        let claim: CopyClaim = try CopyClaim(bridge: catalog.clusterID ?? "", next: log.next, previousEntry: log.previous)
+        let claim: CopyClaim = try CopyClaim(
+            bridge: catalog.clusterID ?? "", nextEntry: log.next, previousEntry: log.previous)
         return try contradiction(inCopyFrom: catalog.data(of: copy)) { claim }
     }
 

@@ -232,7 +232,8 @@ struct BackupCommand: AsyncParsableCommand {
             signal(SIGPIPE, SIG_IGN)
             let server: ScratchRestoreServer = try ScratchRestoreServer(in: directory)
             defer { server.remove() }
-            try server.proveNewBackup(from: BlockingFileDescriptor(STDIN_FILENO), to: BlockingFileDescriptor(STDOUT_FILENO))
+            try server.proveNewBackup(
+                from: BlockingFileDescriptor(STDIN_FILENO), to: BlockingFileDescriptor(STDOUT_FILENO))
         }
     }
 }

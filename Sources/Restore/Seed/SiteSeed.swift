@@ -112,7 +112,8 @@ package struct SiteSeed {
             throw CLIError("\(link.address) reports no position for this backup; run the same release on both hosts")
         }
         return try finish(program, answer.settings) { session in
-            try prove(try claim.get(), at: position, session, otherwise: "Make a new backup, or seed without --backup-dir")
+            try prove(
+                try claim.get(), at: position, session, otherwise: "Make a new backup, or seed without --backup-dir")
             return SeedRecord(bridge: answer.bridge, position: position, isRestored: false)
         }
     }

@@ -98,6 +98,7 @@ import Testing
                 let newest = try lab.agentA.listBackups().last
                 return newest?.node == lab.agentB.id && newest?.method == "physical"
             }
+            #expect(try !lab.agentB.run("backup", "list").contains("have not proved their position"))
             load.end()
             try Self.requireFollowing(lab)
 

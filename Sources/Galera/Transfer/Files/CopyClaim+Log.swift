@@ -14,7 +14,8 @@ extension CopyClaim {
         let position: GTIDPosition = try log.state(through: end).position
         var next: LoggedTransaction?
         if end < committed, let batch = try log.read(from: end.next, bytesMax: 1).first {
-            next = try batch.entries().dropFirst(Int(end.next - batch.first)).first.flatMap(LoggedTransaction.init(endedBy:))
+            next = try batch.entries().dropFirst(Int(end.next - batch.first)).first.flatMap(
+                LoggedTransaction.init(endedBy:))
         }
         var entries: ReverseLogEntries = ReverseLogEntries(log, from: end)
         try self.init(bridge: bridge, next: next) {
@@ -55,7 +56,8 @@ extension GaleraSiteComponent {
             }
         } while !isInLog && cluster.committed > committed && site.isSource
         guard isInLog else {
-            throw DataTransferError("timed out waiting until the log has all writes in the copy; see `wolfscale status`")
+            throw DataTransferError(
+                "timed out waiting until the log has all writes in the copy; see `wolfscale status`")
         }
         return try await readLog { [committed = cluster.committed] in
             min(try $0.start(for: position).previous, committed)

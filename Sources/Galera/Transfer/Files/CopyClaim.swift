@@ -86,10 +86,10 @@ package struct CopyClaim: Codable, Sendable {
     /// The claim of a stored backup.
     ///
     /// - Parameters:
-    ///   - next: The first entry after the backup that ends a transaction.
-    ///   - previous: Returns the entries that were logged during the backup, from the newest backwards.
-    package init(bridge: String, next: RaftLogEntry?, previousEntry: () throws -> RaftLogEntry?) rethrows {
-        try self.init(bridge: bridge, next: next.flatMap(LoggedTransaction.init(endedBy:))) {
+    ///   - nextEntry: The entry after the backup.
+    ///   - previousEntry: Returns the entries that were logged during the backup, from the newest backwards.
+    package init(bridge: String, nextEntry: RaftLogEntry?, previousEntry: () throws -> RaftLogEntry?) rethrows {
+        try self.init(bridge: bridge, next: nextEntry.flatMap(LoggedTransaction.init(endedBy:))) {
             while let entry = try previousEntry() {
                 if let transaction = LoggedTransaction(endedBy: entry) { return transaction }
             }

@@ -73,8 +73,12 @@ struct DonorConduct: Sendable {
         for row in try session.query(all).rows where missing.count < Self.listedMax {
             let names: [String] = row.map { $0 ?? "" }
             // A name that is not valid in a file name, or that Windows reserves, has another spelling on disk.
-            let paths: [String] = [names[2], names[2] + "@@@"].flatMap { ["\($0)/\(names[3])", "\($0)/\(names[3])@@@"] }
-            if paths.contains(where: copied.contains) || names.contains(where: { $0.hasPrefix("#mysql50#") }) { continue }
+            let paths: [String] = [names[2], names[2] + "@@@"].flatMap {
+                ["\($0)/\(names[3])", "\($0)/\(names[3])@@@"]
+            }
+            if paths.contains(where: copied.contains) || names.contains(where: { $0.hasPrefix("#mysql50#") }) {
+                continue
+            }
             let isOld: SQL = """
                 SELECT 1 FROM information_schema.TABLES WHERE TABLE_SCHEMA = \(value: names[0]) \
                 AND TABLE_NAME = \(value: names[1]) AND CREATE_TIME < \(value: begunAt)
