@@ -42,3 +42,13 @@ tests:
           - {labels: '{alertname="ProxyNearlyFull", severity="warning"}', value: 1}
           - {labels: '{alertname="RowsDiffer", severity="warning"}', value: 1}
           - {labels: '{alertname="RowsNotCompared", severity="warning"}', value: 1}
+
+  - name: the row check stays at a break on one of two nodes
+    interval: 5m
+    input_series:
+      - {series: 'wolfscale_row_check_until_seconds{job="wolfscale", instance="bridge-b:8080", endpoint="b1:3306"}', values: '0+300x400'}
+      - {series: 'wolfscale_row_check_until_seconds{job="wolfscale", instance="bridge-b:8080", endpoint="b2:3306"}', values: '0x400'}
+    promql_expr_test:
+      - expr: 'group by (alertname, endpoint) (ALERTS{alertstate="firing"})'
+        eval_time: 30h
+        exp_samples: [{labels: '{alertname="BridgeRowsUnchecked", endpoint="b2:3306"}', value: 1}]

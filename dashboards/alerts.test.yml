@@ -147,6 +147,20 @@ tests:
           - {labels: '{alertname="TokensGuessed", severity="warning"}', value: 1}
           - {labels: '{alertname="WeakSecret", severity="warning"}', value: 1}
 
+  - name: wrong rows at a standby site, which are repaired
+    interval: 1m
+    input_series:
+      - {series: 'wolfscale_row_check_differing_tables{job="wolfscale", instance="bridge-b:8080"}', values: '0x4 1 0x9'}
+      - {series: 'wolfscale_row_check_repairs_total{job="wolfscale", instance="bridge-b:8080"}', values: '0x5 1x9'}
+    promql_expr_test:
+      - {expr: 'ALERTS', eval_time: 4m, exp_samples: []}
+      - expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})'
+        eval_time: 5m
+        exp_samples: [{labels: '{alertname="BridgeDataDiffers", severity="critical"}', value: 1}]
+      - expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})'
+        eval_time: 10m
+        exp_samples: [{labels: '{alertname="BridgeDataRepaired", severity="warning"}', value: 1}]
+
   - name: a replication filter on a Galera node
     interval: 1m
     input_series:

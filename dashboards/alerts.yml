@@ -195,6 +195,26 @@ groups:
         annotations:
           summary: "Some writes at the site of {{ $labels.instance }} do not cross the bridge."
           runbook: /usr/share/doc/wolfscale/docs/bridge/runbook.md#writes-that-the-bridge-would-miss
+      - alert: BridgeDataDiffers
+        expr: 'wolfscale_row_check_differing_tables > 0'
+        labels: {severity: critical}
+        annotations:
+          summary: "The site of {{ $labels.instance }} has wrong data. `wolfscale status` names the table and the next step."
+          runbook: /usr/share/doc/wolfscale/docs/bridge/row-check.md#when-a-difference-is-found
+      # A repair can end between two scrapes.
+      - alert: BridgeDataRepaired
+        expr: 'increase(wolfscale_row_check_repairs_total[1h]) > 0'
+        labels: {severity: warning}
+        annotations:
+          summary: "The site of {{ $labels.instance }} had wrong data, and was repaired. Make a new backup."
+          runbook: /usr/share/doc/wolfscale/docs/bridge/row-check.md#the-automatic-repair
+      - alert: BridgeRowsUnchecked
+        expr: 'changes(wolfscale_row_check_until_seconds[1h]) == 0'
+        for: 1d
+        labels: {severity: warning}
+        annotations:
+          summary: "The rows of {{ $labels.endpoint }} have not been checked for a day. See `wolfscale status`."
+          runbook: /usr/share/doc/wolfscale/docs/bridge/row-check.md#after-a-break
       - alert: BridgeApplierStopped
         expr: >-
           wolfscale_database_state{state=~"faulted|diverged"} == 1

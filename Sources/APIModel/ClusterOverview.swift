@@ -1,6 +1,6 @@
 import ClusterCore
 
-/// What status and the console lead with: four answers, and what to do about the root cause. It is computed from what
+/// What status and the console lead with: a few answers, and what to do about the root cause. It is computed from what
 /// the members report, so all agents that reach the same members give the same advice.
 public struct ClusterOverview: Sendable, Hashable, Codable {
     /// Where applications can write.
