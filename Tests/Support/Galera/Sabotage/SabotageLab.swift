@@ -12,7 +12,9 @@ public final class SabotageLab {
 
     public init() throws {
         let settings: [String: [String]] = [
-            "cluster": ["election_timeout_min_ms = 4000", "election_timeout_max_ms = 6000"]
+            // The row check must notice each act without the help of a scheduled verification.
+            "database": ["verify_hours = 0"],
+            "cluster": ["election_timeout_min_ms = 4000", "election_timeout_max_ms = 6000"],
         ]
         bridge = try BridgeLab(name: "sabotage", nodes: 1, settings: settings, timeouts: GaleraCluster.patient)
         while bridge.b.nodes.count < SabotageAct.nodeCount { _ = try bridge.b.addNode() }
