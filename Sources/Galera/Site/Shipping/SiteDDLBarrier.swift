@@ -41,7 +41,7 @@ final class SiteDDLBarrier: GaleraSiteComponent, DDLBarrier {
 
     func admitsDDL() -> Bool {
         guard let donor = donorOfJoiner else { return true }
-        holding.startIfDue { [self] in
+        holding.start { [self] in
             logger.notice("DDL is held back until \(donor.name) has finished its state transfer")
             while donorOfJoiner != nil { try await clock.sleep(for: Self.pollIntervals.upperBound) }
             consensus.relay.resume()
