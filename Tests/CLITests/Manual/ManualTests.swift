@@ -124,7 +124,10 @@ import Testing
     }
 
     private static func commands(of parent: any ParsableCommand.Type) -> [(name: String, help: String)] {
-        parent.configuration.subcommands.flatMap { command -> [(name: String, help: String)] in
+        let shown: [any ParsableCommand.Type] = parent.configuration.subcommands.filter {
+            $0.configuration.shouldDisplay
+        }
+        return shown.flatMap { command -> [(name: String, help: String)] in
             let name = command._commandName
             let nested = commands(of: command)
             if nested.isEmpty { return [(name, WolfscaleCommand.helpMessage(for: command))] }
