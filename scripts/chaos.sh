@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Faults at random on a cluster under load; nothing acknowledged may be missing, nothing refused may be there.
-#   scripts/chaos.sh [bridge | drills | install | copies | backup | hostile] [--faults N] [--seed S] [--acts] [--json] [--only a,b] [--through-proxy [--pool N]] [--tls] [--no-build]
+#   scripts/chaos.sh [bridge | drills | install | copies | alarms | backup | hostile] [--faults N] [--seed S] [--acts] [--json] [--only a,b] [--through-proxy [--pool N]] [--tls] [--no-build]
 #   bridge            two Galera clusters and the bridge between them; --witness adds automatic failover.
 #                     The standby site is kept behind, so that faults hit batches; --no-backlog lets it keep up
 #                     --cold adds order entry and DDL on tables larger than memory
@@ -12,10 +12,13 @@
 #                     --without a,b leaves out sequences, keylessTable, createSelect or streaming
 #   bridge --commands N   N overlapping commands of an administrator, at three sites with a witness and backups.
 #                     --list only prints them, and --keep leaves the run's folder
+#   bridge --sabotage N   N wrong rows at the standby site, which its agent must notice and repair. --only takes
+#                     arrival, stoppedNode, stoppedSite and seed; --list and --keep are as above
 #   drills            --drills N drills under load, of which every fourth is interrupted; takes --witness and --ordinary
 #   install           no faults: adds a bridge to somebody else's clusters under load. --seeds N runs N seeds from --seed on
 #   copies            no faults: copies a site at a random point of a history, and compares each node and a restore afterwards.
 #                     --seeds N runs N seeds; --mariadb-tests takes the histories from MariaDB's own test files
+#   alarms            no faults: runs such histories through a bridge, whose row check must report nothing; options as for copies
 #   backup            backups to MinIO, and restores to random moments
 #   hostile           no faults: a badly behaved application for --minutes N, against a cluster or a --bridge
 #   --power           power cuts and hung disks, on loop devices, with the server settings that the seed picks; needs root.
@@ -32,7 +35,7 @@ set -euo pipefail
 arguments=()
 wants_build=yes
 what=chaos
-case "${1:-}" in bridge | drills | install | copies | backup | hostile) what=chaos-$1; shift ;; esac
+case "${1:-}" in bridge | drills | install | copies | alarms | backup | hostile) what=chaos-$1; shift ;; esac
 [ "$what" != chaos-backup ] || need_minio || die "this needs MinIO: install micromamba, or set WOLFSCALE_MINIO to the program"
 series=
 run=()
@@ -44,6 +47,10 @@ while [ $# -gt 0 ]; do
         what+=-commands
         arguments+=("$1")
         ;;
+    --sabotage | --sabotage=*)
+        what+=-sabotage
+        arguments+=("$1")
+        ;;
     --mariadb | --mixed)
         run=("$1")
         series=${2:?"$1" needs a release, as 11.8}
@@ -53,7 +60,7 @@ while [ $# -gt 0 ]; do
     esac
     shift
 done
-[ "$what" != chaos-copies ] || need_packages galera-arbitrator-4 >&2
+[[ $what != chaos-copies && $what != *-sabotage ]] || need_packages galera-arbitrator-4 >&2
 [[ " ${arguments[*]} " != *" --mariadb-tests "* ]] || need_packages mariadb-test-data >&2
 if [ $wants_build = yes ]; then
     { need_build_packages; need_server_packages; need_packages iproute2 nftables e2fsprogs xfsprogs; build --product wolfscale; build --product wolfscale-lab; } >&2

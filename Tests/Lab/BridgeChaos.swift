@@ -132,6 +132,7 @@ struct BridgeChaos: ParsableCommand {
         if let samples = standingBacklog?.stop() { report(samples) }
         try lab.waitUntilEqualPositions(from: try lab.primary().cluster)
         let rows = try lab.requireEqual()
+        try lab.requireNoRowDifferenceReported()
         let audit = BridgeAudit(lab: lab, workload: workload)
         let exported = try audit.requireNothingLost()
         try audit.requireOneWritableSite(except: injector.forcedPeriods)

@@ -1,4 +1,5 @@
 import ClusterCore
+import MariaDBWire
 import Platform
 
 /// Keeps the relay from sending row changes while DDL before them is still running somewhere, and from sending DDL that
@@ -9,7 +10,8 @@ package protocol DDLBarrier: AnyObject, Sendable {
     var isOpen: Bool { get }
     /// Whether DDL may be sent now. If not, the barrier calls ``BinlogRelay/resume()`` when it may.
     func admitsDDL() -> Bool
-    func didSend(ddl: GTID)
+    /// - Parameter statement: Nil unless the transaction is one DDL statement that has succeeded.
+    func didSend(ddl: GTID, _ statement: BinlogDDLStatement?)
 }
 
 package enum GaleraDDLOrder {

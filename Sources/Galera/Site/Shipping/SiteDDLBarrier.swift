@@ -1,6 +1,7 @@
 import ClusterCore
 import Jobs
 import Logging
+import MariaDBWire
 import Platform
 import Probes
 import Replication
@@ -17,6 +18,10 @@ final class SiteDDLBarrier: GaleraSiteComponent, DDLBarrier {
     let site: GaleraSite
     private(set) var isOpen: Bool = true
     private var lastDDL: GTIDPosition = GTIDPosition()
+    /// Copies a table from a node to the site's other nodes.
+    var copyTable: (@NodeLoop (TableName, MonitoredGaleraNode) async -> Void)?
+    /// The table that the last DDL converts to InnoDB, and the only node that has got its earlier changes.
+    private var conversion: (table: TableName, source: GaleraNodeID)?
     private lazy var waiting: Job = jobs.makeJob("waiting for all Galera nodes to finish DDL")
     private lazy var holding: Job = jobs.makeJob("holding back DDL during a state transfer")
 
@@ -40,6 +45,8 @@ final class SiteDDLBarrier: GaleraSiteComponent, DDLBarrier {
     var awaitedDonor: MonitoredGaleraNode? { holding.isRunning ? donorOfJoiner : nil }
 
     func admitsDDL() -> Bool {
+        // The barrier resumes the relay when the copy of a converted table has ended.
+        if conversion != nil, !isOpen { return false }
         guard let donor = donorOfJoiner else { return true }
         holding.start { [self] in
             logger.notice("DDL is held back until \(donor.name) has finished its state transfer")
@@ -62,7 +69,15 @@ final class SiteDDLBarrier: GaleraSiteComponent, DDLBarrier {
         return hasJoiner ? donor : nil
     }
 
-    func didSend(ddl: GTID) {
+    func didSend(ddl: GTID, _ statement: BinlogDDLStatement?) {
+        // Only an ordinary server ships changes outside InnoDB. Elsewhere, such a statement just rebuilds a table.
+        if site.endpoints.count > 1, cluster.otherSites.contains(where: { $0.galera?.isOrdinaryServer == true }),
+            let table = statement?.tableConvertedToInnoDB, let holder = site.channelHolder
+        {
+            conversion = (table, holder)
+        } else if !GaleraDDLOrder.canBeOvertaken(statement?.text ?? "") {
+            return
+        }
         lastDDL.advance(to: ddl)
         close()
     }
@@ -71,7 +86,9 @@ final class SiteDDLBarrier: GaleraSiteComponent, DDLBarrier {
         isOpen = false
         waiting.start { [self] in
             try await waitForNodes()
+            if let conversion, site.channelHolder != nil { await copyTable?(conversion.table, site[conversion.source]) }
             try Task.checkCancellation()
+            conversion = nil
             isOpen = true
             consensus.relay.resume()
         }
