@@ -59,10 +59,7 @@ package struct SiteSeed {
         return try finish(program, download.answer.settings) { session in
             try prove(
                 try claim.get(), at: position, session,
-                otherwise: """
-                    The donor has not paused. Check that no node's wsrep_node_name begins with another's, and that no \
-                    node has no-lock in its options for mariadb-backup. Then run the command again
-                    """)
+                otherwise: CopyClaim.remedy + ". Then run the command again")
             return SeedRecord(bridge: download.answer.bridge, position: position, isRestored: false)
         }
     }

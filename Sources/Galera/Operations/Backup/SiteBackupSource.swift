@@ -124,7 +124,9 @@ final class SiteBackupSource: BackupCapableDatabase, StreamedBackupSource, Galer
         stream.proof = BackupStream.Proof(
             claim: { try await self.claim(endingAt: $0, of: origin, after: required).frame() },
             rejection: { [name = node.name] reason in
-                failure(DataTransferError("the copy of \(name) does not stand at its position: \(reason)"))
+                failure(
+                    DataTransferError(
+                        "the copy of \(name) does not stand at its position: \(reason). \(CopyClaim.remedy)"))
             })
         return stream
     }

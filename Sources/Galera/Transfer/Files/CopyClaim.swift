@@ -59,6 +59,12 @@ package struct CopyClaim: Codable, Sendable {
     /// The transaction after the position; nil if the log has none yet.
     private(set) var next: Transaction?
 
+    /// What to do about a donor's copy that contradicts its claim.
+    package static let remedy: String = """
+        Check that no node's wsrep_node_name begins with another's, that no node has no-lock in its options for \
+        mariadb-backup, and that nobody changes rows outside the binary log
+        """
+
     private static let transactionsMax: Int = 1_000
     private static let eventBytesMax: Int = 2 << 20
     private static let encodedBytesMax: Int = 8 << 20
