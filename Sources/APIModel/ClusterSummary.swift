@@ -4,8 +4,10 @@ extension ClusterStatus {
     /// Tells operators whether the cluster is healthy, how many more hosts may fail and how many members work.
     public var summary: String {
         let working = members.count { $0.isHealthy }
+        // A member whose data differs still does its job.
+        let differing: Int = members.count { $0.condition?.isDifference == true }
         return (bridge == true ? bridgeHealth(working) : clusterHealth(working))
-            + " \(working) of \(members.count) members work."
+            + " \(working + differing) of \(members.count) members work."
     }
 
     /// Describes which site is primary and which could take over; nil if there is one site, or voters at several.

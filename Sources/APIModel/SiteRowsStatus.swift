@@ -17,7 +17,7 @@ public struct SiteRowsStatus: Sendable, Hashable, Codable {
     public var mode: String
     /// The changes that the primary site made until this time were checked on every running node; RFC 3339, UTC.
     public var checkedUntil: String?
-    /// The share of the last minute's changes that were checked, on the node with the lowest.
+    /// The share of the last minute's changes that were checked, on the node with the lowest; omitted without changes.
     public var share: Double?
     /// When all tables were last compared with the primary site; RFC 3339, UTC.
     public var comparedAt: String?
@@ -40,12 +40,12 @@ public struct SiteRowsStatus: Sendable, Hashable, Codable {
     /// Describes a standby site's evidence in sentences.
     func summary(of site: String) -> String {
         let percent: Int = Int(min(max(share ?? 1, 0), 1) * 100)
-        let amount: String = percent == 100 ? "Every change" : "A sample of \(percent < 1 ? "under 1" : "\(percent)") %"
+        let sample: String = percent == 100 ? "" : ", lately only \(percent < 1 ? "under 1" : "\(percent)") % of them"
         let changes: String =
             if mode == "off" {
                 "Nothing at \(site), because galera.row_check is off."
             } else if let checkedUntil {
-                "\(amount) at \(site), up to \(checkedUntil)."
+                "The changes at \(site) up to \(checkedUntil)\(sample)."
             } else { "Not yet on every node of \(site)." }
         let waiting: String =
             switch tablesToCompare {

@@ -10,11 +10,13 @@ import NIOCore
 /// Call ``expect(_:at:_:)`` with changes that the server has applied, then ``compare(_:)``, and then
 /// ``explain(by:_:)`` with all later changes that the server may have applied. All functions block.
 package struct ExpectedRows {
+    private typealias Mismatch = RowCheckFindings.Mismatch
+
     private struct Row {
-        enum State {
+        enum State: Equatable {
             case unread, differs
             /// A table without a key has more copies than the changes have added.
-            case surplus
+            case surplus(copies: Int)
         }
 
         var values: [BinlogColumnValue]
@@ -35,7 +37,7 @@ package struct ExpectedRows {
     private let isSelected: (TableName) -> Bool
     private var tables: [TableName: TableRows] = [:]
     /// The tables that do not fit their logged rows, or cannot be read.
-    private var defects: [TableName: RowCheckFindings.Mismatch] = [:]
+    private var defects: [TableName: Mismatch] = [:]
     private var cascades: CascadeHistory = CascadeHistory()
     private var found: RowCheckFindings = RowCheckFindings()
     private var scanner: BinlogChangeScanner = BinlogChangeScanner(eventBytesMax: eventBytesMax)
@@ -70,13 +72,12 @@ package struct ExpectedRows {
                 let values: [BinlogColumnValue]? = row.copies > 0 ? row.values : nil
                 if cascades.mayHaveChanged(values, in: entry.table, since: row.since) {
                     findings.uncheckedChanges += 1
-                } else if row.state == .surplus {
-                    findings.surpluses[name] = row.entries.spanning(findings.surpluses[name])
+                } else if case .surplus(let copies) = row.state {
+                    findings.surpluses[name] = Mismatch(entries: row.entries, rows: copies).adding(
+                        findings.surpluses[name])
                 } else {
-                    var mismatch: RowCheckFindings.Mismatch = findings.mismatches[name] ?? .init(entries: row.entries)
-                    mismatch.entries = mismatch.entries.spanning(row.entries)
-                    mismatch.rows += 1
-                    findings.mismatches[name] = mismatch
+                    findings.mismatches[name] = Mismatch(entries: row.entries, rows: 1).adding(
+                        findings.mismatches[name])
                 }
             }
         }
@@ -251,7 +252,7 @@ package struct ExpectedRows {
     }
 
     private mutating func noteDefect(_ reason: String, in name: TableName, at entries: ClosedRange<LSN>) {
-        defects[name] = RowCheckFindings.Mismatch(entries: entries.spanning(defects[name]?.entries), defect: reason)
+        defects[name] = Mismatch(entries: entries.spanning(defects[name]?.entries), defect: reason)
     }
 
     // MARK: Comparing
@@ -273,7 +274,9 @@ package struct ExpectedRows {
                 }
                 for ((key, row), count) in zip(rows, counts) {
                     var read: Row = row
-                    read.state = entry.table.index == nil && count > row.copies ? .surplus : .differs
+                    read.state =
+                        entry.table.index == nil && count > row.copies
+                        ? .surplus(copies: count - max(row.copies, 0)) : .differs
                     tables[name]?.rows[key] = count == max(row.copies, 0) ? nil : read
                 }
             } catch {

@@ -16,11 +16,17 @@ package struct RowCheckFindings: Sendable, Equatable {
             self.rows = rows
             self.defect = defect
         }
+
+        func adding(_ other: Mismatch?) -> Mismatch {
+            Mismatch(
+                entries: entries.spanning(other?.entries), rows: rows + (other?.rows ?? 0),
+                defect: defect ?? other?.defect)
+        }
     }
 
     package var mismatches: [TableName: Mismatch] = [:]
     /// The tables without a key that have more copies of a row than the log has added. They may have had them before.
-    package var surpluses: [TableName: ClosedRange<LSN>] = [:]
+    package var surpluses: [TableName: Mismatch] = [:]
     /// The changed tables about which the row images prove nothing, or not everything.
     package var unproven: Set<TableName> = []
     /// How many row changes were read from the log, and how many of those could not be checked.

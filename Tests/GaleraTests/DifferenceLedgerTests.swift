@@ -11,7 +11,7 @@ import Testing
     init() { ledger.conclusiveAfter = LSN(10) }
 
     private mutating func mismatch(at node: String, entry: UInt64, now: UInt64 = 30) {
-        ledger.noteMismatch(in: "s.t", at: node, entries: LSN(entry)...LSN(entry), isDefinition: false, now: LSN(now))
+        ledger.noteMismatch(in: "s.t", at: node, entries: LSN(entry)...LSN(entry), rows: 1, now: LSN(now))
     }
 
     private mutating func compare(
@@ -49,12 +49,23 @@ import Testing
         #expect(ledger.doubts.isEmpty)
     }
 
-    @Test mutating func onlyTheLogDecidesADifferenceThatAVerificationHasFound() {
-        compare(differing: [nil])
-        ledger.noteDoubt(.unproven, in: "s.t", at: ["b1"], entries: nil, now: LSN(50))
+    @Test mutating func onlyRowsThatTheLogContradictsOnEveryNodeCount() {
+        compare(differing: [nil, "b2"])
         #expect(ledger["s.t"]?.cause == .verification)
-        mismatch(at: "b1", entry: 45, now: 50)
-        #expect(ledger["s.t"]?.cause == .log)
+        for _ in 0..<3 { mismatch(at: "b1", entry: 45, now: 50) }
+        mismatch(at: "b1", entry: 46, now: 50)
+        #expect(ledger.rowsContradicted(in: "s.t", onAllOf: ["b1"]) == 2)
+        #expect(ledger.rowsContradicted(in: "s.t", onAllOf: ["b1", "b2"]) == 0)
+        ledger.noteSurplus(in: "s.t", at: "b2", entries: LSN(46)...LSN(46), rows: 1, now: LSN(50))
+        #expect(ledger.rowsContradicted(in: "s.t", onAllOf: ["b1", "b2"]) == 1 && ledger["s.t"]?.cause == .log)
+    }
+
+    @Test mutating func aDifferenceFollowsARenamedTable() {
+        mismatch(at: "b1", entry: 11)
+        ledger.noteMove(from: "s.t", to: "s.new", now: LSN(35))
+        compare(table: "s.new", at: 34)
+        compare()
+        #expect(ledger.known.map(\.table) == ["s.new"])
     }
 
     @Test mutating func acceptedOrphansHideAComparisonsDifferenceButNotALaterLoss() {

@@ -12,7 +12,8 @@ import Testing
         var busy = Duration.zero
         /// How often each entry was read.
         var reads: [UInt64: Int] = [:]
-        private var roundAt = Instant.zero
+        /// How long the next round is stalled.
+        var stall = Duration.zero
 
         mutating func run(seconds: Int, rate: UInt64, hasBacklog: Bool = false) {
             for _ in 0..<seconds {
@@ -22,7 +23,7 @@ import Testing
                     continue
                 }
                 var coverage = RowCheckSchedule.Coverage(applied: LSN(applied))
-                var time = Duration.milliseconds(2)
+                var time = Duration.milliseconds(2) + exchange(&stall, with: .zero)
                 if case .routine(let first, let bytesMax, _) = round {
                     let count = min(LSN(applied).next - first, UInt64(max(bytesMax / 1_000, 1)))
                     coverage.entries = LSN(applied - count + 1)...LSN(applied)
@@ -31,7 +32,7 @@ import Testing
                     for entry in applied - count + 1...applied { reads[entry, default: 0] += 1 }
                 }
                 busy += time
-                schedule.record(coverage, of: round, took: time, elapsed: now - exchange(&roundAt, with: now))
+                schedule.record(coverage, of: round, from: now, to: now + time)
             }
         }
     }
@@ -48,6 +49,7 @@ import Testing
         let busy = server.busy
         server.run(seconds: 100, rate: 0)
         #expect(server.busy == busy, "an idle server gets no queries")
+        #expect(server.schedule.share == nil)
     }
 
     @Test(arguments: [true, false])
@@ -57,12 +59,21 @@ import Testing
         server.busy = .zero
         server.run(seconds: 300, rate: 20_000, hasBacklog: hasBacklog)
         #expect(server.busy < .seconds(3) && server.busy > .seconds(1))
-        #expect(server.schedule.share > 0.001 && server.schedule.share < 0.01)
+        #expect((0.001...0.01).contains(server.schedule.share ?? 0))
 
         server.run(seconds: 20, rate: 100)
         let before = server.applied
         server.run(seconds: 20, rate: 100)
         #expect((before + 1...server.applied).allSatisfy { server.reads[$0] != nil }, "every entry is read again")
+    }
+
+    @Test func aStalledRoundLeavesNoLaterEntryOfAQuietServerUnread() {
+        var server = Server()
+        server.run(seconds: 1, rate: 0)
+        server.stall = .seconds(20)
+        server.run(seconds: 3, rate: 20, hasBacklog: true)
+        server.run(seconds: 10, rate: 20)
+        #expect((1...server.applied).allSatisfy { server.reads[$0] != nil })
     }
 
     @Test func aBurstOnAQuietServerIsReadInFull() {

@@ -232,7 +232,7 @@ import Testing
             #expect(try await server.check().findings.surpluses == [:])
             try server.tamper("INSERT INTO t VALUES (2)")
             let findings = try await server.check().findings
-            #expect(findings.mismatches == [:] && findings.surpluses[Self.table] != nil)
+            #expect(findings.mismatches == [:] && findings.surpluses[Self.table]?.rows == 1)
         }
     }
 

@@ -154,7 +154,9 @@ enum OrphanTransactionFormatter {
             ])
         }
         let notes = exports.compactMap { export in export.obstacle.map { "\(export.name) cannot be applied: \($0)" } }
-        let cautions: [String] = exports.compactMap { export in export.caution.map { "\(export.name): \($0)" } }
+        let cautions: [String] = Dictionary(grouping: exports, by: \.caution).compactMap { caution, group in
+            caution.map { "\(group.map(\.name).joined(separator: ", ")): \($0)" }
+        }.sorted()
         return ([table.render()] + notes + cautions).joined(separator: "\n")
     }
 

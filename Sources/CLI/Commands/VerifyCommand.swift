@@ -132,7 +132,10 @@ struct VerifyCommand: AsyncParsableCommand {
 
     static func advice(isRepairing: Bool, ofBridge: Bool) -> String {
         if ofBridge {
-            let rows = isRepairing ? "" : "`wolfscale verify --repair` gives the standby site the primary site's rows; "
+            let rows =
+                isRepairing
+                ? ""
+                : "check which site is right, because `wolfscale verify --repair` gives the standby site the primary site's rows; "
             return rows + "to correct an account or a definition, connect to each node of the standby site as an "
                 + "administrator, and begin with `SET SESSION wsrep_on = OFF, sql_log_bin = 0`. "
                 + "`wolfscale bridge reload` there replaces all its data"

@@ -259,11 +259,11 @@ final class SiteSwitchover: GaleraSiteComponent {
             _ = try await clock.wait(upTo: Self.catchUpTimeMax, pollingEvery: .milliseconds(50)) { suspect == nil }
         }
         guard let table = differingTable(at: target) ?? suspect else { return }
+        let verb: String = differingTable(at: target) == nil ? "may differ" : "differs"
         throw .refused(
             reason:
-                "the site of \(target.id) \(differingTable(at: target) == nil ? "may have" : "has") wrong data in \(table), so "
-                + "nothing was moved. `wolfscale status` shows how that is repaired. To promote the site with the wrong data, "
-                + "add --accept-differences")
+                "the site of \(target.id) \(verb) from the primary site in \(table), so nothing was moved. `wolfscale status` "
+                + "shows what to do. To promote the site with its data as it is, add --accept-differences")
     }
 
     private func differingTable(at member: Member) -> String? {
@@ -276,7 +276,9 @@ final class SiteSwitchover: GaleraSiteComponent {
     }
 
     private func wrongDataRisk(at member: Member) -> String {
-        differingTable(at: member).map { "\nThe site of \(member.id) is known to have wrong data in \($0)." } ?? ""
+        differingTable(at: member).map {
+            "\nThe site of \(member.id) is known to differ from the primary site in \($0)."
+        } ?? ""
     }
 
     /// The last entry that the member's agent has stored, and its site has applied.

@@ -211,6 +211,8 @@ package enum TableRepairStep: Codable, Sendable {
     /// A fragment of the row events that insert missing rows. They are applied with the last fragment.
     case insert(Data, isLast: Bool)
     case commit
+    /// Commits unless that removes more of the rows on which all nodes agree than the log has shown to be wrong.
+    case commitIfExplained
 }
 
 /// A request to the leader from a member that has orphan transactions. JSON on the wire.

@@ -52,7 +52,7 @@ struct BridgeRowCheckTests {
             }
         }
 
-        func waitUntilChecked() throws { try waitForStatus("Healthy", "Every change at site b, up to") }
+        func waitUntilChecked() throws { try waitForStatus("Healthy", "The changes at site b up to") }
 
         func waitUntilRepaired() throws {
             try Lab.eventually("the sites are equal", every: .milliseconds(200)) { try lab.requireEqual() >= 0 }
@@ -80,10 +80,12 @@ struct BridgeRowCheckTests {
             #expect(try lab.agentA.http("GET", "/health/writable").status == 200)
             #expect(try lab.agentB.metric("wolfscale_row_check_differing_tables") == 1)
             let refusal = try scene.run(lab.agentA, "switchover", "--to", "agent-b", expecting: 1)
-            #expect(refusal.contains("has wrong data in shop.t") && refusal.contains("--accept-differences"))
+            #expect(
+                refusal.contains("differs from the primary site in shop.t") && refusal.contains("--accept-differences"))
             let advice = try scene.run(lab.agentA, "bridge", "resync", "--yes", expecting: 1)
             #expect(advice.contains("Run this command on agent-b") && !advice.contains("switchover"), "\(advice)")
-            try scene.write("INSERT INTO t VALUES (101, 0)")
+            // The site keeps applying, and the difference follows its rows into another table.
+            try scene.write("INSERT INTO t VALUES (101, 0)", "RENAME TABLE t TO swapped", "CREATE TABLE t LIKE swapped")
 
             try scene.run(lab.agentA, "resume")
             try scene.waitUntilRepaired()
@@ -117,9 +119,17 @@ struct BridgeRowCheckTests {
             try scene.tamper("UPDATE t SET v = 10 WHERE id = 1", on: lab.a.nodes)
             try scene.spoil(
                 "UPDATE t SET v = 3 WHERE id = 2", with: "UPDATE t SET v = 20 WHERE id = 1", on: lab.b.nodes)
-            try scene.waitForStatus("Degraded", "the primary site's rows differ from the log too", "--repair")
+            try scene.waitForStatus("Degraded", "the primary site's own rows contradict the log", "which site is right")
             #expect(try lab.b.nodes[0].execute("SELECT v FROM shop.t WHERE id = 1").scalar == "20")
             try scene.run(lab.agentA, "verify", "--table", "shop.t", "--repair")
+            try scene.waitUntilRepaired()
+
+            // The primary site has lost older rows. A repair of one wrong row must not remove their last copy.
+            try scene.tamper("INSERT INTO t SELECT seq, 0 FROM seq_100_to_199", on: lab.b.nodes)
+            try scene.spoil("INSERT INTO t VALUES (4, 4)", with: "UPDATE t SET v = 5 WHERE id = 4", on: lab.b.nodes)
+            try scene.waitForStatus("Degraded", "delete or overwrite 101 rows", "which site is right")
+            #expect(try lab.b.nodes[0].execute("SELECT COUNT(*) FROM shop.t WHERE id >= 100").scalar == "100")
+            try scene.tamper("INSERT INTO t SELECT seq, 0 FROM seq_100_to_199", on: lab.a.nodes)
             try scene.waitUntilRepaired()
 
             // Only a verification finds a row that the log never had. Its finding survives restarts of both agents.
@@ -131,11 +141,13 @@ struct BridgeRowCheckTests {
             }
             try lab.waitUntil(lab.agentA, is: "primary")
             try scene.waitForStatus("Degraded", "has different data", "All data at")
-            #expect(try scene.run(lab.agentB, "switchover", "--to", "agent-b", expecting: 1).contains("wrong data"))
+            #expect(
+                try scene.run(lab.agentB, "switchover", "--to", "agent-b", expecting: 1).contains(
+                    "differs from the primary site"))
 
             // The site that has the row keeps it after an override.
             try scene.run(lab.agentA, "switchover", "--to", "agent-b", "--accept-differences")
-            try scene.waitForStatus("its data may be wrong", "the standby site may have the right ones")
+            try scene.waitForStatus("its data may be wrong", "the standby site may have the right rows")
             #expect(try lab.agentB.http("GET", "/health/writable").status == 200)
             #expect(try lab.agentB.http("GET", "/health/readable").status == 200)
             #expect(try lab.a.nodes[0].execute("SELECT v FROM shop.t WHERE id = 3").scalar == "3")

@@ -27,7 +27,6 @@ final class NodeRowCheck: GaleraSiteComponent {
     /// The node's process and its cluster's membership, when the node was last seen to be Synced.
     private var lastSeen: (nodeID: String, confID: UInt64)?
     private var wasUnreachable: Bool = false
-    private var roundAt: ClusterCore.Instant = .zero
 
     /// A failure for a few rounds is normal: Galera aborts a snapshot that is in the way of DDL.
     private static let quietFailures: Int = 6
@@ -97,11 +96,11 @@ final class NodeRowCheck: GaleraSiteComponent {
         job.start { [self] in
             let begun: ClusterCore.Instant = clock.now
             let outcome: ServerRowChecker.Outcome = try await openChecker().run(round, after: floor, position: position)
-            let took: Duration = clock.now - begun
+            let ended: ClusterCore.Instant = clock.now
             try Task.checkCancellation()
             try await handle(outcome, isWindow)
             try Task.checkCancellation()
-            schedule.record(outcome.coverage, of: round, took: took, elapsed: begun - exchange(&roundAt, with: begun))
+            schedule.record(outcome.coverage, of: round, from: begun, to: ended)
             rowCount += UInt64(max(0, outcome.findings.changes - outcome.findings.uncheckedChanges))
             advance(to: current)
         } onFailure: { [logger, node] error in

@@ -100,18 +100,21 @@ final class RequestedComparisons: GaleraSiteComponent {
         guard let node = site.inUse.map({ site[$0] }) else { throw AgentError("the primary site has no usable node") }
         verifier.status = DataVerificationStatus()
         let others: [ComparedNodes] = try await SiteComparison.otherNodes(of: [standby], verifier, snapshots)
-        guard try await hasTable(request.table, at: node) else {
-            var dropped: ComparisonVerdict = ComparisonVerdict(table: request.table, beganAt: cluster.last)
-            dropped.otherNodes = others.filter { $0.primaryNode == nil }.compactMap(\.endpoint)
-            return (dropped, ComparisonVerdict(table: request.table, beganAt: cluster.last))
-        }
-        let objection: String? = request.repairs ? try await objection(toRepairing: request, from: node) : nil
         if exchange(&markedMembership, with: cluster.membershipLSN) != cluster.membershipLSN {
             snapshots.hasSentMarksTable = false
         }
+        let blank: ComparisonVerdict = ComparisonVerdict(table: request.table, beganAt: cluster.last)
+        guard try await hasTable(request.table, at: node) else {
+            // If the table was renamed, the standby site must have seen that before it forgets the old name.
+            try await snapshots.withSnapshots(ComparedNodes(standby: standby)) { _ in }
+            var dropped: ComparisonVerdict = blank
+            dropped.otherNodes = others.filter { $0.primaryNode == nil }.compactMap(\.endpoint)
+            return (dropped, blank)
+        }
+        let objection: String? = request.repairs ? try await objection(toRepairing: request, from: node) : nil
         let options: SiteComparison.Options = SiteComparison.Options(
             repairs: request.repairs && objection == nil, share: request.isUrgent ? 1 : Self.backgroundShare,
-            mayLackTable: true, isAboutStandby: true)
+            mayLackTable: true, isRequested: true)
         let comparison: SiteComparison = SiteComparison(
             only: request.table, with: standby, options, verifier, snapshots)
         try await comparison.run(others: others)
@@ -140,7 +143,7 @@ final class RequestedComparisons: GaleraSiteComponent {
             node.login, log: cluster.log, ownDomain: try site.requireDomain())
         defer { checker.close() }
         return try await checker.mismatch(in: request.table.exact, changedBy: entries).map { _ in
-            "the primary site's rows differ from the log too, on \(node.label)"
+            "the primary site's own rows contradict the log on \(node.label), so they may be the wrong ones"
         }
     }
 }

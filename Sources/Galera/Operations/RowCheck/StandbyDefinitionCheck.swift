@@ -87,7 +87,7 @@ final class StandbyDefinitionCheck: GaleraSiteComponent {
         differences.update { ledger in
             for node in broken {
                 ledger.noteMismatch(
-                    in: table.description, at: node, entries: last...last, isDefinition: true, now: last)
+                    in: table.description, at: node, entries: last...last, rows: nil, now: last)
             }
             // Only a comparison with the primary site says which nodes are right, and a delayed site has none.
             guard !applyDelay.isInForce, disagrees || change.changesEngine && versions != [.missing] else { return }

@@ -33,8 +33,11 @@ final class StandbyRowCheck: GaleraSiteComponent {
         self.channel = channel
         self.monitor = monitor
         definitions = StandbyDefinitionCheck(differences)
-        guard configuration.galera.rowCheck != .off else { return }
-        consensus.relay.onDefinition = { [weak definitions] in definitions?.note($0, logged: $1) }
+        consensus.relay.onDefinition = { [weak self] statement, gtid in
+            guard let self else { return }
+            differences.noteMoves(by: statement)
+            if configuration.galera.rowCheck != .off { definitions.note(statement, logged: gtid) }
+        }
     }
 
     var site: GaleraSite { channel.site }
@@ -111,12 +114,14 @@ final class StandbyRowCheck: GaleraSiteComponent {
             where !differences.isSettled(table.description, through: mismatch.entries.upperBound) {
                 ledger.noteMismatch(
                     in: table.description, at: node.name, entries: mismatch.entries,
-                    isDefinition: mismatch.defect != nil,
+                    rows: mismatch.defect == nil ? mismatch.rows : nil,
                     now: cluster.last)
             }
-            for (table, entries) in findings.surpluses
-            where isComparable && !differences.isSettled(table.description, through: entries.upperBound) {
-                ledger.noteDoubt(.hint, in: table.description, at: [node.name], entries: entries, now: cluster.last)
+            for (table, surplus) in findings.surpluses
+            where isComparable && !differences.isSettled(table.description, through: surplus.entries.upperBound) {
+                ledger.noteSurplus(
+                    in: table.description, at: node.name, entries: surplus.entries, rows: surplus.rows,
+                    now: cluster.last)
             }
             for table in findings.unproven where isWindow && isComparable && table.schema != "mysql" {
                 ledger.noteDoubt(
@@ -150,7 +155,7 @@ final class StandbyRowCheck: GaleraSiteComponent {
         let times: [Date] = running.compactMap(checkedUntil)
         if isFollowing, times.count == site.managedNodes.count(where: \.isReachable) {
             status.checkedUntil = times.min()?.formatted(.iso8601)
-            status.share = running.map(\.schedule.share).min()
+            status.share = running.compactMap(\.schedule.share).min()
         }
         status.comparedAt = ledger.comparedAt
         status.differences = ledger.known.prefix(Self.listedMax).map {
@@ -195,7 +200,9 @@ final class StandbyRowCheck: GaleraSiteComponent {
             each(.gauge, "until_seconds", "Up to when the node's rows are checked, since 1970; 0 until they are.") {
                 checkedUntil($0)?.timeIntervalSince1970 ?? 0
             },
-            each(.gauge, "share", "The share of the last minute's changes that were checked.") { $0.schedule.share },
+            each(.gauge, "share", "The share of the last minute's changes that were checked.") {
+                $0.schedule.share ?? 1
+            },
             each(.counter, "rows_total", "Changed rows that were read back.") { Double($0.rowCount) },
             .gauge(
                 "wolfscale_row_check_differing_tables", "Tables that are known to differ.", UInt64(ledger.known.count)),

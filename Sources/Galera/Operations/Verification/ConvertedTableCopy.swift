@@ -103,7 +103,7 @@ struct ConvertedTableCopy {
                 rest.after = range.through
             } while rest.after != nil
         }
-        return try await repair.commit()
+        return try await repair.commit()?.directory
     }
 
     /// Groups the digests of rows by the rows' size, to bound the agent's memory.

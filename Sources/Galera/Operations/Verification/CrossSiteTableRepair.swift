@@ -17,6 +17,8 @@ struct CrossSiteTableRepair {
     /// The nodes between which the differing ranges are located. All nodes of the standby site are repaired.
     let nodes: ComparedNodes
     let snapshots: SiteSnapshotAligner
+    /// Whether no administrator has asked for the repair.
+    let isAutomatic: Bool
 
     /// In base64, a row of this size fits into the default `max_allowed_packet`.
     nonisolated static let rowBytesMax: Int = 8 << 20
@@ -99,7 +101,7 @@ struct CrossSiteTableRepair {
                 try await ask(.insert(fragment, isLast: events.isEmpty))
             }
         }
-        try await ask(.commit)
+        try await ask(isAutomatic ? .commitIfExplained : .commit)
     }
 
     /// Lets the standby site delete its wrong rows in `range`, and returns the rows that it then lacks.

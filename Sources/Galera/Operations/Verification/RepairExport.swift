@@ -6,6 +6,11 @@ import Synchronization
 
 /// Saves the rows that one round of a table's repair deletes or overwrites. (I19) All functions block.
 final class RepairExport: Sendable {
+    struct Summary: Sendable {
+        var directory: String
+        var rows: Int
+    }
+
     /// One copy of a row. Most rows that differ do so on several nodes, and are saved once.
     private struct Copy: Hashable {
         var imageHash: Int
@@ -15,7 +20,8 @@ final class RepairExport: Sendable {
     /// The mutex confines the writer to one thread at a time.
     private struct State: @unchecked Sendable {
         var writer: RowExportWriter?
-        var saved: Set<Copy> = []
+        /// On how many nodes each saved row was deleted.
+        var saved: [Copy: Int] = [:]
     }
 
     private let parent: String
@@ -31,13 +37,21 @@ final class RepairExport: Sendable {
     func add(_ image: [UInt8], copy number: Int, _ encoder: RowEventEncoder) throws(SQLError) {
         do {
             try state.withLock { state in
-                guard state.saved.insert(Copy(imageHash: image.hashValue, number: number)).inserted else { return }
+                let copy: Copy = Copy(imageHash: image.hashValue, number: number)
+                state.saved[copy, default: 0] += 1
+                guard state.saved[copy] == 1 else { return }
                 if state.writer == nil { state.writer = try RowExportWriter(.replaced, rows: 0, in: parent, at: date) }
                 try state.writer?.append(RowEventEncoder.Images(before: nil, after: image), encoder)
             }
         } catch { throw SQLError(kind: .client, message: "cannot export the rows that would be replaced: \(error)") }
     }
 
-    /// Makes the export durable, and returns its folder; nil if it has no rows.
-    @Sendable func publish() throws -> String? { try state.withLock { try $0.writer.take()?.publish()?.directory } }
+    func rows(deletedOn nodes: Int) -> Int { state.withLock { $0.saved.values.count { $0 == nodes } } }
+
+    /// Makes the export durable; nil if it has no rows.
+    @Sendable func publish() throws -> Summary? {
+        try state.withLock { state in
+            try state.writer.take()?.publish().map { Summary(directory: $0.directory, rows: state.saved.count) }
+        }
+    }
 }

@@ -21,9 +21,10 @@ final class SiteComparison: GaleraSiteComponent {
         var mayLackTable: Bool = false
         /// The nodes whose rows are compared besides those in use.
         var places: Set<String> = []
-        /// Whether the comparison only asks which nodes of the standby site differ. It then compares each of them even
-        /// in a table that differs on the node in use, and the primary site's other nodes only to settle a dispute.
-        var isAboutStandby: Bool = false
+        /// Whether the standby site has asked for the comparison. Each of its nodes is then compared even in a table that
+        /// differs on the node in use, and the primary site's other nodes only to settle a dispute. A repair then
+        /// removes no row that may be the last right copy.
+        var isRequested: Bool = false
     }
 
     let verifier: DataVerificationRunner
@@ -94,12 +95,12 @@ final class SiteComparison: GaleraSiteComponent {
         differing = try await repair(differing.filter { !outvoted.contains($0) }, inUse)
         let sharing: [ComparedNodes] = others.filter { $0.primaryNode == nil }
         for nodes in [inUse] + sharing { note([], known, at: nodes) }
-        for nodes in [inUse] + (options.isAboutStandby ? [] : sharing) { note(differing, [], at: nodes) }
+        for nodes in [inUse] + (options.isRequested ? [] : sharing) { note(differing, [], at: nodes) }
 
         let tables: Int = verifier.status.tables
-        for nodes in options.isAboutStandby ? sharing : others {
+        for nodes in options.isRequested ? sharing : others {
             // Where the nodes in use differ, a difference could not be attributed to this one.
-            try await compare(nodes, known: known, except: outvoted + (options.isAboutStandby ? [] : differing))
+            try await compare(nodes, known: known, except: outvoted + (options.isRequested ? [] : differing))
             verifier.status.tables = tables
         }
     }
@@ -112,7 +113,7 @@ final class SiteComparison: GaleraSiteComponent {
             let drift: [SchemaAndGrantDefinitions.Difference] = try await compareDefinitions(
                 only: only, nodes, except: known)
             note([], drift, at: nodes)
-            guard options.isAboutStandby || options.places.contains(place), let endpoint = nodes.endpoint else {
+            guard options.isRequested || options.places.contains(place), let endpoint = nodes.endpoint else {
                 return
             }
             var own: [TableChecksumQueries] = try await compareRows(nodes, drift: known + drift, except: excluded)
@@ -205,15 +206,17 @@ final class SiteComparison: GaleraSiteComponent {
     /// Returns whether the table was repaired. A failure is recorded, and does not keep other tables from being repaired.
     private func repair(_ table: TableChecksumQueries, _ nodes: ComparedNodes) async throws -> Bool {
         verifier.status.table = table.description
-        do { try await CrossSiteTableRepair(table: table, nodes: nodes, snapshots: snapshots).run() } catch {
+        let repair: CrossSiteTableRepair = CrossSiteTableRepair(
+            table: table, nodes: nodes, snapshots: snapshots, isAutomatic: options.isRequested)
+        do { try await repair.run() } catch {
             try Task.checkCancellation()
             let reason: String = (error as? SQLError)?.redactedMessage ?? "\(error)"
             let failure: String =
                 "cannot repair \(table.description) at \(standby.id): \(reason). Fix the cause and try again, or run "
                 + "`wolfscale bridge reload` at that site"
-            logger.error("\(failure)")
+            if !options.isRequested { logger.error("\(failure)") }
             verifier.status.failure = verifier.status.failure ?? failure
-            verdicts.standby.failure = reason
+            verdicts.standby.failure = reason.after(prefix: "\(standby.id) answers: ") ?? reason
             return false
         }
         verifier.recordRepair(of: table, at: standby.id, endpoint: nodes.endpoint)

@@ -204,14 +204,34 @@ extension StandbyChecksumResponder {
             return .checks(missing.map { ChecksumResult(name: $0) })
         case .insert(let fragment, let isLast):
             try await continueRepair { try await $0.insert(fragment, isLast: isLast) }
-        case .commit:
-            differences.noteRepair()
-            guard let directory = try await continueRepair({ try await $0.commit() }) else { break }
-            let text: String = "the rows that a repair has replaced are in \(directory)"
-            logger.notice("\(text)")
-            history.record("repair", text)
+        case .commit: try await commitRepair()
+        case .commitIfExplained:
+            if let repair, let objection = objection(toCommitting: repair) { return .refused(reason: objection) }
+            try await commitRepair()
         }
         return .done
+    }
+
+    /// Rows on which all nodes agree may be the last copy of what the primary site has lost without logging it. (I21)
+    private func objection(toCommitting repair: StandbyTableRepair) -> String? {
+        let removed: Int = repair.unanimousRowsRemoved
+        let explained: Int = differences.ledger.rowsContradicted(in: repair.tableName, onAllOf: repair.nodeNames)
+        guard removed > explained else { return nil }
+        return
+            "that would delete or overwrite \(removed) \(removed == 1 ? "row" : "rows") that all nodes of the standby "
+            + "site have, and the log contradicts only \(explained). The primary site may have lost them"
+    }
+
+    private func commitRepair() async throws {
+        differences.noteRepair()
+        let (table, export): (String, RepairExport.Summary?) = try await continueRepair {
+            ($0.tableName, try await $0.commit())
+        }
+        guard let export else { return }
+        let text: String =
+            "a repair of \(table) has replaced \(export.rows) \(export.rows == 1 ? "row" : "rows"); see \(export.directory)"
+        logger.notice("\(text)")
+        history.record("repair", text)
     }
 
     /// A busy node counts as unreachable after two late probes, and the repair itself adds to its load.

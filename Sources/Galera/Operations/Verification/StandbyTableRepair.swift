@@ -16,6 +16,8 @@ final class StandbyTableRepair {
     /// The primary site's checksum of each range in this round.
     private var expected: [(query: SQL, checksum: [ChecksumResult])] = []
     private var pendingEvents: Data = Data()
+    /// How many of the rows that were deleted on all nodes are inserted again. Only a table without a key has such rows.
+    private var reinsertedRows: Int = 0
 
     private static let pendingBytesMax: Int = 2 * CrossSiteTableRepair.rowBytesMax
     private static let duplicateKey: UInt32 = 1062
@@ -44,6 +46,10 @@ final class StandbyTableRepair {
         }
     }
 
+    var tableName: String { table.queries.description }
+    /// How many rows that all nodes have in common this round deletes or overwrites.
+    var unanimousRowsRemoved: Int { export.rows(deletedOn: nodeNames.count) - reinsertedRows }
+
     /// Rolls back whatever is not committed.
     func close() { for session in sessions { session.close() } }
 
@@ -57,10 +63,13 @@ final class StandbyTableRepair {
         let query = table.queries.select(table.queries.rowDigest, in: range, digests: digests)
         // A table without a key may have several copies of a row.
         var common: [String: Int] = Self.countCopies(digests)
+        var everywhere: [String: Int] = common
         for session in sessions {
             let copies: [String: Int] = Self.countCopies(try await session.query(query).rows.compactMap { $0[0] })
             common = common.filter { copies[$0.key] == $0.value }
+            for (digest, count) in everywhere { everywhere[digest] = min(count, copies[digest] ?? 0) }
         }
+        reinsertedRows += everywhere.filter { common[$0.key] == nil }.values.reduce(0, +)
         try await onEachNode { [table, common, export] session throws(SQLError) in
             var copies: [Int: Int] = [:]
             try table.deleteRows(in: range, except: Array(common.keys), session) { image throws(SQLError) in
@@ -87,14 +96,14 @@ final class StandbyTableRepair {
 
     /// Commits only if every range on every node has the primary site's checksum, and the deleted rows are on disk. (I19)
     ///
-    /// - Returns: The folder of those rows; nil if none was deleted.
-    func commit() async throws -> String? {
+    /// - Returns: Nil if no row was deleted.
+    func commit() async throws -> RepairExport.Summary? {
         try await onEachNode { [expected] session throws(SQLError) in
             for (query, checksum) in expected where try session.query(query).rows.map(ChecksumResult.init) != checksum {
                 throw SQLError(kind: .client, message: "the rows still differed, so the changes were rolled back")
             }
         }
-        let directory: String? = try await BlockingThread.run("repair-export", export.publish)
+        let saved: RepairExport.Summary? = try await BlockingThread.run("repair-export", export.publish)
         try await onEachNode { session throws(SQLError) in
             // A runner replaces a lost session, in which COMMIT would succeed.
             guard try session.query("SELECT @@in_transaction").scalar == "1" else {
@@ -103,8 +112,15 @@ final class StandbyTableRepair {
             try session.query("COMMIT")
         }
         // No log could replay these commits after a power cut, and Galera nodes rarely sync their commits. (I20)
-        try await onEachNode { session throws(SQLError) in try RedoLogProbe.awaitSync(session) }
-        return directory
+        // Each node takes up to a second for that, during which the applier is paused.
+        try await withThrowingDiscardingTaskGroup { group in
+            for session in sessions {
+                group.addTask {
+                    try await session.run { session throws(SQLError) in try RedoLogProbe.awaitSync(session) }
+                }
+            }
+        }
+        return saved
     }
 
     private func onEachNode(_ body: @escaping @Sendable (SQLSession) throws(SQLError) -> Void) async throws {

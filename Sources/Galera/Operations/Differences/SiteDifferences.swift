@@ -3,6 +3,7 @@ import ClusterCore
 import Config
 import Foundation
 import Logging
+import MariaDBWire
 import Platform
 import Probes
 import ReplicatedLog
@@ -81,6 +82,24 @@ final class SiteDifferences: GaleraSiteComponent {
         settledThrough = [:]
     }
 
+    /// Lets doubts follow the rows that a statement moves, as the swap of an online schema change does.
+    func noteMoves(by statement: BinlogDDLStatement) {
+        guard site.memory.differences != nil,
+            case .tables(let tables) = StatementScope(statement.text, in: statement.schema, sqlMode: statement.sqlMode),
+            tables.movesRows
+        else { return }
+        let names: [String] = tables.subjects.map(\.description)
+        update { ledger in
+            for index in stride(from: 1, to: names.count, by: 2) {
+                ledger.noteMove(from: names[index - 1], to: names[index], now: cluster.last)
+            }
+            // An exchange of partitions moves rows in both directions.
+            if names.count == 2, !statement.text.lowercased().contains("rename") {
+                ledger.noteMove(from: names[1], to: names[0], now: cluster.last)
+            }
+        }
+    }
+
     /// A repair gives the site the primary site's rows, whether or not they agree with the log.
     func noteRepair() {
         update { if $0.conclusiveAfter != nil { $0.conclusiveAfter = cluster.last } }
@@ -119,7 +138,7 @@ final class SiteDifferences: GaleraSiteComponent {
         let before: DifferenceLedger = ledger
         update { ledger in
             ledger.apply(verdict, inUse: site[inUse].name)
-            if verdict.table == nil, !site.isSource { ledger.comparedAt = clock.date.formatted(.iso8601) }
+            if verdict.table == nil { ledger.comparedAt = clock.date.formatted(.iso8601) }
         }
         let repaired: Set<ExactText> = Set(verdict.repaired.map(\.table.exact))
         counts.repaired += UInt64(repaired.count)
@@ -151,7 +170,7 @@ final class SiteDifferences: GaleraSiteComponent {
         for table in theirs.differences.map(\.table) where ledger.hasAcceptedOrphans(in: table) {
             theirs.differences.removeAll { $0.table.exact == table.exact }
         }
-        if site.memory.differences != nil || !verdicts.primary.differences.isEmpty { apply(verdicts.primary) }
+        apply(verdicts.primary)
         for attempt in 1...Self.deliveryAttempts {
             do {
                 _ = try await peers.ask(.verdict(theirs), of: standby, from: identity.nodeID)

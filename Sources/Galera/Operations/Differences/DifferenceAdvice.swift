@@ -11,6 +11,7 @@ struct DifferenceAdvice {
     var isRepairedAutomatically: Bool = true
     var obstacle: AutomaticRepairObstacle?
 
+    private static let manual: String = "/usr/share/doc/wolfscale/docs/bridge/row-check.md#decide-which-site-is-right"
     private static let stateTransfer: String = "stop it, remove its grastate.dat, and start it"
 
     /// What the agent is doing, and what an administrator can do.
@@ -31,7 +32,7 @@ struct DifferenceAdvice {
             return (nil, advice)
         }
         if hasAcceptedOrphans {
-            return (nil, "\(repairCommand). That also removes the orphans that you have accepted in this table")
+            return (nil, "\(repairCommand). A repair also removes the orphans that you have accepted in this table")
         }
         guard isRepairedAutomatically else { return (nil, repairCommand) }
         switch obstacle {
@@ -42,15 +43,13 @@ struct DifferenceAdvice {
         case nil: break
         }
         guard doubt.failure != nil else { return ("repairing the table", nil) }
-        return (
-            "trying again from time to time",
-            "\(repairCommand). If that fails too, run `wolfscale bridge reload` on \(member)"
-        )
+        return ("trying again from time to time", repairCommand)
     }
 
+    /// A repair gives the standby site the primary site's rows, which may be the wrong ones.
     private var repairCommand: String {
-        "look at the rows that `wolfscale verify --table \(doubt.table) --all-nodes` lists, and add --repair to give "
-            + "\(member) the primary site's"
+        "find out which site is right: `wolfscale verify --table \(doubt.table) --all-nodes` shows the difference. Only if "
+            + "the primary site is right, add --repair; otherwise see \(Self.manual)"
     }
 
     private var adviceAtPrimary: String {
@@ -59,7 +58,7 @@ struct DifferenceAdvice {
             return "save what only that node has, and give it an SST: \(Self.stateTransfer). Then run \(verify)"
         }
         return
-            "run \(verify): this site became the primary with these rows, and the standby site may have the right ones. "
-            + "Correct the rows that it lists at this site, and then add --repair"
+            "run \(verify): this site became the primary although the sites differed, and the standby site may have the "
+            + "right rows. Only if this site is right, add --repair; otherwise see \(Self.manual)"
     }
 }

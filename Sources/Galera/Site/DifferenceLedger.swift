@@ -15,6 +15,18 @@ struct DifferenceLedger: Codable, Sendable, Equatable {
         case log
     }
 
+    /// How many of a node's rows contradict the log's entries up to `through`.
+    struct WrongRows: Codable, Sendable, Equatable {
+        var count: Int = 0
+        var through: LSN = .zero
+
+        /// Entries that were counted before may be read again.
+        mutating func add(_ rows: Int, in entries: ClosedRange<LSN>) {
+            count = entries.lowerBound > through ? count + rows : max(count, rows)
+            through = max(through, entries.upperBound)
+        }
+    }
+
     struct Doubt: Codable, Sendable, Equatable {
         @ExactText var table: String
         var cause: Cause
@@ -24,6 +36,8 @@ struct DifferenceLedger: Codable, Sendable, Equatable {
         var uncompared: Set<String> = []
         /// The entries whose changes have caused the doubt.
         var entries: ClosedRange<LSN>?
+        /// By node.
+        var wrongRows: [String: WrongRows] = [:]
         /// The last entry of the log when the doubt arose. Only a comparison that began later can settle it.
         var foundAt: LSN
         /// Whether the table's definition is wrong, which no repair of rows can fix.
@@ -60,14 +74,24 @@ struct DifferenceLedger: Codable, Sendable, Equatable {
     // MARK: Evidence
 
     /// Records that a node's rows differ from the changes in `entries`.
-    mutating func noteMismatch(
-        in table: String, at node: String, entries: ClosedRange<LSN>, isDefinition: Bool, now: LSN
-    ) {
-        let isConclusive: Bool = isDefinition || conclusiveAfter.map { entries.upperBound > $0 } == true
+    ///
+    /// - Parameter rows: How many differ; nil if the table's definition is wrong.
+    mutating func noteMismatch(in table: String, at node: String, entries: ClosedRange<LSN>, rows: Int?, now: LSN) {
+        let isConclusive: Bool = rows == nil || conclusiveAfter.map { entries.upperBound > $0 } == true
         if !isConclusive, hasAcceptedOrphans(in: table) { return }
         update(table, cause: .log, entries: entries, now: now) { doubt in
             if isConclusive { doubt.differing.insert(node) } else { doubt.uncompared.insert(node) }
-            if isDefinition { doubt.isDefinition = true }
+            guard let rows else { return doubt.isDefinition = true }
+            doubt.wrongRows[node, default: WrongRows()].add(rows, in: entries)
+        }
+    }
+
+    /// Records that a table without a key has more copies of some rows than `entries` have added.
+    mutating func noteSurplus(in table: String, at node: String, entries: ClosedRange<LSN>, rows: Int, now: LSN) {
+        if hasAcceptedOrphans(in: table) { return }
+        update(table, cause: .hint, entries: entries, now: now) { doubt in
+            doubt.uncompared.insert(node)
+            doubt.wrongRows[node, default: WrongRows()].add(rows, in: entries)
         }
     }
 
@@ -78,12 +102,31 @@ struct DifferenceLedger: Codable, Sendable, Equatable {
         update(table, cause: cause, entries: entries, now: now) { $0.uncompared.formUnion(nodes) }
     }
 
+    /// Extends what is known about a table to the one into which DDL moves its rows. A comparison then clears the old name.
+    mutating func noteMove(from source: String, to target: String, now: LSN) {
+        if tablesWithOrphans?.contains(source.exact) == true { tablesWithOrphans?.insert(target.exact) }
+        guard let moved = self[source] else { return }
+        update(target, cause: moved.cause, entries: nil, now: now) { doubt in
+            doubt.differing.formUnion(moved.differing)
+            doubt.uncompared.formUnion(moved.uncompared)
+            doubt.wrongRows.merge(moved.wrongRows) { own, other in own.count > other.count ? own : other }
+            doubt.isDefinition = doubt.isDefinition || moved.isDefinition
+            doubt.foundAt = now
+        }
+    }
+
+    /// How many of a table's rows the log shows to be wrong on all of these nodes, at most.
+    func rowsContradicted(in table: String, onAllOf nodes: [String]) -> Int {
+        nodes.map { self[table]?.wrongRows[$0]?.count ?? 0 }.min() ?? 0
+    }
+
     /// - Parameter inUse: The node that the site's agent uses.
     mutating func apply(_ verdict: ComparisonVerdict, inUse: String) {
         let compared: Set<String> = Set(verdict.otherNodes + [inUse])
         let differing: Set<ExactText> = Set(verdict.differences.map(\.table.exact))
         for index in doubts.indices where verdict.table == nil || verdict.table?.exact == doubts[index].table.exact {
-            doubts[index].failure = verdict.failure
+            // A comparison without a repair does not say why the last repair has failed.
+            if verdict.failure != nil || !doubts[index].isKnown { doubts[index].failure = verdict.failure }
             guard verdict.covers(doubts[index].table), doubts[index].foundAt <= verdict.beganAt else { continue }
             doubts[index].differing.subtract(compared)
             doubts[index].uncompared.subtract(compared)
@@ -108,10 +151,7 @@ struct DifferenceLedger: Codable, Sendable, Equatable {
         let earlier: Doubt = index.map { doubts[$0] } ?? Doubt(table: table, cause: cause, foundAt: now)
         var doubt: Doubt = earlier
         change(&doubt)
-        // Weaker evidence does not decide which site is right in a difference that a verification has found.
-        if cause == .log || cause.rawValue > doubt.cause.rawValue && doubt.cause != .verification {
-            doubt.cause = cause
-        }
+        if cause.rawValue > doubt.cause.rawValue { doubt.cause = cause }
         if cause == .log, earlier.cause != .log { doubt.entries = nil }
         if let entries, cause == doubt.cause {
             let known: ClosedRange<LSN> = doubt.entries ?? entries
@@ -146,6 +186,7 @@ struct DifferenceLedger: Codable, Sendable, Equatable {
             doubts[index].uncompared = []
             doubts[index].cause = .verification
             doubts[index].entries = nil
+            doubts[index].wrongRows = [:]
         }
         removeSettled()
     }
