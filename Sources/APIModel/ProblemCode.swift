@@ -97,7 +97,7 @@ public struct ProblemCode: RawRepresentable, Sendable, Hashable, Codable {
     public static let gtidsShifted: Self = Self(rawValue: "gtids_shifted")
     public static let siteTopology: Self = Self(rawValue: "site_topology")
     public static let scheduledEvents: Self = Self(rawValue: "scheduled_events")
-    public static let rowsUnchecked: Self = Self(rawValue: "rows_unchecked")
     public static let siteReload: Self = Self(rawValue: "site_reload")
+    public static let rowsUnchecked: Self = Self(rawValue: "rows_unchecked")
     public static let agentReplacement: Self = Self(rawValue: "agent_replacement")
 }

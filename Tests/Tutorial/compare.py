@@ -17,6 +17,7 @@ VARYING = [
     (r"\b(LSN|term) \d+", r"\1 N"),
     (r"\b10\.11\.\d+\S*", "10.11.N"),
     (r"\b(\d+ min )?\d+(\.\d+)? (ms|s|min)\b", "DURATION"),
+    (r", lately only .* of them", ""),
     (r"\b\d+(\.\d+)? [KMG]?B\b", "SIZE"),
     (r"(?<=\S) +", " "),
     # The log positions in a row of `members`.

@@ -165,7 +165,7 @@ final class BaseBackupJob: NodeComponent {
             if case .contradicted(let reason)? = verdict { throw proof.rejection(reason) }
         }
         var notes: [String] = stream.notes
-        // A backup that this host cannot unpack is better than none. (I28)
+        // A backup that this host cannot unpack is better than none.
         if case .unproven(let reason)? = verdict { notes.append("it was not compared with the log: \(reason)") }
         return StoredCopy(
             size: size, end: last, version: stream.settings["version"] ?? "",

@@ -125,11 +125,12 @@ struct BridgeRowCheckTests {
             try scene.waitUntilRepaired()
 
             // The primary site has lost older rows. A repair of one wrong row must not remove their last copy.
-            try scene.tamper("INSERT INTO t SELECT seq, 0 FROM seq_100_to_199", on: lab.b.nodes)
-            try scene.spoil("INSERT INTO t VALUES (4, 4)", with: "UPDATE t SET v = 5 WHERE id = 4", on: lab.b.nodes)
+            try scene.write("CREATE TABLE u LIKE t")
+            try scene.tamper("INSERT INTO u SELECT seq, 0 FROM seq_100_to_199", on: lab.b.nodes)
+            try scene.spoil("INSERT INTO u VALUES (4, 4)", with: "UPDATE u SET v = 5 WHERE id = 4", on: lab.b.nodes)
             try scene.waitForStatus("Degraded", "delete or overwrite 101 rows", "which site is right")
-            #expect(try lab.b.nodes[0].execute("SELECT COUNT(*) FROM shop.t WHERE id >= 100").scalar == "100")
-            try scene.tamper("INSERT INTO t SELECT seq, 0 FROM seq_100_to_199", on: lab.a.nodes)
+            #expect(try lab.b.nodes[0].execute("SELECT COUNT(*) FROM shop.u WHERE id >= 100").scalar == "100")
+            try scene.tamper("INSERT INTO u SELECT seq, 0 FROM seq_100_to_199", on: lab.a.nodes)
             try scene.waitUntilRepaired()
 
             // Only a verification finds a row that the log never had. Its finding survives restarts of both agents.
