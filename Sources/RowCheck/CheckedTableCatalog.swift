@@ -27,7 +27,7 @@ package struct CheckedTableCatalog {
     mutating func entry(for name: TableName, _ session: SQLSession) throws(SQLError) -> Entry {
         if let known = entries[name] { return known }
         if entries.count >= Self.tablesMax { entries = [:] }
-        let entry: Entry = try Self.read(name, session)
+        guard let entry = try Self.read(name, session) else { return .comparable }
         entries[name] = entry
         return entry
     }
@@ -39,7 +39,8 @@ package struct CheckedTableCatalog {
 
     mutating func forget(where isStale: (TableName) -> Bool) { entries = entries.filter { !isStale($0.key) } }
 
-    private static func read(_ name: TableName, _ session: SQLSession) throws(SQLError) -> Entry {
+    /// Returns nil if DDL is in the way.
+    private static func read(_ name: TableName, _ session: SQLSession) throws(SQLError) -> Entry? {
         // Each site has its own accounts, statistics and bookkeeping there.
         if name.schema == "mysql" { return .ignored }
         do throws(SQLError) {
@@ -54,6 +55,7 @@ package struct CheckedTableCatalog {
             return try CheckedTable(definition, session).map(Entry.checked) ?? .comparable
         } catch {
             guard error.kind == .server else { throw error }
+            if error.isTransactionConflict { return nil }
             return error.isBrokenTable ? .unreadable(reason: error.redactedMessage) : .comparable
         }
     }

@@ -280,7 +280,7 @@ package struct ExpectedRows {
                     tables[name]?.rows[key] = count == max(row.copies, 0) ? nil : read
                 }
             } catch {
-                guard error.kind == .server, !error.isTransactionConflict || error.errno == 1205 else { throw error }
+                guard error.kind == .server else { throw error }
                 giveUp(on: name)
                 guard error.isBrokenTable else { continue }
                 noteDefect(

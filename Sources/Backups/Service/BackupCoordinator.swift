@@ -75,7 +75,8 @@ package final class BackupCoordinator: NodeComponent {
             guard let report = cluster.recentReport(of: number), report.canMakeBackups == true else { return nil }
             return .init(
                 number: number, isPrimary: report.database == .primary, hasKey: hasKey(report.backupKeys),
-                hasWrongRows: verification?.differences.contains { $0.node == cluster.membership[number]?.id } == true)
+                hasWrongRows: verification?.differences.contains { $0.node == cluster.membership[number]?.id } == true
+                    || report.site?.rows?.differences.isEmpty == false)
         }
         if own?.database.isFitForBackup == true {
             candidates.append(.init(number: identity.number, isPrimary: true, hasKey: hasKey(own?.keys.ownIDs)))
@@ -124,7 +125,7 @@ enum BackupMemberSelector {
         var isPrimary: Bool
         /// Whether the member has the key that the destination uses.
         var hasKey = true
-        /// Whether `wolfscale verify` has found rows that differ from the leader's.
+        /// Whether `wolfscale verify` or the row check has found rows that differ from the leader's.
         var hasWrongRows: Bool = false
     }
 

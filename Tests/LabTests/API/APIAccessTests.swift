@@ -236,7 +236,7 @@ extension LabTests {
             try MetricsCheck.requireTable(
                 metrics,
                 without: [
-                    "wolfscale_prefetch_",
+                    "wolfscale_prefetch_", "wolfscale_row_check_",
                     "wolfscale_tls_listener_", "wolfscale_galera_", "wolfscale_bridge_", "wolfscale_proxy_member_",
                     "wolfscale_backup_",
                     "wolfscale_verification_last_", "wolfscale_verification_differed_",

@@ -141,7 +141,8 @@ struct BridgeRowCheckTests {
                 try agent.start(.again)
             }
             try lab.waitUntil(lab.agentA, is: "primary")
-            try scene.waitForStatus("Degraded", "has different data", "All data at")
+            try lab.waitUntil(lab.agentB, is: "replica")
+            try scene.waitForStatus("Degraded", "has different data", "All data at", "site b: replica")
             #expect(
                 try scene.run(lab.agentB, "switchover", "--to", "agent-b", expecting: 1).contains(
                     "differs from the primary site"))

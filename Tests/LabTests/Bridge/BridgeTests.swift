@@ -59,12 +59,13 @@ struct BridgeTests {
         try Lab.eventually("all nodes are healthy, and the channel runs") {
             let healthy = try MetricsCheck.nodes("healthy", at: lab.agentA)
             let running = try MetricsCheck.read(lab.agentB).value("wolfscale_bridge_channel_running")
-            return healthy == lab.a.nodes.count && running == 1
+            let checked = try MetricsCheck.read(lab.agentB).samples("wolfscale_row_check_until_seconds")
+            return healthy == lab.a.nodes.count && running == 1 && checked.count { $0.value > 0 } == lab.b.nodes.count
         }
         let primary = try MetricsCheck.read(lab.agentA)
         let absent = ["wolfscale_proxy_", "wolfscale_tls_", "wolfscale_backup_", "wolfscale_verification_"]
         try MetricsCheck.requireTable(
-            primary, without: absent + ["wolfscale_bridge_channel_lag_", "wolfscale_prefetch_"])
+            primary, without: absent + ["wolfscale_bridge_channel_lag_", "wolfscale_prefetch_", "wolfscale_row_check_"])
         #expect(primary.samples("wolfscale_galera_in_use").filter { $0.value == 1 }.count == 1)
         #expect(primary.value("wolfscale_capture_transactions_total") ?? 0 >= 50)
         let replica = try MetricsCheck.read(lab.agentB)

@@ -17,7 +17,18 @@ import Testing
 
             // The agent wants the node without clients, and Galera takes the first of that name.
             let first: SQLSession = try nodes[0].client()
-            try LabTests.requireRefusal(lab.agentB, seed, saying: ["cannot be the donor", "wsrep_node_name"])
+            try Lab.eventually("both nodes take writes") {
+                try nodes.allSatisfy {
+                    try lab.agentA.http("GET", "/health/writable?endpoint=\($0.address)").status == 200
+                }
+            }
+            // Until the agent has proven the second node's GTIDs, the first is its only choice, and is copied correctly.
+            let refusal: String = try Lab.eventually("the seed is refused", every: .seconds(1)) {
+                try? FileManager.default.removeItem(atPath: lab.folder + "/seeded")
+                let result = try Lab.run(Lab.agent, try Self.seedCommand(lab), expecting: nil, within: .seconds(120))
+                return result.status == 0 ? nil : result.output
+            }
+            #expect(refusal.contains("cannot be the donor") && refusal.contains("wsrep_node_name"), "\(refusal)")
             first.close()
 
             let second: SQLSession = try nodes[1].client()

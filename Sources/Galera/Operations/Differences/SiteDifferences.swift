@@ -24,11 +24,15 @@ final class SiteDifferences: GaleraSiteComponent {
     private var retries: [ExactText: Retry] = [:]
     /// For each table, the last entry about whose rows a comparison has decided. Both sites may differ from the log.
     private var settledThrough: [ExactText: LSN] = [:]
+    private var suspicion: StallTimer = StallTimer()
+    private var suspectedFor: Duration = .zero
     private var lastObstacle: AutomaticRepairObstacle?
     /// How many differences were found and repaired since the agent started.
     private(set) var counts: (found: UInt64, repaired: UInt64) = (0, 0)
 
     private static let retryDelays: ClosedRange<Duration> = .seconds(5) ... .seconds(3_600)
+    /// How long rows may differ from the log without a verdict before the site is no longer healthy.
+    private static let suspicionMax: Duration = .seconds(10)
     private static let requestsMax: Int = 16
     /// A site that is further behind cannot reach the primary site's snapshot in time.
     private static let lagSecondsMax: Double = 5
@@ -71,6 +75,7 @@ final class SiteDifferences: GaleraSiteComponent {
             ledger.restrict(to: isAlone ? [] : Set(site.managedNodes.map(\.name)), lastEntry: cluster.last)
             if site.isSource { ledger.becomePrimary() }
         }
+        suspectedFor = suspicion.observe(ledger.doubts.contains(where: \.isSuspect) ? "" : nil, now: clock.now)
         guard !ledger.doubts.isEmpty else { return }
         let obstacle: AutomaticRepairObstacle? = runner.policy.obstacleToAutomaticRepair
         if exchange(&lastObstacle, with: obstacle) != nil, obstacle == nil { retries = [:] }
@@ -198,7 +203,9 @@ final class SiteDifferences: GaleraSiteComponent {
     var problem: Problem? {
         let known: [DifferenceLedger.Doubt] = ledger.known
         // A table that needs an administrator comes first.
-        guard let first = known.first(where: { nextStep(for: $0).advice != nil }) ?? known.first else { return nil }
+        guard let first = known.first(where: { nextStep(for: $0).advice != nil }) ?? known.first else {
+            return suspectProblem
+        }
         let others: Int = known.count - 1
         let more: String =
             others == 0 ? "" : others == 1 ? ", and 1 more table differs" : ", and \(others) more tables differ"
@@ -210,11 +217,27 @@ final class SiteDifferences: GaleraSiteComponent {
             advice: advice)
     }
 
+    private var suspectProblem: Problem? {
+        guard suspectedFor >= Self.suspicionMax, let doubt = ledger.doubts.first(where: \.isSuspect) else { return nil }
+        let reason: String =
+            "the rows of \(doubt.table) differ from the log on \(labels(of: doubt.uncompared)), and are not yet compared with "
+            + "the primary site's" + (doubt.failure.map { ": \($0)" } ?? "")
+        guard let obstacle = runner.policy.obstacleToAutomaticComparison else {
+            return Problem(.rowsDiffer, reason: reason, action: "waiting for that comparison")
+        }
+        let (action, advice): (String?, String?) =
+            DifferenceAdvice(doubt: doubt, member: identity.nodeID, obstacle: obstacle).nextStep
+        return Problem(.rowsDiffer, reason: reason, action: action, advice: advice)
+    }
+
+    private func labels(of nodes: Set<String>) -> String {
+        nodes.sorted().map { site.node(named: $0)?.label ?? $0 }.joined(separator: ", ")
+    }
+
     private func describe(_ doubt: DifferenceLedger.Doubt) -> String {
-        let nodes: [String] = doubt.differing.sorted().map { site.node(named: $0)?.label ?? $0 }
         let subject: String =
             doubt.isDefinition ? "the definition of \(doubt.table) differs" : "the rows of \(doubt.table) differ"
-        return "\(subject) on \(nodes.joined(separator: ", "))"
+        return "\(subject) on \(labels(of: doubt.differing))"
     }
 
     private func nextStep(for doubt: DifferenceLedger.Doubt) -> (action: String?, advice: String?) {

@@ -28,7 +28,7 @@ final class NodeRowCheck: GaleraSiteComponent {
     private var lastSeen: (nodeID: String, confID: UInt64)?
     private var wasUnreachable: Bool = false
 
-    /// A failure for a few rounds is normal: Galera aborts a snapshot that is in the way of DDL.
+    /// A few rounds fail whenever a node restarts, or DDL interrupts them.
     private static let quietFailures: Int = 6
 
     init(_ node: MonitoredGaleraNode, in site: GaleraSite) {

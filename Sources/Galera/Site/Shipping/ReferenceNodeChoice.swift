@@ -16,8 +16,10 @@ final class ReferenceNodeChoice: GaleraSiteComponent {
         let tables: Int
         let clients: Int
         let isInUse: Bool
+        /// Whether the node is known to have wrong rows.
+        let differs: Bool
 
-        var cost: (Int, Int, Int) { (-tables, clients, isInUse ? 1 : 0) }
+        var cost: (Int, Int, Int, Int) { (differs ? 1 : 0, -tables, clients, isInUse ? 1 : 0) }
     }
 
     private let capture: BridgeBinlogCapture
@@ -53,7 +55,7 @@ final class ReferenceNodeChoice: GaleraSiteComponent {
     /// The node to copy by SQL: the one with the fewest clients. In a tie, prefers one that the bridge does not use.
     ///
     /// A node with fewer tables than another is skipped. A power cut may have taken a `.frm` file from it, and its
-    /// snapshot would make the other site drop that table.
+    /// snapshot would make the other site drop that table. So is a node with wrong rows, unless all have them.
     func forSnapshot() async throws -> MonitoredGaleraNode { try await candidates()[0].node }
 
     /// The nodes that can be copied, the best first; never empty.
@@ -62,7 +64,10 @@ final class ReferenceNodeChoice: GaleraSiteComponent {
         for node in syncedNodes where knowsPosition(node) {
             let clients: Int = try await node.connection.clientCount()
             let tables: Int = try await tableCount(at: node)
-            candidates.append(Candidate(node: node, tables: tables, clients: clients, isInUse: node.id == site.inUse))
+            let differs: Bool = site.memory.differences?.known.contains { $0.differing.contains(node.name) } == true
+            candidates.append(
+                Candidate(
+                    node: node, tables: tables, clients: clients, isInUse: node.id == site.inUse, differs: differs))
         }
         guard !candidates.isEmpty else {
             throw ServerControlError.wrongState(
@@ -93,7 +98,7 @@ final class ReferenceNodeChoice: GaleraSiteComponent {
         let best: Candidate = candidates[0]
         guard let other = best.node.observation?.donorSelectedInstead else { return best.node }
         let substitute: Candidate? = candidates.first {
-            $0.node.observation?.donorSelectedInstead == nil && $0.tables == best.tables
+            $0.node.observation?.donorSelectedInstead == nil && $0.tables == best.tables && $0.differs == best.differs
                 && ($0.clients == 0 || best.clients > 0)
         }
         if let substitute { return substitute.node }
