@@ -20,6 +20,7 @@ struct ConvertedTableCopy {
 
     private static let rangeRows: Int = 2_000
     private static let batchBytesMax: Int = 1 << 20
+    private static let memberWait: Duration = .seconds(30)
     /// A checksum of a whole table takes less time than its conversion has.
     private static let readDeadline: Duration = .seconds(3_600)
 
@@ -36,6 +37,11 @@ struct ConvertedTableCopy {
     }
 
     private func run(from source: MonitoredGaleraNode) async throws {
+        // A member that has missed a few probes still applies the next change.
+        try await site.clock.wait(upTo: Self.memberWait) {
+            guard let members = source.observation?.members else { return true }
+            return site.managedNodes.allSatisfy { $0.isReachable || site.discovery.isOutside($0, members) }
+        }
         let others: [MonitoredGaleraNode] = site.managedNodes.filter { $0 !== source && $0.verdict.isUsable }
         if others.isEmpty { return }
         let reader: SQLRunner = Self.reader(at: source)
