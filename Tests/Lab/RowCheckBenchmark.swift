@@ -20,6 +20,7 @@ struct RowCheckBenchmark {
         var (ratios, rates, shares, windows, peak): ([Double], [Double], [Double], [Double], Double) = (
             [], [], [], [], 0
         )
+        var busy: [Double] = []
         for round in 0..<rounds {
             var rate: [Bool: Double] = [:]
             for isOn in round.isMultiple(of: 2) ? [true, false] : [false, true] {
@@ -29,8 +30,10 @@ struct RowCheckBenchmark {
                 lab.setLink(isUp: false)
                 _ = try standby.write(work)
                 lab.setLink(isUp: true)
+                let before = (time: Workload.now, busy: try secondsBusy())
                 rate[isOn] = try standby.applyRate(of: lab.b, secondsMax: .infinity)
                 guard isOn else { continue }
+                busy.append(try (secondsBusy() - before.busy) / (Workload.now - before.time))
                 shares.append(try rows()["share"] as? Double ?? .nan)
                 peak = max(peak, lab.agentB.agentPID.map(ProcessUsage.peakResidentMB) ?? .nan)
                 guard try lab.agentB.metric("wolfscale_row_check_differences_total") == 0 else {
@@ -45,12 +48,18 @@ struct RowCheckBenchmark {
         let figures: Figures = [
             ("checked_tps", rates.percentile(0.5).rounded()), ("check_ratio", ratios.percentile(0.5).rounded(3)),
             ("check_share", shares.percentile(0.5).rounded(3)), ("window_seconds", windows.percentile(0.5).rounded(1)),
-            ("agent_peak_mb", peak.rounded()),
+            ("check_time_share", busy.percentile(0.5).rounded(3)), ("agent_peak_mb", peak.rounded()),
         ]
         return figures.map { ("\(work.rawValue)_\($0.0)", $0.1) }
     }
 
     private func rows() throws -> [String: Any] { try lab.site(lab.agentB)["rows"] as? [String: Any] ?? [:] }
+
+    /// How long the checks of all nodes have taken so far. That bounds the processor time that they take from the appliers.
+    private func secondsBusy() throws -> Double {
+        try PrometheusText.parse(String(decoding: lab.agentB.http("GET", "/metrics").body, as: UTF8.self))
+            .samples("wolfscale_row_check_seconds_total").reduce(0) { $0 + $1.value }
+    }
 
     /// How long the window after the agent's restart takes.
     private func secondsUntilChecked() throws -> Double {

@@ -22,6 +22,8 @@ final class NodeRowCheck: GaleraSiteComponent {
     private(set) var checkedUntil: Date?
     /// How many row changes the rounds have read, including those that were read again.
     private(set) var rowCount: UInt64 = 0
+    /// How long the rounds have taken.
+    private(set) var busyTime: Duration = .zero
     private let job: Job
     private var checker: ServerRowChecker?
     /// The node's process and its cluster's membership, when the node was last seen to be Synced.
@@ -97,6 +99,7 @@ final class NodeRowCheck: GaleraSiteComponent {
             let begun: ClusterCore.Instant = clock.now
             let outcome: ServerRowChecker.Outcome = try await openChecker().run(round, after: floor, position: position)
             let ended: ClusterCore.Instant = clock.now
+            busyTime += ended - begun
             try Task.checkCancellation()
             try await handle(outcome, isWindow)
             try Task.checkCancellation()

@@ -204,6 +204,9 @@ final class StandbyRowCheck: GaleraSiteComponent {
                 $0.schedule.share ?? 1
             },
             each(.counter, "rows_total", "Changed rows that were read back.") { Double($0.rowCount) },
+            each(.counter, "seconds_total", "How long the checks of the node have taken.") {
+                $0.busyTime / .seconds(1)
+            },
             .gauge(
                 "wolfscale_row_check_differing_tables", "Tables that are known to differ.", UInt64(ledger.known.count)),
             .gauge(
