@@ -29,6 +29,8 @@ package struct RowCheckSchedule: Sendable {
     package private(set) var owesWindow: Bool = true
     /// How many entries routine rounds have checked and the server has applied, with a weight that fades in about a minute.
     private var recent: (checked: Double, applied: Double) = (0, 0)
+    /// How many applied entries wait for the credit of a round.
+    private var deferred: Double = 0
     private var appliedAt: Instant = .zero
     /// When the last recorded round began.
     private var roundAt: Instant = .zero
@@ -50,6 +52,8 @@ package struct RowCheckSchedule: Sendable {
     private static let quiet: (entriesPerSecond: Double, bytesPerSecond: Double, pause: Duration) = (
         100, 128e3, .seconds(30)
     )
+    /// The same while the site is behind, as it also is for a moment after the agent was stalled.
+    private static let backlogPauseMax: Duration = .seconds(5)
     /// A shorter round would spend its time on the snapshot.
     private static let roundMin: Duration = .milliseconds(20)
     private static let reviewInterval: Duration = .seconds(15)
@@ -60,7 +64,7 @@ package struct RowCheckSchedule: Sendable {
     package init() {}
 
     /// The share of the last minute's changes that were checked; nil if there were none.
-    package var share: Double? { recent.applied > 0 ? recent.checked / recent.applied : nil }
+    package var share: Double? { recent.applied + deferred > 0 ? recent.checked / (recent.applied + deferred) : nil }
 
     package mutating func noteBreak() { owesWindow = true }
 
@@ -81,7 +85,7 @@ package struct RowCheckSchedule: Sendable {
 
         var first: LSN = checkedThrough.next
         var time: Duration = max(credit, .zero)
-        var quietTime: Duration = min(now - roundAt, Self.quiet.pause)
+        var quietTime: Duration = min(now - roundAt, hasBacklog ? Self.backlogPauseMax : Self.quiet.pause)
         if now >= reviewAt {
             reviewAt = now + Self.reviewInterval
             let isQuiet: Bool = Self.isQuiet(applied - reviewed.older, in: Self.quiet.pause)
@@ -98,7 +102,9 @@ package struct RowCheckSchedule: Sendable {
             let allowance: Double = Self.quiet.bytesPerSecond * (quietTime / .seconds(1))
             return .routine(first: first, bytesMax: Int(max(bytes, allowance)), timeMax: Self.creditMax)
         }
-        return credit >= Self.roundMin ? .routine(first: first, bytesMax: Int(bytes), timeMax: credit) : nil
+        if credit >= Self.roundMin { return .routine(first: first, bytesMax: Int(bytes), timeMax: credit) }
+        deferred = Double(applied - checkedThrough)
+        return nil
     }
 
     private static func isQuiet(_ entries: UInt64, in time: Duration) -> Bool {
@@ -106,6 +112,7 @@ package struct RowCheckSchedule: Sendable {
     }
 
     package mutating func record(_ coverage: Coverage, of round: Round, from begun: Instant, to ended: Instant) {
+        deferred = 0
         let time: Duration = ended - begun
         let elapsed: Duration = begun - exchange(&roundAt, with: begun)
         guard case .routine = round, let earlier = checkedThrough else {
