@@ -64,7 +64,11 @@ struct RowCheckBenchmark {
     /// How long the window after the agent's restart takes.
     private func secondsUntilChecked() throws -> Double {
         let begun = Workload.now
-        try Lab.eventually("all nodes are checked", within: .seconds(600)) { try rows()["checked_until"] != nil }
+        try Lab.eventually("all nodes are checked", within: .seconds(600)) {
+            // The first windows have the DDL of the set-up. The comparisons that this causes would pause most of the time.
+            if try rows()["tables_to_compare"] as? Int ?? 0 > 0 { try lab.agentA.run("verify", "--all-nodes") }
+            return try rows()["checked_until"] != nil
+        }
         return Workload.now - begun
     }
 }

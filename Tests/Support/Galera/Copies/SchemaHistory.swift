@@ -89,8 +89,10 @@ public struct SchemaHistory: Sendable {
 
     private static let mariaDBTests: [String] = ["/usr/share/mysql/mysql-test", "/usr/share/mariadb/mariadb-test"]
 
-    /// From 11.2 on, even the nodes of one cluster get different generated values from a session in another zone.
-    fileprivate static let foreignZone: String = "IF(0 /*M!110200 + 1 */, 'SYSTEM', '+11:00')"
+    /// From 11.2 on, even the nodes of one cluster get different generated values from a session in another zone. So does a
+    /// standby site of such a release.
+    fileprivate static let foreignZone: String =
+        Lab.programs(of: "b1") == nil ? "IF(0 /*M!110200 + 1 */, 'SYSTEM', '+11:00')" : "'SYSTEM'"
 
     private static let statementsMax: Int = 60
     private static let verbs: [String] = [
