@@ -371,7 +371,7 @@ let package = Package(
             dependencies: [
                 "APIModel", "ClusterCore", "Config", "ControlPlaneSupport", "DataTransfer", "Galera", "GaleraModel",
                 "Jobs", "LabSupport", "MariaDBClient", "MariaDBWire", "Orphans", "Platform", "Probes", "Reconciler",
-                "ReplicatedLog", "Replication", "Verification", "WANLink",
+                "ReplicatedLog", "Replication", "RowCheck", "Verification", "WANLink",
             ], swiftSettings: strict),
         .testTarget(
             name: "BackupsTests",

@@ -16,7 +16,7 @@ package struct ExpectedRows {
         enum State: Equatable {
             case unread, differs
             /// A table without a key has more copies than the changes have added.
-            case surplus(copies: Int)
+            case surplus
         }
 
         var values: [BinlogColumnValue]
@@ -72,13 +72,12 @@ package struct ExpectedRows {
                 let values: [BinlogColumnValue]? = row.copies > 0 ? row.values : nil
                 if cascades.mayHaveChanged(values, in: entry.table, since: row.since) {
                     findings.uncheckedChanges += 1
-                } else if case .surplus(let copies) = row.state {
-                    findings.surpluses[name] = Mismatch(entries: row.entries, rows: copies).adding(
-                        findings.surpluses[name])
-                } else {
-                    findings.mismatches[name] = Mismatch(entries: row.entries, rows: 1).adding(
-                        findings.mismatches[name])
+                    continue
                 }
+                let kind: WritableKeyPath<RowCheckFindings, [TableName: Mismatch]> =
+                    row.state == .surplus ? \.surpluses : \.mismatches
+                findings[keyPath: kind][name, default: Mismatch(entries: row.entries)]
+                    .add(row.values, keyColumns: entry.table.keyColumns, changedBy: row.entries)
             }
         }
         return findings
@@ -276,7 +275,7 @@ package struct ExpectedRows {
                     var read: Row = row
                     read.state =
                         entry.table.index == nil && count > row.copies
-                        ? .surplus(copies: count - max(row.copies, 0)) : .differs
+                        ? .surplus : .differs
                     tables[name]?.rows[key] = count == max(row.copies, 0) ? nil : read
                 }
             } catch {

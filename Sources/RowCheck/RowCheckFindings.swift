@@ -1,4 +1,5 @@
 import ClusterCore
+import MariaDBWire
 
 /// What a server's rows show about a part of the log.
 package struct RowCheckFindings: Sendable, Equatable {
@@ -8,19 +9,19 @@ package struct RowCheckFindings: Sendable, Equatable {
         package var entries: ClosedRange<LSN>
         /// How many rows differ.
         package var rows: Int = 0
+        package var keys: RowKeys = RowKeys()
         /// What is wrong with the table as a whole; nil if only rows differ.
         package var defect: String?
 
-        package init(entries: ClosedRange<LSN>, rows: Int = 0, defect: String? = nil) {
+        package init(entries: ClosedRange<LSN>, defect: String? = nil) {
             self.entries = entries
-            self.rows = rows
             self.defect = defect
         }
 
-        func adding(_ other: Mismatch?) -> Mismatch {
-            Mismatch(
-                entries: entries.spanning(other?.entries), rows: rows + (other?.rows ?? 0),
-                defect: defect ?? other?.defect)
+        mutating func add(_ row: [BinlogColumnValue], keyColumns: [Int], changedBy entries: ClosedRange<LSN>) {
+            self.entries = entries.spanning(self.entries)
+            rows += 1
+            keys.insert(row, keyColumns: keyColumns)
         }
     }
 

@@ -1,6 +1,8 @@
 import ClusterCore
 import Foundation
+import MariaDBWire
 import Replication
+import RowCheck
 import Testing
 
 @testable import Galera
@@ -11,7 +13,7 @@ import Testing
     init() { ledger.conclusiveAfter = LSN(10) }
 
     private mutating func mismatch(at node: String, entry: UInt64, now: UInt64 = 30) {
-        ledger.noteMismatch(in: "s.t", at: node, entries: LSN(entry)...LSN(entry), rows: 1, now: LSN(now))
+        ledger.noteMismatch(in: "s.t", at: node, entries: LSN(entry)...LSN(entry), rows: RowKeys(), now: LSN(now))
     }
 
     private mutating func compare(
@@ -49,15 +51,18 @@ import Testing
         #expect(ledger.doubts.isEmpty)
     }
 
-    @Test mutating func onlyRowsThatTheLogContradictsOnEveryNodeCount() {
+    @Test mutating func theRowsThatTheLogContradictsAreStored() throws {
         compare(differing: [nil, "b2"])
         #expect(ledger["s.t"]?.cause == .verification)
-        for _ in 0..<3 { mismatch(at: "b1", entry: 45, now: 50) }
-        mismatch(at: "b1", entry: 46, now: 50)
-        #expect(ledger.rowsContradicted(in: "s.t", onAllOf: ["b1"]) == 2)
-        #expect(ledger.rowsContradicted(in: "s.t", onAllOf: ["b1", "b2"]) == 0)
-        ledger.noteSurplus(in: "s.t", at: "b2", entries: LSN(46)...LSN(46), rows: 1, now: LSN(50))
-        #expect(ledger.rowsContradicted(in: "s.t", onAllOf: ["b1", "b2"]) == 1 && ledger["s.t"]?.cause == .log)
+        for (node, key) in [("b1", UInt8(1)), ("b2", 2)] {
+            var rows = RowKeys()
+            rows.insert([.null, .bytes([key])], keyColumns: [1])
+            ledger.noteMismatch(in: "s.t", at: node, entries: LSN(45)...LSN(45), rows: rows, now: LSN(50))
+        }
+        ledger = try JSONDecoder().decode(DifferenceLedger.self, from: JSONEncoder().encode(ledger))
+        let doubt = try #require(ledger["s.t"])
+        #expect(doubt.cause == .log)
+        #expect([1, 2, 3].map { doubt.wrongRows.contains([.unsigned(7), .bytes([$0, 0])]) } == [true, true, false])
     }
 
     @Test mutating func aDifferenceFollowsARenamedTable() {
@@ -117,5 +122,13 @@ import Testing
             change(&facts)
             #expect(SiteOperationPolicy(facts).obstacleToAutomaticRepair == obstacle)
         }
+    }
+
+    @Test func aSiteIsNotResynchronisedAutomaticallyWithAPrimarySiteThatMayBeWrong() {
+        var facts = SiteFacts(id: "b", state: .needsCopy(.unproven), primary: .answers(id: "a", .primary))
+        facts.isUnproven = true
+        #expect(SiteOperationPolicy(facts).isDue(.resync))
+        facts.tablesInDoubtAtPrimary = ["s.t"]
+        #expect(!SiteOperationPolicy(facts).isDue(.resync) && SiteOperationPolicy(facts).decide(.resync) == .start)
     }
 }

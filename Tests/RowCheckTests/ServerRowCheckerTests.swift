@@ -1,6 +1,7 @@
 import ClusterCore
 import LabSupport
 import MariaDBClient
+import MariaDBWire
 import ReplicatedLog
 import Testing
 
@@ -244,7 +245,10 @@ import Testing
             let outcome = try await server.check(.routine(first: LSN(1), bytesMax: 5_000, timeMax: .seconds(60)))
             let entries = try #require(outcome.coverage.entries)
             #expect(entries.lowerBound > LSN(150) && entries.upperBound == LSN(200))
-            #expect(outcome.findings.mismatches == [Self.table: .init(entries: LSN(200)...LSN(200), rows: 1)])
+            let mismatch = try #require(outcome.findings.mismatches[Self.table])
+            #expect(mismatch.entries == LSN(200)...LSN(200) && mismatch.rows == 1)
+            #expect(mismatch.keys.contains([.integer(signed: 200, unsigned: 200)]))
+            #expect(!mismatch.keys.contains([.integer(signed: 199, unsigned: 199)]))
         }
     }
 

@@ -148,6 +148,12 @@ extension SiteOperations {
         }
         if let obstacle = policy.sourceObstacle { return ("waiting, because \(obstacle)", nil) }
         if lastingFailure(policy) != nil { return (nil, Self.adviceToRepeat("resync")) }
+        if case let tables = policy.facts.tablesInDoubtAtPrimary, !tables.isEmpty {
+            return (
+                "keeping its data, because the primary site may have wrong rows in \(SiteDifferences.list(tables))",
+                "save those tables from a node of \(id) with mariadb-dump, and then run `wolfscale bridge resync` on \(id)"
+            )
+        }
         guard policy.facts.isPaused else { return ("preparing to resynchronise", nil) }
         return ("waiting, because repairs are paused", "run `wolfscale resume`, or `wolfscale bridge resync` on \(id)")
     }

@@ -258,25 +258,30 @@ final class SiteSwitchover: GaleraSiteComponent {
         try await administer {
             _ = try await clock.wait(upTo: Self.catchUpTimeMax, pollingEvery: .milliseconds(50)) { suspect == nil }
         }
-        guard let table = differingTable(at: target) ?? suspect else { return }
-        let verb: String = differingTable(at: target) == nil ? "may differ" : "differs"
+        guard let table = differingTables(at: target) ?? suspect else { return }
+        let verb: String = differingTables(at: target) == nil ? "may differ" : "differs"
         throw .refused(
             reason:
                 "the site of \(target.id) \(verb) from the primary site in \(table), so nothing was moved. `wolfscale status` "
                 + "shows what to do. To promote the site with its data as it is, add --accept-differences")
     }
 
-    private func differingTable(at member: Member) -> String? {
-        if member.number == identity.number { return site.memory.differences?.known.first?.table }
-        // An earlier release keeps no record of its own.
-        guard let rows = cluster.reports[member.number]?.content.site?.rows else {
-            return verification.status.differences.first { $0.node == member.id }?.table
-        }
-        return rows.differences.first?.table
+    /// The tables in which a site is known to differ, for a message; nil if there are none.
+    private func differingTables(at member: Member) -> String? {
+        let tables: [String] =
+            if member.number == identity.number {
+                site.memory.differences?.known.map(\.table) ?? []
+            } else if let rows = cluster.reports[member.number]?.content.site?.rows {
+                rows.differences.map(\.table)
+            } else {
+                // An earlier release keeps no record of its own.
+                verification.status.differences.filter { $0.node == member.id }.map(\.table)
+            }
+        return tables.isEmpty ? nil : SiteDifferences.list(tables)
     }
 
     private func wrongDataRisk(at member: Member) -> String {
-        differingTable(at: member).map {
+        differingTables(at: member).map {
             "\nThe site of \(member.id) is known to differ from the primary site in \($0)."
         } ?? ""
     }

@@ -1,5 +1,6 @@
 import ClusterCore
 import Replication
+import RowCheck
 
 /// The tables of a site that differ, or are yet to be proven equal. It is stored, so that no restart clears a difference.
 struct DifferenceLedger: Codable, Sendable, Equatable {
@@ -15,18 +16,6 @@ struct DifferenceLedger: Codable, Sendable, Equatable {
         case log
     }
 
-    /// How many of a node's rows contradict the log's entries up to `through`.
-    struct WrongRows: Codable, Sendable, Equatable {
-        var count: Int = 0
-        var through: LSN = .zero
-
-        /// Entries that were counted before may be read again.
-        mutating func add(_ rows: Int, in entries: ClosedRange<LSN>) {
-            count = entries.lowerBound > through ? count + rows : max(count, rows)
-            through = max(through, entries.upperBound)
-        }
-    }
-
     struct Doubt: Codable, Sendable, Equatable {
         @ExactText var table: String
         var cause: Cause
@@ -36,8 +25,8 @@ struct DifferenceLedger: Codable, Sendable, Equatable {
         var uncompared: Set<String> = []
         /// The entries whose changes have caused the doubt.
         var entries: ClosedRange<LSN>?
-        /// By node.
-        var wrongRows: [String: WrongRows] = [:]
+        /// The rows that contradict the log on some node.
+        var wrongRows: RowKeys = RowKeys()
         /// The last entry of the log when the doubt arose. Only a comparison that began later can settle it.
         var foundAt: LSN
         /// Whether the table's definition is wrong, which no repair of rows can fix.
@@ -75,23 +64,23 @@ struct DifferenceLedger: Codable, Sendable, Equatable {
 
     /// Records that a node's rows differ from the changes in `entries`.
     ///
-    /// - Parameter rows: How many differ; nil if the table's definition is wrong.
-    mutating func noteMismatch(in table: String, at node: String, entries: ClosedRange<LSN>, rows: Int?, now: LSN) {
+    /// - Parameter rows: Those that differ; nil if the table's definition is wrong.
+    mutating func noteMismatch(in table: String, at node: String, entries: ClosedRange<LSN>, rows: RowKeys?, now: LSN) {
         let isConclusive: Bool = rows == nil || conclusiveAfter.map { entries.upperBound > $0 } == true
         if !isConclusive, hasAcceptedOrphans(in: table) { return }
         update(table, cause: .log, entries: entries, now: now) { doubt in
             if isConclusive { doubt.differing.insert(node) } else { doubt.uncompared.insert(node) }
             guard let rows else { return doubt.isDefinition = true }
-            doubt.wrongRows[node, default: WrongRows()].add(rows, in: entries)
+            doubt.wrongRows.formUnion(rows)
         }
     }
 
     /// Records that a table without a key has more copies of some rows than `entries` have added.
-    mutating func noteSurplus(in table: String, at node: String, entries: ClosedRange<LSN>, rows: Int, now: LSN) {
+    mutating func noteSurplus(in table: String, at node: String, entries: ClosedRange<LSN>, rows: RowKeys, now: LSN) {
         if hasAcceptedOrphans(in: table) { return }
         update(table, cause: .hint, entries: entries, now: now) { doubt in
             doubt.uncompared.insert(node)
-            doubt.wrongRows[node, default: WrongRows()].add(rows, in: entries)
+            doubt.wrongRows.formUnion(rows)
         }
     }
 
@@ -109,15 +98,10 @@ struct DifferenceLedger: Codable, Sendable, Equatable {
         update(target, cause: moved.cause, entries: nil, now: now) { doubt in
             doubt.differing.formUnion(moved.differing)
             doubt.uncompared.formUnion(moved.uncompared)
-            doubt.wrongRows.merge(moved.wrongRows) { own, other in own.count > other.count ? own : other }
+            doubt.wrongRows.formUnion(moved.wrongRows)
             doubt.isDefinition = doubt.isDefinition || moved.isDefinition
             doubt.foundAt = now
         }
-    }
-
-    /// How many of a table's rows the log shows to be wrong on all of these nodes, at most.
-    func rowsContradicted(in table: String, onAllOf nodes: [String]) -> Int {
-        nodes.map { self[table]?.wrongRows[$0]?.count ?? 0 }.min() ?? 0
     }
 
     /// - Parameter inUse: The node that the site's agent uses.
@@ -186,7 +170,8 @@ struct DifferenceLedger: Codable, Sendable, Equatable {
             doubts[index].uncompared = []
             doubts[index].cause = .verification
             doubts[index].entries = nil
-            doubts[index].wrongRows = [:]
+            doubts[index].wrongRows = RowKeys()
+            doubts[index].failure = nil
         }
         removeSettled()
     }

@@ -211,7 +211,7 @@ package enum TableRepairStep: Codable, Sendable {
     /// A fragment of the row events that insert missing rows. They are applied with the last fragment.
     case insert(Data, isLast: Bool)
     case commit
-    /// Commits unless that removes more of the rows on which all nodes agree than the log has shown to be wrong.
+    /// Commits unless that removes a row on which all nodes agree, and which the log does not contradict.
     case commitIfExplained
 }
 

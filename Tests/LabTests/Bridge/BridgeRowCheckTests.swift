@@ -124,14 +124,24 @@ struct BridgeRowCheckTests {
             try scene.run(lab.agentA, "verify", "--table", "shop.t", "--repair")
             try scene.waitUntilRepaired()
 
-            // The primary site has lost older rows. A repair of one wrong row must not remove their last copy.
+            // The primary site has lost older rows. A repair of other rows must not remove their last copy.
             try scene.write("CREATE TABLE u LIKE t")
-            try scene.tamper("INSERT INTO u SELECT seq, 0 FROM seq_100_to_199", on: lab.b.nodes)
-            try scene.spoil("INSERT INTO u VALUES (4, 4)", with: "UPDATE u SET v = 5 WHERE id = 4", on: lab.b.nodes)
-            try scene.waitForStatus("Degraded", "delete or overwrite 101 rows", "which site is right")
-            #expect(try lab.b.nodes[0].execute("SELECT COUNT(*) FROM shop.u WHERE id >= 100").scalar == "100")
-            try scene.tamper("INSERT INTO u SELECT seq, 0 FROM seq_100_to_199", on: lab.a.nodes)
+            try scene.tamper("INSERT INTO u VALUES (100, 0), (101, 0)", on: lab.b.nodes)
+            try scene.write("INSERT INTO u SELECT seq, seq FROM seq_1_to_9")
+            try scene.tamper("DELETE FROM u WHERE id < 5", on: lab.b.nodes)
+            try scene.spoil(
+                "UPDATE u SET v = 0 WHERE id = 5", with: "UPDATE u SET v = -1 WHERE id = 5", on: lab.b.nodes)
+            try scene.waitForStatus("Degraded", "delete or overwrite 2 rows", "which site is right")
+            #expect(try lab.b.nodes[0].execute("SELECT COUNT(*) FROM shop.u WHERE id >= 100").scalar == "2")
+
+            // The manual's steps bring those rows back to both sites, and keep the wrong row out.
+            try scene.run(lab.agentA, "verify", "--table", "shop.u", "--all-nodes", "--repair")
+            let exports = try FileManager.default.contentsOfDirectory(atPath: lab.agentB.dataDirectory + "/orphans")
+            let export = try #require(exports.filter { $0.hasSuffix("-replaced") }.max())
+            let applied = try scene.run(lab.agentB, "orphans", "apply", export, "--yes", expecting: 1)
+            #expect(applied.contains("conflict"), "\(applied)")
             try scene.waitUntilRepaired()
+            #expect(try lab.a.nodes[0].execute("SELECT COUNT(*), MIN(v) FROM shop.u").rows == [["11", "0"]])
 
             // Only a verification finds a row that the log never had. Its finding survives restarts of both agents.
             try scene.tamper("INSERT INTO t VALUES (3, 3)", on: lab.a.nodes)

@@ -44,6 +44,8 @@ public struct SiteFacts: Sendable, Hashable {
     public var hasAlarm: Bool = false
     public var isUnproven: Bool = false
     public var isPrimaryUnproven: Bool = false
+    /// The tables in which the primary site was known to differ on all its nodes when it was promoted.
+    public var tablesInDoubtAtPrimary: [String] = []
     /// Whether the site has applied all of the committed log.
     public var isCaughtUp: Bool = true
     /// Whether the site's orphans were applied or discarded, but could not be undone.

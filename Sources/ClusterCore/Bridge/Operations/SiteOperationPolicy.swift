@@ -95,7 +95,7 @@ public struct SiteOperationPolicy: Sendable, Hashable {
         // Only this operation replaces data that a site still has, so it alone would end a delay.
         case .resync:
             mayLoad(.resync) && facts.needsResync && facts.isReadyForResync && facts.hasUsableNode
-                && facts.delay == .off && isPrimaryWritable
+                && facts.delay == .off && isPrimaryWritable && facts.tablesInDoubtAtPrimary.isEmpty
         case .load: mayLoad(.reload) && facts.state.serving == .provisioning && facts.hasUsableNode
         case .loadRebuiltSite: mayLoad(.reload) && facts.isRebuilt
         case .adopt: mayStartAutomatically(.adopt) && facts.awaitsAdoption && facts.hasUsableNode

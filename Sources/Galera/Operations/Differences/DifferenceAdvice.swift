@@ -35,15 +35,14 @@ struct DifferenceAdvice {
             return (nil, "\(repairCommand). A repair also removes the orphans that you have accepted in this table")
         }
         guard isRepairedAutomatically else { return (nil, repairCommand) }
+        if doubt.failure != nil { return (obstacle == nil ? "trying again from time to time" : nil, repairCommand) }
         switch obstacle {
         case .paused?: return ("waiting, because repairs are paused", "run `wolfscale resume`")
         case .nodeIsNotSynced?: return ("waiting to repair the table until all its nodes are Synced", nil)
         case .noProvenPrimary?: return ("waiting to repair the table until the primary site ships its writes", nil)
         case .siteIsBusy?, .delayed?: return ("waiting to repair the table until the site replicates again", nil)
-        case nil: break
+        case nil: return ("repairing the table", nil)
         }
-        guard doubt.failure != nil else { return ("repairing the table", nil) }
-        return ("trying again from time to time", repairCommand)
     }
 
     /// A repair gives the standby site the primary site's rows, which may be the wrong ones.
@@ -55,7 +54,8 @@ struct DifferenceAdvice {
     private var adviceAtPrimary: String {
         let verify: String = "`wolfscale verify --table \(doubt.table) --all-nodes`"
         guard affectsAllNodes else {
-            return "save what only that node has, and give it an SST: \(Self.stateTransfer). Then run \(verify)"
+            return
+                "run \(verify). If that still names a node of this site, save what only that node has, and give it an SST: \(Self.stateTransfer)"
         }
         return
             "run \(verify): this site became the primary although the sites differed, and the standby site may have the "

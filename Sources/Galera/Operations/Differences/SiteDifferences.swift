@@ -33,6 +33,7 @@ final class SiteDifferences: GaleraSiteComponent {
     private static let retryDelays: ClosedRange<Duration> = .seconds(5) ... .seconds(3_600)
     /// How long rows may differ from the log without a verdict before the site is no longer healthy.
     private static let suspicionMax: Duration = .seconds(10)
+    private static let tablesNamedMax: Int = 5
     private static let requestsMax: Int = 16
     /// A site that is further behind cannot reach the primary site's snapshot in time.
     private static let lagSecondsMax: Double = 5
@@ -206,15 +207,20 @@ final class SiteDifferences: GaleraSiteComponent {
         guard let first = known.first(where: { nextStep(for: $0).advice != nil }) ?? known.first else {
             return suspectProblem
         }
-        let others: Int = known.count - 1
-        let more: String =
-            others == 0 ? "" : others == 1 ? ", and 1 more table differs" : ", and \(others) more tables differ"
+        let others: [String] = known.filter { $0 != first }.map(\.table)
+        let more: String = others.isEmpty ? "" : ". Other tables that differ: \(Self.list(others))"
         let (action, advice): (String?, String?) = nextStep(for: first)
         return Problem(
             first.isDefinition ? .definitionsDiffer : .rowsDiffer,
-            reason: describe(first) + more + (first.failure.map { ". It is not repaired: \($0)" } ?? ""),
+            reason: describe(first) + (first.failure.map { ". The last attempt did not repair it: \($0)" } ?? "")
+                + more,
             action: action,
             advice: advice)
+    }
+
+    /// Names the first few tables, for a message.
+    static func list(_ tables: [String]) -> String {
+        tables.prefix(tablesNamedMax).joined(separator: ", ") + (tables.count > tablesNamedMax ? " and more" : "")
     }
 
     private var suspectProblem: Problem? {

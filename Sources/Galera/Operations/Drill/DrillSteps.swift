@@ -285,7 +285,8 @@ final class DrillSteps: GaleraSiteComponent {
         let places: [String] = members.filter { $0 != primary }.sorted().map { $0 == own ? "here" : "at \($0)" }
         let shown: String = "`wolfscale verify` shows the differences"
         if places.isEmpty { return shown + ", which are between the nodes of the primary site" }
-        return "\(shown), and `wolfscale bridge resync` \(places.joined(separator: " and ")) removes them"
+        return
+            "\(shown). If the primary site's rows are the right ones, `wolfscale bridge resync` \(places.joined(separator: " and ")) removes them"
     }
 
     func fail(_ reason: String) throws {

@@ -112,9 +112,11 @@ final class RequestedComparisons: GaleraSiteComponent {
             return (dropped, blank)
         }
         let objection: String? = request.repairs ? try await objection(toRepairing: request, from: node) : nil
+        let differing: Set<String> = differences.ledger[request.table]?.differing ?? []
+        let doubted: [ComparedNodes] = others.filter { $0.primaryNode.map { differing.contains($0.name) } == true }
         let options: SiteComparison.Options = SiteComparison.Options(
             repairs: request.repairs && objection == nil, share: request.isUrgent ? 1 : Self.backgroundShare,
-            mayLackTable: true, isRequested: true)
+            mayLackTable: true, places: Set(doubted.map { $0.place(primary: identity.nodeID) }), isRequested: true)
         let comparison: SiteComparison = SiteComparison(
             only: request.table, with: standby, options, verifier, snapshots)
         try await comparison.run(others: others)

@@ -114,13 +114,13 @@ final class StandbyRowCheck: GaleraSiteComponent {
             where !differences.isSettled(table.description, through: mismatch.entries.upperBound) {
                 ledger.noteMismatch(
                     in: table.description, at: node.name, entries: mismatch.entries,
-                    rows: mismatch.defect == nil ? mismatch.rows : nil,
+                    rows: mismatch.defect == nil ? mismatch.keys : nil,
                     now: cluster.last)
             }
             for (table, surplus) in findings.surpluses
             where isComparable && !differences.isSettled(table.description, through: surplus.entries.upperBound) {
                 ledger.noteSurplus(
-                    in: table.description, at: node.name, entries: surplus.entries, rows: surplus.rows,
+                    in: table.description, at: node.name, entries: surplus.entries, rows: surplus.keys,
                     now: cluster.last)
             }
             for table in findings.unproven where isWindow && isComparable && table.schema != "mysql" {

@@ -46,6 +46,7 @@ final class SiteFactsReader: GaleraSiteComponent {
         facts.hasAlarm = monitor.problem?.isAlarm == true
         facts.isUnproven = continuity.unproven != nil
         facts.isPrimaryUnproven = !cluster.isLeader && cluster.sourceSite?.galera?.unproven != nil
+        facts.tablesInDoubtAtPrimary = tablesInDoubtAtPrimary
         facts.isCaughtUp = channel.applied >= cluster.committed
         facts.hasLeftoverOrphans = exporter.isResolvedWithoutUndo
         facts.awaitsAdoption = site.awaitsAdoption
@@ -59,6 +60,13 @@ final class SiteFactsReader: GaleraSiteComponent {
         guard let other = cluster.sourceSite else { return .none }
         return cluster.recentReport(of: other.number).map { .answers(id: other.id, $0.database) }
             ?? .silent(id: other.id)
+    }
+
+    private var tablesInDoubtAtPrimary: [String] {
+        guard !cluster.isLeader, let other = cluster.sourceSite.flatMap({ cluster.recentReport(of: $0.number) })?.site
+        else { return [] }
+        return (other.rows?.differences ?? []).filter { Set($0.endpoints).isSuperset(of: other.nodes.map(\.endpoint)) }
+            .map(\.table)
     }
 
     /// The old cluster's last GTID is known only once the log has arrived, up to this agent's admission.

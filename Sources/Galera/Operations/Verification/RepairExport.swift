@@ -2,6 +2,7 @@ import Foundation
 import MariaDBClient
 import MariaDBWire
 import Orphans
+import RowCheck
 import Synchronization
 
 /// Saves the rows that one round of a table's repair deletes or overwrites. (I19) All functions block.
@@ -15,6 +16,7 @@ final class RepairExport: Sendable {
     private struct Copy: Hashable {
         var imageHash: Int
         var number: Int
+        var isContradicted: Bool
     }
 
     /// The mutex confines the writer to one thread at a time.
@@ -26,9 +28,12 @@ final class RepairExport: Sendable {
 
     private let parent: String
     private let date: Date
+    private let contradicted: RowKeys
     private let state: Mutex<State> = Mutex(State())
 
-    init(in parent: String, at date: Date) {
+    /// - Parameter contradicted: The rows that are known to contradict the log.
+    init(in parent: String, at date: Date, contradicted: RowKeys = RowKeys()) {
+        self.contradicted = contradicted
         self.parent = parent
         self.date = date
     }
@@ -37,7 +42,9 @@ final class RepairExport: Sendable {
     func add(_ image: [UInt8], copy number: Int, _ encoder: RowEventEncoder) throws(SQLError) {
         do {
             try state.withLock { state in
-                let copy: Copy = Copy(imageHash: image.hashValue, number: number)
+                let copy: Copy = Copy(
+                    imageHash: image.hashValue, number: number,
+                    isContradicted: contradicted.contains(encoder.values(in: image)))
                 state.saved[copy, default: 0] += 1
                 guard state.saved[copy] == 1 else { return }
                 if state.writer == nil { state.writer = try RowExportWriter(.replaced, rows: 0, in: parent, at: date) }
@@ -46,7 +53,10 @@ final class RepairExport: Sendable {
         } catch { throw SQLError(kind: .client, message: "cannot export the rows that would be replaced: \(error)") }
     }
 
-    func rows(deletedOn nodes: Int) -> Int { state.withLock { $0.saved.values.count { $0 == nodes } } }
+    /// How many rows that the log does not contradict were deleted on that many nodes.
+    func uncontradictedRows(deletedOn nodes: Int) -> Int {
+        state.withLock { $0.saved.count { $0.value == nodes && !$0.key.isContradicted } }
+    }
 
     /// Makes the export durable; nil if it has no rows.
     @Sendable func publish() throws -> Summary? {

@@ -98,9 +98,14 @@ final class SiteComparison: GaleraSiteComponent {
         for nodes in [inUse] + (options.isRequested ? [] : sharing) { note(differing, [], at: nodes) }
 
         let tables: Int = verifier.status.tables
-        for nodes in options.isRequested ? sharing : others {
+        for nodes in others
+        where !options.isRequested || nodes.primaryNode == nil
+            || options.places.contains(nodes.place(primary: identity.nodeID))
+        {
             // Where the nodes in use differ, a difference could not be attributed to this one.
-            try await compare(nodes, known: known, except: outvoted + (options.isRequested ? [] : differing))
+            try await compare(
+                nodes, known: known,
+                except: outvoted + (options.isRequested && nodes.primaryNode == nil ? [] : differing))
             verifier.status.tables = tables
         }
     }

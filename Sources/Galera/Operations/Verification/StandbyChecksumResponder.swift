@@ -8,6 +8,7 @@ import Platform
 import Probes
 import Reconciler
 import Replication
+import RowCheck
 import Verification
 
 /// The standby site's side of a verification: answers with checksums of its snapshot and of its definitions, and
@@ -214,12 +215,11 @@ extension StandbyChecksumResponder {
 
     /// Rows on which all nodes agree may be the last copy of what the primary site has lost without logging it. (I21)
     private func objection(toCommitting repair: StandbyTableRepair) -> String? {
-        let removed: Int = repair.unanimousRowsRemoved
-        let explained: Int = differences.ledger.rowsContradicted(in: repair.tableName, onAllOf: repair.nodeNames)
-        guard removed > explained else { return nil }
+        let removed: Int = repair.unexplainedRemovals
+        guard removed > 0 else { return nil }
         return
             "that would delete or overwrite \(removed) \(removed == 1 ? "row" : "rows") that all nodes of the standby "
-            + "site have, and the log contradicts only \(explained). The primary site may have lost them"
+            + "site have, and that the log does not contradict. The primary site may have lost data"
     }
 
     private func commitRepair() async throws {
@@ -229,7 +229,7 @@ extension StandbyChecksumResponder {
         }
         guard let export else { return }
         let text: String =
-            "a repair of \(table) has replaced \(export.rows) \(export.rows == 1 ? "row" : "rows"); see \(export.directory)"
+            "a repair of \(table) has saved \(export.rows) \(export.rows == 1 ? "row" : "rows") in \(export.directory)"
         logger.notice("\(text)")
         history.record("repair", text)
     }
@@ -268,7 +268,9 @@ extension StandbyChecksumResponder {
         let holder = site.channelHolder
         let nodes = site.managedNodes.filter { $0.id != holder } + site.managedNodes.filter { $0.id == holder }
         for node in nodes { try await node.require(.repair) }
-        let export: RepairExport = RepairExport(in: orphanDirectory, at: clock.date)
+        let export: RepairExport = RepairExport(
+            in: orphanDirectory, at: clock.date,
+            contradicted: differences.ledger[table.description]?.wrongRows ?? RowKeys())
         let started: StandbyTableRepair
         do { started = try await StandbyTableRepair(table, on: nodes, export: export) } catch {
             return .refused(reason: (error as? SQLError)?.redactedMessage ?? "\(error)")

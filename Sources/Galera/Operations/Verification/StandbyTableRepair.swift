@@ -16,8 +16,6 @@ final class StandbyTableRepair {
     /// The primary site's checksum of each range in this round.
     private var expected: [(query: SQL, checksum: [ChecksumResult])] = []
     private var pendingEvents: Data = Data()
-    /// How many of the rows that were deleted on all nodes are inserted again. Only a table without a key has such rows.
-    private var reinsertedRows: Int = 0
 
     private static let pendingBytesMax: Int = 2 * CrossSiteTableRepair.rowBytesMax
     private static let duplicateKey: UInt32 = 1062
@@ -47,8 +45,8 @@ final class StandbyTableRepair {
     }
 
     var tableName: String { table.queries.description }
-    /// How many rows that all nodes have in common this round deletes or overwrites.
-    var unanimousRowsRemoved: Int { export.rows(deletedOn: nodeNames.count) - reinsertedRows }
+    /// How many rows this round deletes or overwrites although all nodes have them, and the log does not contradict them.
+    var unexplainedRemovals: Int { export.uncontradictedRows(deletedOn: nodeNames.count) }
 
     /// Rolls back whatever is not committed.
     func close() { for session in sessions { session.close() } }
@@ -63,13 +61,10 @@ final class StandbyTableRepair {
         let query = table.queries.select(table.queries.rowDigest, in: range, digests: digests)
         // A table without a key may have several copies of a row.
         var common: [String: Int] = Self.countCopies(digests)
-        var everywhere: [String: Int] = common
         for session in sessions {
             let copies: [String: Int] = Self.countCopies(try await session.query(query).rows.compactMap { $0[0] })
             common = common.filter { copies[$0.key] == $0.value }
-            for (digest, count) in everywhere { everywhere[digest] = min(count, copies[digest] ?? 0) }
         }
-        reinsertedRows += everywhere.filter { common[$0.key] == nil }.values.reduce(0, +)
         try await onEachNode { [table, common, export] session throws(SQLError) in
             var copies: [Int: Int] = [:]
             try table.deleteRows(in: range, except: Array(common.keys), session) { image throws(SQLError) in
