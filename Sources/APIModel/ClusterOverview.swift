@@ -107,8 +107,10 @@ private struct RootCauseFinder {
         let conditions: [(member: String, problem: MemberHealthProblem)] = members.compactMap { member in
             member.condition.map { (member.id, $0) }
         }
-        let causes: [(member: String, problem: MemberHealthProblem)] = conditions.filter {
-            !($0.problem.code.map(Self.symptoms.contains) ?? false)
+        let causes: [(member: String, problem: MemberHealthProblem)] = conditions.filter { member, problem in
+            // Only a comparison with a working standby site can settle a difference at the primary site.
+            let waitsForStandby: Bool = member == primary && [.rowsDiffer, .definitionsDiffer].contains(problem.code)
+            return !waitsForStandby && !(problem.code.map(Self.symptoms.contains) ?? false)
         }
         if let (member, problem) = causes.first(where: { $0.problem.code == .majorityLost }) {
             return cause(problem, at: member)

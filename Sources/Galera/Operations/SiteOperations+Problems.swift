@@ -150,8 +150,9 @@ extension SiteOperations {
         if lastingFailure(policy) != nil { return (nil, Self.adviceToRepeat("resync")) }
         if case let tables = policy.facts.tablesInDoubtAtPrimary, !tables.isEmpty {
             return (
-                "keeping its data, because the primary site may have wrong rows in \(SiteDifferences.list(tables))",
-                "save those tables from a node of \(id) with mariadb-dump, and then run `wolfscale bridge resync` on \(id)"
+                "keeping its data, because the primary site may have wrong rows",
+                "save \(SiteDifferences.list(tables)) from a node of \(id) with mariadb-dump, because the primary site may "
+                    + "have wrong rows there. Then run `wolfscale bridge resync` on \(id)"
             )
         }
         guard policy.facts.isPaused else { return ("preparing to resynchronise", nil) }

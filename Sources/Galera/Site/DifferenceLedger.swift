@@ -57,6 +57,13 @@ struct DifferenceLedger: Codable, Sendable, Equatable {
     subscript(table: String) -> Doubt? { doubts.first { $0.table.exact == table.exact } }
     var known: [Doubt] { doubts.filter(\.isKnown) }
 
+    /// The tables whose rows differ on all these nodes, and that wait for an administrator to say which site is right.
+    func undecided(on nodes: [String]) -> [String] {
+        known.filter {
+            $0.differing.isSuperset(of: nodes) && !$0.isDefinition && ($0.cause == .verification || $0.failure != nil)
+        }.map(\.table)
+    }
+
     /// A comparison cannot tell accepted orphans from a difference, and a repair would remove them.
     func hasAcceptedOrphans(in table: String) -> Bool { tablesWithOrphans?.contains(table.exact) ?? true }
 

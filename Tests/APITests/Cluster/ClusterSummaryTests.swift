@@ -62,6 +62,22 @@ import Testing
         #expect(overview.cause?.code == .majorityLost && overview.writes == "Nowhere, until you recover the cluster.")
     }
 
+    @Test func aDifferenceAtThePrimaryIsTheCauseOnlyOnceTheStandbyWorks() {
+        func cause(atStandby code: ProblemCode?) -> ProblemCode? {
+            let members = [.rowsDiffer, code].enumerated().map { index, code in
+                var member = MemberStatus(
+                    Member(id: "db\(index)", number: NodeNumber(UInt16(index + 1)), role: .voter, address: ""),
+                    state: .active)
+                member.condition = code.map { MemberHealthProblem(Problem($0, reason: "", advice: "act"), since: "") }
+                return member
+            }
+            let cluster = ClusterStatus(leaderID: "db0", term: Term(1), members: members, bridge: nil)
+            return ClusterOverview(cluster, details: [:], backup: nil, failoverTime: .seconds(3)).cause?.code
+        }
+        #expect(cause(atStandby: .diskFull) == .diskFull)
+        #expect(cause(atStandby: .catchingUp) == .rowsDiffer && cause(atStandby: nil) == .rowsDiffer)
+    }
+
     /// It serves reads, but no write can be confirmed there.
     @Test func aMemberWithAFullDiskDoesNotWork() {
         var members = (1...3).map {

@@ -166,6 +166,25 @@ struct BridgeRowCheckTests {
         }
     }
 
+    @Test func aSwappedTableIsComparedAndNoAutomaticResynchronisationDecidesItsDifference() throws {
+        let lab = try BridgeLab(name: "row-check-swap", ordinary: ["a", "b"])
+        try BridgeTests.run(lab) {
+            try lab.start()
+            let scene = try Scene(lab)
+            try scene.write("CREATE TABLE shadow LIKE t")
+            try lab.b.nodes[0].execute("SET sql_log_bin = 0", "INSERT INTO shop.shadow VALUES (100, 0)")
+            try scene.write("INSERT INTO shadow VALUES (1, 1)", "RENAME TABLE t TO old, shadow TO t", "DROP TABLE old")
+            try scene.waitForStatus("Degraded", "the rows of shop.t differ", "which site is right")
+
+            try lab.a.nodes[0].execute("RESET MASTER")
+            try scene.client.query("INSERT INTO t VALUES (2, 2)")
+            try scene.waitForStatus("Save shop.t from a node of agent-b", "wolfscale bridge resync")
+            #expect(try lab.b.nodes[0].execute("SELECT COUNT(*) FROM shop.t WHERE id = 100").scalar == "1")
+            try scene.run(lab.agentB, "bridge", "resync", "--yes")
+            try scene.waitUntilRepaired()
+        }
+    }
+
     @Test func acceptedOrphansAreNoDifference() throws {
         try BridgeTests.withBridge("row-check-orphans", nodes: 1) { lab in
             let scene = try Scene(lab)

@@ -44,7 +44,7 @@ public struct SiteFacts: Sendable, Hashable {
     public var hasAlarm: Bool = false
     public var isUnproven: Bool = false
     public var isPrimaryUnproven: Bool = false
-    /// The tables in which the primary site was known to differ on all its nodes when it was promoted.
+    /// The tables in which the sites are known to differ, while nothing shows that the primary site is the right one.
     public var tablesInDoubtAtPrimary: [String] = []
     /// Whether the site has applied all of the committed log.
     public var isCaughtUp: Bool = true

@@ -8,6 +8,7 @@ import Platform
 import Probes
 import ReplicatedLog
 import Replication
+import RowCheck
 
 /// Keeps the site's ``DifferenceLedger``, and asks the primary site for the comparisons and repairs that settle its
 /// doubts. (I27, decision 73)
@@ -88,20 +89,12 @@ final class SiteDifferences: GaleraSiteComponent {
         settledThrough = [:]
     }
 
-    /// Lets doubts follow the rows that a statement moves, as the swap of an online schema change does.
+    /// Lets doubts follow the rows that a statement moves.
     func noteMoves(by statement: BinlogDDLStatement) {
-        guard site.memory.differences != nil,
-            case .tables(let tables) = StatementScope(statement.text, in: statement.schema, sqlMode: statement.sqlMode),
-            tables.movesRows
-        else { return }
-        let names: [String] = tables.subjects.map(\.description)
+        guard site.memory.differences != nil else { return }
         update { ledger in
-            for index in stride(from: 1, to: names.count, by: 2) {
-                ledger.noteMove(from: names[index - 1], to: names[index], now: cluster.last)
-            }
-            // An exchange of partitions moves rows in both directions.
-            if names.count == 2, !statement.text.lowercased().contains("rename") {
-                ledger.noteMove(from: names[1], to: names[0], now: cluster.last)
+            for (source, target) in statement.rowMoves {
+                ledger.noteMove(from: source.description, to: target.description, now: cluster.last)
             }
         }
     }

@@ -62,11 +62,15 @@ final class SiteFactsReader: GaleraSiteComponent {
             ?? .silent(id: other.id)
     }
 
+    /// Either the primary site was promoted with wrong rows, or this site may have rows that the primary site has lost.
     private var tablesInDoubtAtPrimary: [String] {
-        guard !cluster.isLeader, let other = cluster.sourceSite.flatMap({ cluster.recentReport(of: $0.number) })?.site
-        else { return [] }
-        return (other.rows?.differences ?? []).filter { Set($0.endpoints).isSuperset(of: other.nodes.map(\.endpoint)) }
-            .map(\.table)
+        guard !cluster.isLeader else { return [] }
+        let other: BridgeSiteStatus? = cluster.sourceSite.flatMap { cluster.recentReport(of: $0.number) }?.site
+        let nodes: Set<String> = Set(other?.nodes.map(\.endpoint) ?? [])
+        let differences: [SiteRowsStatus.Difference] = other?.rows?.differences ?? []
+        let promoted: [String] = differences.filter { nodes.isSubset(of: $0.endpoints) }.map(\.table)
+        let undecided: [String] = site.memory.differences?.undecided(on: site.managedNodes.map(\.name)) ?? []
+        return promoted + undecided.filter { !promoted.contains($0) }
     }
 
     /// The old cluster's last GTID is known only once the log has arrived, up to this agent's admission.
