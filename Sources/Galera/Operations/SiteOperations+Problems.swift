@@ -151,8 +151,9 @@ extension SiteOperations {
         if case let tables = policy.facts.tablesInDoubtAtPrimary, !tables.isEmpty {
             return (
                 "keeping its data, because the primary site may have wrong rows",
-                "save \(SiteDifferences.list(tables)) from a node of \(id) with mariadb-dump, because the primary site may "
-                    + "have wrong rows there. Then run `wolfscale bridge resync` on \(id)"
+                "save \(SiteDifferences.list(tables)) from a node of \(id) with mariadb-dump, because that site may have "
+                    + "the only good copy of some rows. Then run `wolfscale bridge resync` on \(id), which gives it the "
+                    + "primary site's rows"
             )
         }
         guard policy.facts.isPaused else { return ("preparing to resynchronise", nil) }

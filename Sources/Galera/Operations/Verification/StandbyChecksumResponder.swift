@@ -229,7 +229,8 @@ extension StandbyChecksumResponder {
         }
         guard let export else { return }
         let text: String =
-            "a repair of \(table) has saved \(export.rows) \(export.rows == 1 ? "row" : "rows") in \(export.directory)"
+            "\(table) was repaired. What that deleted or overwrote is saved in \(export.directory) "
+            + "(\(export.rows) \(export.rows == 1 ? "row" : "rows"))"
         logger.notice("\(text)")
         history.record("repair", text)
     }
