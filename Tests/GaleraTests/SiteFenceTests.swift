@@ -24,6 +24,15 @@ import Testing
         }
     }
 
+    @Test func aRestoreByAnyOfSeveralGuardsIsNoticedOnce() {
+        var watch = FenceGuardWatch()
+        let lists: [[[String?]]] = [
+            [["17", "0"], ["18", "0"]], [["17", "0"], ["18", "1"]], [["17", "0"]], [["17", "0"], ["18", "1"]],
+            [["17", "1"], ["18", "2"]], [["19", "0"]],
+        ]
+        #expect(lists.map { watch.noteRestores(in: $0) } == [false, true, false, false, true, false])
+    }
+
     @Test func anOperatorsFiveMinuteCycleIsAFightUntilItStops() {
         var tracker = ReadOnlyDriftTracker()
         func minute(_ count: Int) -> Instant { Instant.zero + .seconds(60 * count) }

@@ -48,9 +48,9 @@ enum FenceGuardStatements {
         END
         """
 
-    /// Selects the connection id and the digit of this account's guard.
+    /// Selects the connection id and the digit of each of this account's guards.
     static let status: SQL = """
-        SELECT ID, SUBSTRING(INFO, 21, 1) \(running) AND USER = SUBSTRING_INDEX(USER(), '@', 1) ORDER BY ID LIMIT 1
+        SELECT ID, SUBSTRING(INFO, 21, 1) \(running) AND USER = SUBSTRING_INDEX(USER(), '@', 1)
         """
 
     private static let running: SQL = """

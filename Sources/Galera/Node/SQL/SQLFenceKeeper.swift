@@ -21,8 +21,7 @@ final class SQLFenceKeeper {
     /// Counts how often the agent has dropped the sessions itself, which makes their statements report an error.
     private var generation: Int = 0
     private var nextWarning: ClusterCore.Instant = .zero
-    /// The guard's connection id and digit at the last check.
-    private var lastGuard: [String?]?
+    private var guards: FenceGuardWatch = FenceGuardWatch()
 
     private static let deadline: Duration = .seconds(2)
     private static let pollInterval: Duration = .milliseconds(10)
@@ -132,16 +131,20 @@ final class SQLFenceKeeper {
             """)
     }
 
-    /// Starts a guard if none runs, and returns whether the running one has restored the fence since the last call.
+    /// Starts a guard if none runs, and returns whether a running one has restored the fence since the last call.
     func checkGuard() async throws(SQLError) -> Bool {
         do throws(SQLError) {
-            guard let current = try await runner.query(FenceGuardStatements.status).rows.first else {
+            var running: [[String?]] = try await runner.query(FenceGuardStatements.status).rows
+            // The list misses a guard that is between two of its statements.
+            if running.isEmpty { running = try await runner.query(FenceGuardStatements.status).rows }
+            guard !running.isEmpty else {
+                guards = FenceGuardWatch()
                 // A session of an earlier guard may still wait for a host that has lost power.
                 reconnectSleepers()
                 try startGuard()
                 return false
             }
-            return exchange(&lastGuard, with: current) != current && current[1] != "0"
+            return guards.noteRestores(in: running)
         } catch {
             runner.abandon()
             throw error
