@@ -1,11 +1,14 @@
 import ClusterCore
 import Config
+import ControlPlaneSupport
 import DataTransfer
 import Foundation
+import GaleraModel
 import LabSupport
 import MariaDBWire
 import NIOCore
 import Platform
+import Probes
 import Testing
 
 @testable import Galera
@@ -22,6 +25,28 @@ import Testing
         listener.interrupt()
         #expect(throws: CancellationError.self) {
             try listener.accept(until: SystemClock().now + .seconds(60), on: SystemClock())
+        }
+    }
+
+    @NodeLoop @Test func aSpareNodeIsTheDonorAlthoughItsGTIDsAreNotProvenYet() async throws {
+        try await ModelBridge.with(ModelBridge.Layout(sizes: [2, 1])) { _, primary, _ in
+            let capture = primary.backend.capture
+            let spare = try #require(capture.site.endpoints.first { $0.id != capture.site.inUse })
+            capture.continuity.record.syncPoints[spare.name] = nil
+            #expect(try await ReferenceNodeChoice(capture).forStateTransfer() === spare)
+        }
+    }
+
+    @NodeLoop @Test(arguments: [false, true])
+    func aCopyWaitsForTheOnlyNodeIfThatWasTheDonorJustNow(isPhysical: Bool) async throws {
+        try await ModelBridge.with(ModelBridge.Layout(sizes: [1, 1])) { bridge, primary, _ in
+            let choice = ReferenceNodeChoice(primary.backend.capture)
+            let node = choice.site.endpoints[0]
+            primary.nodes[0].localState = 2
+            try await bridge.wait("the agent sees a donor") { !node.verdict.isSynced }
+            primary.nodes[0].localState = 4
+            let chosen = isPhysical ? try await choice.forStateTransfer() : try await choice.forSnapshot()
+            #expect(chosen === node)
         }
     }
 

@@ -39,7 +39,7 @@ package final class PositionProofProcess: Sendable {
                 "\(directory) has no room for a second database. Set backup.check_dir to a folder on another disk")
         }
         log = directory + "/position.log"
-        unlink(log)
+        try DurableFile.write("", to: log)
         let (own, other): (BlockingFileDescriptor, BlockingFileDescriptor) = try BlockingFileDescriptor.socketPair()
         defer { other.close() }
         do {

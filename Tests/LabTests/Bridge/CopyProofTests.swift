@@ -22,13 +22,7 @@ import Testing
                     try lab.agentA.http("GET", "/health/writable?endpoint=\($0.address)").status == 200
                 }
             }
-            // Until the agent has proven the second node's GTIDs, the first is its only choice, and is copied correctly.
-            let refusal: String = try Lab.eventually("the seed is refused", every: .seconds(1)) {
-                try? FileManager.default.removeItem(atPath: lab.folder + "/seeded")
-                let result = try Lab.run(Lab.agent, try Self.seedCommand(lab), expecting: nil, within: .seconds(120))
-                return result.status == 0 ? nil : result.output
-            }
-            #expect(refusal.contains("cannot be the donor") && refusal.contains("wsrep_node_name"), "\(refusal)")
+            try LabTests.requireRefusal(lab.agentB, seed, saying: ["cannot be the donor", "wsrep_node_name"])
             first.close()
 
             let second: SQLSession = try nodes[1].client()
@@ -82,7 +76,7 @@ import Testing
             let spoiled: String = try Lab.eventually("the first backup is complete") {
                 try lab.agentA.status().backup?.lastCopy
             }
-            #expect(try lab.agentA.run("backup", "now").contains("it was not compared with the log"))
+            #expect(try lab.agentA.run("backup", "now").contains("not compared with the log: \(scratch)/"))
             let intact: String = try #require(try lab.agentA.listBackups().last?.id)
             #expect(try lab.agentA.run("backup", "list").contains("may lack rows: \(spoiled), \(intact)."))
             try Lab.eventually("status names both") { try lab.agentA.run("status").contains(spoiled) }

@@ -24,7 +24,7 @@ final class ReferenceNodeChoice: GaleraSiteComponent {
 
     private let capture: BridgeBinlogCapture
 
-    /// How long the donor of the previous copy may take to catch up.
+    /// How long a node may take to catch up after an SST, and to have its GTIDs proven.
     private static let donorWait: Duration = .seconds(10)
 
     init(_ capture: BridgeBinlogCapture) { self.capture = capture }
@@ -56,7 +56,10 @@ final class ReferenceNodeChoice: GaleraSiteComponent {
     ///
     /// A node with fewer tables than another is skipped. A power cut may have taken a `.frm` file from it, and its
     /// snapshot would make the other site drop that table. So is a node with wrong rows, unless all have them.
-    func forSnapshot() async throws -> MonitoredGaleraNode { try await candidates()[0].node }
+    func forSnapshot() async throws -> MonitoredGaleraNode {
+        try await awaitNodes { syncedNodes.contains(where: knowsPosition) }
+        return try await candidates()[0].node
+    }
 
     /// The nodes that can be copied, the best first; never empty.
     private func candidates() async throws -> [Candidate] {
@@ -81,9 +84,8 @@ final class ReferenceNodeChoice: GaleraSiteComponent {
 
     /// The node to copy physically. Load balancers avoid a donor, so the cluster's last synced node is never taken.
     func forStateTransfer() async throws -> MonitoredGaleraNode {
-        let hasSpare: Bool = try await clock.wait(upTo: Self.donorWait, pollingEvery: .milliseconds(200)) {
-            site.endpoints.count == 1 || syncedNodes.count >= 2
-        }
+        // A node that has just become synced may be the only one without clients.
+        try await awaitNodes { hasSpare && !syncedNodes.isEmpty && syncedNodes.allSatisfy(knowsPosition) }
         guard hasSpare else {
             throw DataTransferError(
                 "a physical copy needs two synced Galera nodes, so that applications keep one while the other is the donor; start another node"
@@ -109,6 +111,13 @@ final class ReferenceNodeChoice: GaleraSiteComponent {
             other node's begins, and restart the renamed nodes
             """)
     }
+
+    /// Returns when the condition holds, or after ``donorWait``.
+    private func awaitNodes(until condition: @NodeLoop () -> Bool) async throws {
+        _ = try await clock.wait(upTo: Self.donorWait, pollingEvery: .milliseconds(200), until: condition)
+    }
+
+    private var hasSpare: Bool { site.endpoints.count == 1 || syncedNodes.count >= 2 }
 
     private var syncedNodes: [MonitoredGaleraNode] {
         site.endpoints.filter { $0.verdict.isSynced && Self.objection(to: $0, at: site) == nil }
