@@ -127,13 +127,8 @@ package struct ExpectedRows {
         switch item {
         case .row(let change): try add(change, at: lsn, session)
         case .statement(let text):
-            let ddl: BinlogDDLStatement? = BinlogDDLStatement(events)
-            let effect: StatementEffect = StatementEffect(text, ddl)
+            let effect: StatementEffect = StatementEffect(text, BinlogDDLStatement(events))
             apply(effect)
-            for (source, target) in ddl?.rowMoves ?? [] where found.unproven.contains(source) {
-                found.unproven.insert(target)
-                found.movedUnproven.insert(target)
-            }
             if effect != .none { catalog.forget { effect.reaches($0, changed: []) } }
         case .undecodable(nil): apply(.all)
         case .undecodable(let name?):

@@ -30,8 +30,6 @@ package struct RowCheckFindings: Sendable, Equatable {
     package var surpluses: [TableName: Mismatch] = [:]
     /// The changed tables about which the row images prove nothing, or not everything.
     package var unproven: Set<TableName> = []
-    /// Those of them into which DDL has moved such rows. No later round can read these back.
-    package var movedUnproven: Set<TableName> = []
     /// How many row changes were read from the log, and how many of those could not be checked.
     package var changes: Int = 0
     package var uncheckedChanges: Int = 0

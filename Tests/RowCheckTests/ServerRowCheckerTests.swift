@@ -215,15 +215,6 @@ import Testing
         }
     }
 
-    @Test func rowsThatAreRenamedBeforeTheyAreReadLeaveTheirNewTableUnproven() async throws {
-        try await withServer { server in
-            try server.reset([Self.plain, "CREATE TABLE shadow LIKE t"])
-            try server.apply(["INSERT INTO shadow (id) VALUES (1)", "RENAME TABLE t TO old, shadow TO t"])
-            let findings = try await server.check().findings
-            #expect(findings.movedUnproven == [Self.table] && findings.unproven.contains(Self.table), "\(findings)")
-        }
-    }
-
     @Test func changesThatTheServerHasAppliedPastItsPositionRaiseNoAlarm() async throws {
         try await withServer { server in
             for later in ["UPDATE t SET v = 0", "DELETE FROM t", "TRUNCATE t", "RENAME TABLE t TO u"] {

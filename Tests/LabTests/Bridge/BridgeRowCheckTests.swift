@@ -101,6 +101,13 @@ struct BridgeRowCheckTests {
             try scene.write("ALTER TABLE converted ENGINE = InnoDB")
             try scene.waitUntilRepaired()
 
+            // A rename has the rows compared, however old they are, and leaves nothing else in doubt.
+            try scene.write(
+                "CREATE VIEW v AS SELECT 1", "CREATE SEQUENCE s NOCACHE", "CREATE TABLE m (v INT) ENGINE = MyISAM")
+            try scene.tamper("DELETE FROM converted WHERE id = 1", on: [other])
+            try scene.write("RENAME TABLE v TO v2, s TO s2, m TO m2, converted TO renamed")
+            try scene.waitUntilRepaired()
+
             // One node gets another definition.
             try scene.tamper("CREATE INDEX stray ON t (v)", on: [other])
             try scene.write("ALTER TABLE t ADD w INT")
@@ -163,6 +170,15 @@ struct BridgeRowCheckTests {
             #expect(try lab.agentB.http("GET", "/health/writable").status == 200)
             #expect(try lab.agentB.http("GET", "/health/readable").status == 200)
             #expect(try lab.a.nodes[0].execute("SELECT v FROM shop.t WHERE id = 3").scalar == "3")
+
+            // The difference follows the table's name at the primary site too, and ends with the table.
+            try lab.b.nodes[0].execute("RENAME TABLE shop.t TO shop.moved")
+            try scene.waitForStatus("shop.moved")
+            try scene.run(lab.agentB, "verify", "--table", "shop.t", "--all-nodes")
+            try scene.waitForStatus("its data may be wrong", "verify --table shop.moved")
+            try lab.b.nodes[0].execute("DROP TABLE shop.moved")
+            try scene.run(lab.agentB, "verify", "--table", "shop.moved", "--all-nodes")
+            try scene.waitForStatus("Healthy")
         }
     }
 
@@ -173,7 +189,7 @@ struct BridgeRowCheckTests {
             let scene = try Scene(lab)
             try scene.write("CREATE TABLE shadow LIKE t")
             try lab.b.nodes[0].execute("SET sql_log_bin = 0", "INSERT INTO shop.shadow VALUES (100, 0)")
-            try scene.write("INSERT INTO shadow VALUES (1, 1)", "RENAME TABLE t TO old, shadow TO t", "DROP TABLE old")
+            try scene.write("RENAME TABLE t TO old, shadow TO t", "DROP TABLE old")
             try scene.waitForStatus("Degraded", "the rows of shop.t differ", "which site is right")
 
             try lab.a.nodes[0].execute("RESET MASTER")

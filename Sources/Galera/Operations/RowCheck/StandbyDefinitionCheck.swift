@@ -10,14 +10,16 @@ import Replication
 import RowCheck
 import Statements
 
-/// Compares a table's definition between the nodes of a standby site after DDL, and notices a change of engine.
+/// Compares a table's definition between the nodes of a standby site after DDL, and has its rows compared after a
+/// rename or a change of engine.
 @NodeLoop
 final class StandbyDefinitionCheck: GaleraSiteComponent {
     private struct Change: Equatable {
         /// The last statement on the table that the relay has sent; nil if it was applied long ago.
         var gtid: GTID?
-        /// Whether rows may have moved into InnoDB. Only the node with the channel had them before.
-        var changesEngine: Bool = false
+        /// Whether the table has got rows that no round can read back: those of another table, or those of another engine,
+        /// which only the node with the channel had.
+        var hasUnreadRows: Bool = false
         /// How often the nodes have disagreed. One may still be running the statement.
         var disagreements: Int = 0
     }
@@ -38,13 +40,11 @@ final class StandbyDefinitionCheck: GaleraSiteComponent {
         guard
             case .tables(let tables) = StatementScope(statement.text, in: statement.schema, sqlMode: statement.sqlMode)
         else { return }
-        let changesEngine: Bool = EngineChange.isIn(statement.text, dialect: SQLDialect(sqlMode: statement.sqlMode))
+        let movesRows: Bool =
+            tables.movesRows || EngineChange.isIn(statement.text, dialect: SQLDialect(sqlMode: statement.sqlMode))
         for table in tables.subjects where table.schema != "mysql" && changes.count < Self.tablesMax {
-            // The rows of a converted table move with a later rename.
-            let isConverted: Bool = (tables.movesRows ? tables.subjects : [table]).contains {
-                changes[$0]?.changesEngine == true
-            }
-            changes[table] = Change(gtid: gtid ?? changes[table]?.gtid, changesEngine: changesEngine || isConverted)
+            let earlier: Change = changes[table] ?? Change()
+            changes[table] = Change(gtid: gtid ?? earlier.gtid, hasUnreadRows: movesRows || earlier.hasUnreadRows)
         }
     }
 
@@ -90,7 +90,7 @@ final class StandbyDefinitionCheck: GaleraSiteComponent {
                     in: table.description, at: node, entries: last...last, rows: nil, now: last)
             }
             // Only a comparison with the primary site says which nodes are right, and a delayed site has none.
-            guard !applyDelay.isInForce, disagrees || change.changesEngine && versions != [.missing] else { return }
+            guard !applyDelay.isInForce, disagrees || change.hasUnreadRows && versions != [.missing] else { return }
             ledger.noteDoubt(
                 disagrees ? .hint : .unproven, in: table.description, at: nodes.map(\.name), entries: nil, now: last)
         }

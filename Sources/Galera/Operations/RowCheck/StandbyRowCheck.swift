@@ -128,10 +128,6 @@ final class StandbyRowCheck: GaleraSiteComponent {
                     .unproven, in: table.description, at: [node.name], entries: outcome.coverage.entries,
                     now: cluster.last)
             }
-            for table in findings.movedUnproven where !isWindow && isComparable && table.schema != "mysql" {
-                ledger.noteDoubt(
-                    .unproven, in: table.description, at: running.map(\.node.name), entries: nil, now: cluster.last)
-            }
         }
     }
 

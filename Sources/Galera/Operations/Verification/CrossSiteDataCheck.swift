@@ -42,7 +42,10 @@ final class CrossSiteDataCheck: DataVerificationBackend, GaleraSiteComponent {
         site = capture.site
         snapshots = SiteSnapshotAligner(capture)
         verifier = DataVerificationRunner(jobs: site.jobs, clock: site.clock)
-        capture.intake.onDefinition = { [weak self] in self?.note($0) }
+        capture.intake.onDefinition = { [weak self] statement in
+            self?.differences.noteMoves(by: statement)
+            self?.note(statement)
+        }
     }
 
     /// The sites that can be compared. A delayed site never holds the rows that this one has.
@@ -122,9 +125,11 @@ final class CrossSiteDataCheck: DataVerificationBackend, GaleraSiteComponent {
                 suspectsDueAt = clock.now + (unchecked.isEmpty ? Self.resultReadDelay : Self.suspectRetryDelay)
             }
             snapshots.hasSentMarksTable = false
+            // The comparison of a table that has been dropped settles its difference.
+            let isInDoubt: Bool = request.table.flatMap { differences.ledger[$0] } != nil
             var options: SiteComparison.Options = SiteComparison.Options(
                 repairs: request.repair == true, share: isScheduled ? DataVerificationRunner.scheduledShare : 1,
-                mayLackTable: !suspects.isEmpty)
+                mayLackTable: isInDoubt || !suspects.isEmpty)
             let others: [ComparedNodes] = try await SiteComparison.otherNodes(of: standbys, verifier, snapshots)
             let places: [String] = others.map { $0.place(primary: identity.nodeID) }
             options.places =

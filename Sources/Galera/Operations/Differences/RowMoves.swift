@@ -3,7 +3,7 @@ import MariaDBWire
 
 extension BinlogDDLStatement {
     /// The tables between which the statement moves rows, in its order, as the swap of an online schema change does.
-    package var rowMoves: [(source: TableName, target: TableName)] {
+    var rowMoves: [(source: TableName, target: TableName)] {
         guard case .tables(let tables) = StatementScope(text, in: schema, sqlMode: sqlMode), tables.movesRows else {
             return []
         }
