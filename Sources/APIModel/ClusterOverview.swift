@@ -107,10 +107,11 @@ private struct RootCauseFinder {
         let conditions: [(member: String, problem: MemberHealthProblem)] = members.compactMap { member in
             member.condition.map { (member.id, $0) }
         }
+        let isPrimaryTroubled: Bool = conditions.contains { $0.member == primary && !$0.problem.isDifference }
         let causes: [(member: String, problem: MemberHealthProblem)] = conditions.filter { member, problem in
-            // Only a comparison with a working standby site can settle a difference at the primary site.
-            let waitsForStandby: Bool = member == primary && [.rowsDiffer, .definitionsDiffer].contains(problem.code)
-            return !waitsForStandby && !(problem.code.map(Self.symptoms.contains) ?? false)
+            // Only a comparison of two working sites can settle a difference.
+            let waitsForOtherSite: Bool = problem.isDifference && (member == primary || isPrimaryTroubled)
+            return !waitsForOtherSite && !(problem.code.map(Self.symptoms.contains) ?? false)
         }
         if let (member, problem) = causes.first(where: { $0.problem.code == .majorityLost }) {
             return cause(problem, at: member)

@@ -179,6 +179,10 @@ enum OrphanTransactionFormatter {
                 ? "\(report.name): \(would)discarded; the export is kept"
                 : "\(report.name): \(report.applied) \(would)applied, \(report.alreadyApplied) applied before, "
                     + "\(report.conflicts) in conflict, \(report.unsupported) unsupported")
+        if lines.contains(where: { $0.contains("conflict: error 1452") }) {
+            lines.append(
+                "Some rows lack their parent rows. If another export has those, apply it, and then this one again.")
+        }
         if unapplied > 0, !report.dryRun {
             lines.append(
                 "Enter what you still need at the primary, then run `wolfscale orphans discard \(report.name)`.")

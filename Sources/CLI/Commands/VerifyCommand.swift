@@ -138,7 +138,7 @@ struct VerifyCommand: AsyncParsableCommand {
                 : "check which site is right, because `wolfscale verify --repair` gives the standby site the primary site's rows; "
             return rows + "to correct an account or a definition, connect to each node of the standby site as an "
                 + "administrator, and begin with `SET SESSION wsrep_on = OFF, sql_log_bin = 0`. "
-                + "`wolfscale bridge reload` there replaces all its data"
+                + "`wolfscale bridge reload` there replaces all its data, and saves none of its rows"
         }
         return isRepairing
             ? "the members that differ are being repaired; run `wolfscale verify` again in a while"

@@ -75,7 +75,7 @@ final class SiteContinuity: GaleraSiteComponent {
         let message: String = "this site is unproven, so the sites must be resynchronised: \(reason)".addingRemedy(
             applyDelay.isInForce
                 ? "This site is delayed, so it keeps its older data until you decide; see `wolfscale status`"
-                : "That starts automatically, except at a delayed site; follow it with `wolfscale status`")
+                : "`wolfscale status` shows whether that starts automatically, and how far it is")
         logger.warning("\(message)")
         history.record("site.unproven", reason)
     }

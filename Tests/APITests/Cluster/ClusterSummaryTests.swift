@@ -62,9 +62,9 @@ import Testing
         #expect(overview.cause?.code == .majorityLost && overview.writes == "Nowhere, until you recover the cluster.")
     }
 
-    @Test func aDifferenceAtThePrimaryIsTheCauseOnlyOnceTheStandbyWorks() {
-        func cause(atStandby code: ProblemCode?) -> ProblemCode? {
-            let members = [.rowsDiffer, code].enumerated().map { index, code in
+    @Test func aDifferenceIsTheCauseOnlyOnceTheOtherSiteWorks() {
+        func cause(atPrimary: ProblemCode? = .rowsDiffer, atStandby code: ProblemCode?) -> ProblemCode? {
+            let members = [atPrimary, code].enumerated().map { index, code in
                 var member = MemberStatus(
                     Member(id: "db\(index)", number: NodeNumber(UInt16(index + 1)), role: .voter, address: ""),
                     state: .active)
@@ -76,6 +76,8 @@ import Testing
         }
         #expect(cause(atStandby: .diskFull) == .diskFull)
         #expect(cause(atStandby: .catchingUp) == .rowsDiffer && cause(atStandby: nil) == .rowsDiffer)
+        #expect(cause(atPrimary: .roleChanging, atStandby: .rowsDiffer) == .roleChanging)
+        #expect(cause(atPrimary: nil, atStandby: .rowsDiffer) == .rowsDiffer)
     }
 
     /// It serves reads, but no write can be confirmed there.
