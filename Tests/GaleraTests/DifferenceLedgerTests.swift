@@ -74,14 +74,23 @@ import Testing
     }
 
     @Test mutating func acceptedOrphansHideAComparisonsDifferenceButNotALaterLoss() {
-        mismatch(at: "b1", entry: 11)
+        ledger.noteDoubt(.unproven, in: "s.t", at: ["b1"], entries: nil, now: LSN(20))
         ledger.acceptOrphans(export: "one", tables: ["s.t"], through: LSN(30))
         compare(differing: [nil])
         #expect(ledger.doubts.isEmpty && ledger.ignoredThrough == LSN(30))
         mismatch(at: "b1", entry: 45, now: 50)
-        #expect(ledger["s.t"]?.isKnown == true && ledger.hasAcceptedOrphans(in: "s.t"))
+        #expect(ledger.undecided(on: ["b1"]) == ["s.t"] && ledger.hasAcceptedOrphans(in: "s.t"))
         compare(at: 60)
         #expect(ledger.doubts.isEmpty && !ledger.hasAcceptedOrphans(in: "s.t"))
+    }
+
+    @Test mutating func acceptedOrphansDoNotHideADifferenceThatWasKnownBefore() {
+        compare(at: 20, differing: [nil])
+        ledger.acceptOrphans(export: "one", tables: ["s.t"], through: LSN(30))
+        compare(differing: [nil])
+        #expect(ledger.undecided(on: ["b1"]) == ["s.t"])
+        compare(at: 60)
+        #expect(ledger.doubts.isEmpty)
     }
 
     @Test mutating func aPromotedSiteKeepsOnlyWhatIsKnown() {

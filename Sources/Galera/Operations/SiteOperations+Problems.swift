@@ -153,7 +153,7 @@ extension SiteOperations {
                 "keeping its data, because the primary site may have wrong rows",
                 "save \(SiteDifferences.list(tables)) from a node of \(id) with mariadb-dump, because that site may have "
                     + "the only good copy of some rows. Then run `wolfscale bridge resync` on \(id), which gives it the "
-                    + "primary site's rows"
+                    + "primary site's rows, and enter the saved rows that production needs at the primary site"
             )
         }
         guard policy.facts.isPaused else { return ("preparing to resynchronise", nil) }

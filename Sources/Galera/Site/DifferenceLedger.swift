@@ -60,7 +60,8 @@ struct DifferenceLedger: Codable, Sendable, Equatable {
     /// The tables whose rows differ on all these nodes, and that wait for an administrator to say which site is right.
     func undecided(on nodes: [String]) -> [String] {
         known.filter {
-            $0.differing.isSuperset(of: nodes) && !$0.isDefinition && ($0.cause == .verification || $0.failure != nil)
+            $0.differing.isSuperset(of: nodes) && !$0.isDefinition
+                && ($0.cause == .verification || $0.failure != nil || hasAcceptedOrphans(in: $0.table))
         }.map(\.table)
     }
 
@@ -124,7 +125,7 @@ struct DifferenceLedger: Codable, Sendable, Equatable {
             if doubts[index].differing.isEmpty { doubts[index].isDefinition = false }
         }
         for difference in verdict.differences
-        where !hasAcceptedOrphans(in: difference.table) || self[difference.table]?.cause == .log {
+        where !hasAcceptedOrphans(in: difference.table) || self[difference.table] != nil {
             update(difference.table, cause: .verification, entries: nil, now: verdict.beganAt) { doubt in
                 doubt.differing.insert(difference.endpoint ?? inUse)
                 if difference.isDefinition { doubt.isDefinition = true }
@@ -188,7 +189,8 @@ struct DifferenceLedger: Codable, Sendable, Equatable {
         acceptedExports.insert(export)
         tablesWithOrphans = tables.flatMap { tablesWithOrphans?.union($0) }
         ignoredThrough = lsn
-        doubts = doubts.filter { !hasAcceptedOrphans(in: $0.table) }
+        // The orphans do not explain a difference that was found before them.
+        doubts = doubts.filter { $0.isKnown || !hasAcceptedOrphans(in: $0.table) }
     }
 
     /// Call this when the primary site's data has replaced the site's.
