@@ -6,9 +6,10 @@ import Probes
 /// its own copy of the table holds.
 enum MarkerTransactionTable {
     static let table: SQL = "mysql.wolfscale_marks"
-    /// `IF NOT EXISTS` would not be logged where the table exists, and the other site may lack it.
+    /// `IF NOT EXISTS` would not be logged where the table exists, and the other site may lack it. Its default
+    /// character set may be another too, and a marker would then stop its applier.
     static let definition: SQL =
-        "CREATE OR REPLACE TABLE \(table) (id TINYINT PRIMARY KEY, mark CHAR(36)) ENGINE=InnoDB"
+        "CREATE OR REPLACE TABLE \(table) (id TINYINT PRIMARY KEY, mark CHAR(36) CHARACTER SET utf8mb4) ENGINE=InnoDB"
 
     /// Commits a transaction that leaves the table as it was.
     static func write(_ session: SQLSession) throws(SQLError) {

@@ -187,6 +187,8 @@ struct BridgeRowCheckTests {
         try BridgeTests.run(lab) {
             try lab.start()
             let scene = try Scene(lab)
+            // MariaDB's default character set depends on the release, and must not matter to a comparison's marker.
+            try lab.b.nodes[0].execute("SET sql_log_bin = 0", "ALTER DATABASE mysql CHARACTER SET utf32")
             try scene.write("CREATE TABLE shadow LIKE t")
             try lab.b.nodes[0].execute("SET sql_log_bin = 0", "INSERT INTO shop.shadow VALUES (100, 0)")
             try scene.write("RENAME TABLE t TO old, shadow TO t", "DROP TABLE old")
