@@ -74,6 +74,10 @@ import Testing
             try lab.switchOver(to: lab.agentB, at: lab.agentA)
             try lab.waitUntil(lab.agentA, is: "replica")
             #expect(try !isReadOnly(b1) && !hasGuard(b1))
+            // A write before the channel runs would make the site diverged, which is another alarm.
+            try Lab.eventually("the channel runs") {
+                try lab.agentA.run("status").contains("channel on \(a1.address), running")
+            }
 
             // A real change is an alarm until the sites are equal again, also for a service account.
             func hasAlarm() throws -> Bool { try lab.agentA.warnings().contains("was written at this site") }
