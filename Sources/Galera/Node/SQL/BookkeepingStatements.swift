@@ -7,7 +7,8 @@ import Probes
 /// instead, and a drill adds the id 3.
 enum IncompleteReloadMarker {
     fileprivate static let table: BookkeepingTable = BookkeepingTable(
-        name: "mysql.wolfscale_reload", definition: "(id TINYINT PRIMARY KEY, mark CHAR(36)) ENGINE=InnoDB")
+        name: "mysql.wolfscale_reload",
+        definition: "(id TINYINT PRIMARY KEY, mark CHAR(36) CHARACTER SET utf8mb4) ENGINE=InnoDB")
 
     static func isUnfinished(_ session: SQLSession) throws(SQLError) -> Bool {
         try !table.values(of: "id", session).isEmpty
