@@ -181,7 +181,8 @@ enum OrphanTransactionFormatter {
                     + "\(report.conflicts) in conflict, \(report.unsupported) unsupported")
         if lines.contains(where: { $0.contains("conflict: error 1452") }) {
             lines.append(
-                "Some rows lack their parent rows. If another export has those, apply it, and then this one again.")
+                "Error 1452 means that a foreign key's parent row is missing at the primary. If another export has "
+                    + "that row, apply that export, and then run `wolfscale orphans apply \(report.name)` again.")
         }
         if unapplied > 0, !report.dryRun {
             lines.append(

@@ -150,10 +150,11 @@ extension SiteOperations {
         if lastingFailure(policy) != nil { return (nil, Self.adviceToRepeat("resync")) }
         if case let tables = policy.facts.tablesInDoubtAtPrimary, !tables.isEmpty {
             return (
-                "keeping its data, because the primary site may have wrong rows",
+                "postponing the resynchronisation, because the primary site may have wrong rows",
                 "save \(SiteDifferences.list(tables)) from a node of \(id) with mariadb-dump, because that site may have "
-                    + "the only good copy of some rows. Then run `wolfscale bridge resync` on \(id), which gives it the "
-                    + "primary site's rows, and enter the saved rows that production needs at the primary site"
+                    + "the only good copy of some rows. Then run `wolfscale bridge resync` on \(id), which replaces "
+                    + "that site's rows with the primary site's. Finally, copy any rows that production needs from the "
+                    + "dump to the primary site"
             )
         }
         guard policy.facts.isPaused else { return ("preparing to resynchronise", nil) }

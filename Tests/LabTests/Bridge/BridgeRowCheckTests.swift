@@ -150,6 +150,16 @@ struct BridgeRowCheckTests {
             try scene.waitUntilRepaired()
             #expect(try lab.a.nodes[0].execute("SELECT COUNT(*), MIN(v) FROM shop.u").rows == [["11", "0"]])
 
+            // A child table's export names the way out if it is applied before its parent's.
+            try scene.write("CREATE TABLE child (id INT PRIMARY KEY, parent INT REFERENCES u (id))")
+            try scene.tamper(
+                "SET STATEMENT foreign_key_checks = 0 FOR INSERT INTO child VALUES (1, 999)", on: lab.b.nodes)
+            try scene.run(lab.agentA, "verify", "--table", "shop.child", "--repair")
+            let later = try FileManager.default.contentsOfDirectory(atPath: lab.agentB.dataDirectory + "/orphans")
+            let child = try #require(later.first { $0.hasSuffix("-replaced") && !exports.contains($0) })
+            let refused = try scene.run(lab.agentB, "orphans", "apply", child, "--yes", expecting: 1)
+            #expect(refused.contains("then run `wolfscale orphans apply \(child)` again"), "\(refused)")
+
             // Only a verification finds a row that the log never had. Its finding survives restarts of both agents.
             try scene.tamper("INSERT INTO t VALUES (3, 3)", on: lab.a.nodes)
             try scene.run(lab.agentA, "verify", expecting: 1)

@@ -55,8 +55,8 @@ struct DifferenceAdvice {
         let verify: String = "`wolfscale verify --table \(doubt.table) --all-nodes`"
         guard affectsAllNodes else {
             return
-                "run \(verify). If a node of this site still differs, save the table from that node with mariadb-dump. "
-                + "Then give that node an SST: \(Self.stateTransfer)"
+                "run \(verify). If a node of this site still differs, save the table from that node with mariadb-dump, "
+                + "and then give that node an SST: \(Self.stateTransfer)"
         }
         return
             "run \(verify): this site became the primary although the sites differed, and the standby site may have the "

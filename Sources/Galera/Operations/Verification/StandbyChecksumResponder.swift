@@ -229,8 +229,8 @@ extension StandbyChecksumResponder {
         }
         guard let export else { return }
         let text: String =
-            "\(table) was repaired. What that deleted or overwrote is saved in \(export.directory) "
-            + "(\(export.rows) \(export.rows == 1 ? "row" : "rows"))"
+            "the repair of \(table) has deleted or overwritten \(export.rows) \(export.rows == 1 ? "row" : "rows") "
+            + "at this site. The old values are saved in \(export.directory)"
         logger.notice("\(text)")
         history.record("repair", text)
     }
