@@ -6,10 +6,12 @@ enum FenceGuardStatements {
     /// The variable of ``loop``, which the enclosing compound statement must declare.
     static let declaration: SQL = "DECLARE restores INT DEFAULT 0;"
 
+    /// Lets ``loop`` wait for running writes. It must precede the loop.
+    static let preparation: SQL = "SET SESSION lock_wait_timeout = 60;"
+
     /// The process list shows only the text of the innermost statement. So its digit tells the agent of restores: 0
     /// before the first, and then 1 and 2 in turn.
     static let loop: SQL = """
-        SET SESSION lock_wait_timeout = 60;
         LOOP
           CASE restores
             WHEN 0 THEN DO 'wolfscale fence 0', SLEEP(0.05);
@@ -23,37 +25,51 @@ enum FenceGuardStatements {
         END LOOP;
         """
 
-    /// Ends all guards, also those that a replaced agent has started under another account. The list is read twice,
-    /// because it misses a guard that is between two of its statements.
+    /// Ends all guards, also those that a replaced agent has started under another account, and turns `read_only` off.
+    ///
+    /// The second pass finds a guard that has started during the first. One that starts later sees a writable node.
     static let release: SQL = """
         FOR pass IN 1..2 DO
-          FOR guard IN (SELECT ID \(running)) DO
-            BEGIN
-              DECLARE CONTINUE HANDLER FOR 1094 BEGIN END;
-              KILL guard.ID;
-            END;
-          END FOR;
+          \(kill(where: "\(isSleeping) OR \(isBetweenStatements)"))
+          SET GLOBAL read_only = OFF;
         END FOR;
         """
 
     /// Replaces any guard by a new one. A statement that arrives late leaves a writable node alone.
+    ///
+    /// It kills only sleeping guards, because two that start together would otherwise kill each other. Its last check
+    /// comes right before the loop, so that ``release`` can find it at any time after that check.
     static let start: SQL = """
-        BEGIN NOT ATOMIC
+        \(opening)
           \(declaration)
           DECLARE CONTINUE HANDLER FOR SQLEXCEPTION BEGIN END;
           IF \(SQLSession.isReadOnly) THEN
-            \(release)
-            \(loop)
+            \(kill(where: isSleeping))
+            \(preparation)
+            IF \(SQLSession.isReadOnly) THEN \(loop) END IF;
           END IF;
         END
         """
 
     /// Selects the connection id and the digit of each of this account's guards.
     static let status: SQL = """
-        SELECT ID, SUBSTRING(INFO, 21, 1) \(running) AND USER = SUBSTRING_INDEX(USER(), '@', 1)
+        SELECT ID, SUBSTRING(INFO, 21, 1) \(running) AND \(isSleeping) AND USER = SUBSTRING_INDEX(USER(), '@', 1)
         """
 
-    private static let running: SQL = """
-        FROM information_schema.PROCESSLIST WHERE COMMAND = 'Query' AND INFO LIKE 'DO ''wolfscale fence %'
+    /// Between two of its statements, the process list shows the whole compound statement, which begins like this.
+    private static let opening: SQL = "BEGIN NOT ATOMIC /* wolfscale fence */"
+    private static let isBetweenStatements: SQL = "INFO LIKE '\(opening)%'"
+    private static let isSleeping: SQL = "INFO LIKE 'DO ''wolfscale fence %'"
+    private static let running: SQL = "FROM information_schema.PROCESSLIST WHERE COMMAND = 'Query'"
+
+    private static func kill(where condition: SQL) -> SQL {
         """
+        FOR guard IN (SELECT ID \(running) AND (\(condition))) DO
+          BEGIN
+            DECLARE CONTINUE HANDLER FOR 1094 BEGIN END;
+            KILL guard.ID;
+          END;
+        END FOR;
+        """
+    }
 }

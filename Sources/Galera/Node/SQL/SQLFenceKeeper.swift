@@ -205,6 +205,7 @@ final class SQLFenceKeeper {
                   SET GLOBAL wsrep_reject_queries = rejects;
                 END IF;
                 SET GLOBAL event_scheduler = OFF;
+                \(FenceGuardStatements.preparation)
                 \(FenceGuardStatements.loop)
               END IF;
             END
@@ -228,7 +229,6 @@ final class SQLFenceKeeper {
               DECLARE CONTINUE HANDLER FOR 1290 BEGIN END;
               IF \(isAllowed) THEN
                 \(FenceGuardStatements.release)
-                SET GLOBAL read_only = OFF;
                 \(runsEvents ? "SET GLOBAL event_scheduler = ON;" : "")
               END IF;
               IF NOT \(isAllowed) THEN
