@@ -62,11 +62,14 @@ enum FenceGuardStatements {
     private static let isSleeping: SQL = "INFO LIKE 'DO ''wolfscale fence %'"
     private static let running: SQL = "FROM information_schema.PROCESSLIST WHERE COMMAND = 'Query'"
 
+    /// A KILL that meets `SLEEP()` as it wakes up stalls for two seconds, and so do the node's probes. So a guard near
+    /// the end of its 50 ms is killed after that.
     private static func kill(where condition: SQL) -> SQL {
         """
-        FOR guard IN (SELECT ID \(running) AND (\(condition))) DO
+        FOR guard IN (SELECT ID, TIME_MS \(running) AND (\(condition))) DO
           BEGIN
             DECLARE CONTINUE HANDLER FOR 1094 BEGIN END;
+            IF guard.TIME_MS > 35 THEN DO SLEEP((55 - LEAST(guard.TIME_MS, 50)) / 1000); END IF;
             KILL guard.ID;
           END;
         END FOR;
