@@ -40,8 +40,7 @@ import Testing
             try lab.waitUntilEqualPositions(from: lab.b)
             let old = try lab.agentA.listBackups().map(\.id)
             lab.agentB.endAgent(SIGKILL)
-            _ = try Lab.eventually("site A takes over") { try Self.run(lab.agentA, "switchover", "--force", "--yes") }
-            try lab.waitUntil(lab.agentA, is: "primary")
+            try lab.forceFailover(to: lab.agentA)
             try a.query("UPDATE orders SET state = state + 1")
             let moment = try Self.awaitRestorableMoment(lab.agentA)
             let new = try Lab.eventually("the new era has a backup") {

@@ -117,11 +117,7 @@ struct BridgeDivergenceTests {
         try Lab.eventually("the log has it") { try lab.agentA.status().log.committedLsn > committed }
         lab.agentA.endAgent(SIGKILL)
         try lab.agentB.start(.again)
-        try Lab.eventually("site B takes over", every: .milliseconds(300)) {
-            let command = ["switchover", "--force", "--yes", "--config", lab.agentB.configuration]
-            try Lab.run(Lab.agent, command, expecting: nil)
-            return try lab.agentB.status().database.writable
-        }
+        try lab.forceFailover(to: lab.agentB)
         try lab.a.restore(backup)
         try lab.agentA.start(.again)
         try lab.waitUntil(lab.agentA, is: "replica")

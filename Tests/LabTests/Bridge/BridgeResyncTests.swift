@@ -168,10 +168,7 @@ extension BridgeTests {
         lab.agentA.endAgent(SIGKILL)
         try lab.a.nodes[0].client().query("REPLACE INTO appends VALUES (2, 'a1', 'orphan'), (3, 'a1', 'orphan')")
         try lab.a.expireBinlogs()
-        try Lab.eventually("site B takes over", every: .milliseconds(300)) {
-            try Self.output(of: "switchover --force --yes", at: lab.agentB, expecting: nil)
-            return try lab.agentB.status().database.writable
-        }
+        try lab.forceFailover(to: lab.agentB)
         let client: SQLSession = try lab.b.nodes[0].client()
         try client.query("REPLACE INTO appends VALUES (3, 'b1', 'newer'), (4, 'b1', 'newer')")
         try lab.agentA.start(.again)

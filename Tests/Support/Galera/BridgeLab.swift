@@ -225,6 +225,34 @@ public final class BridgeLab: @unchecked Sendable {
             guard answer.status == 200 else { throw LabError(String(decoding: answer.body, as: UTF8.self)) }
             return true
         }
+        try waitUntilNodesAreWritable(at: target)
+    }
+
+    /// Runs `switchover --force` at `target`, which refuses it until the primary site counts as lost.
+    public func forceFailover(to target: LabNode) throws {
+        try Lab.eventually("\(target.id) takes over", every: .milliseconds(300)) {
+            let command: [String] = ["switchover", "--force", "--yes", "--config", target.configuration]
+            let output: String = try Lab.run(target.agent, command, expecting: nil).output
+            guard try target.status().database.writable else { throw LabError(output) }
+            return true
+        }
+        try waitUntilNodesAreWritable(at: target)
+    }
+
+    /// A site is the primary as soon as one node takes writes. A node that has just missed its probes follows with the
+    /// next one. This does not wait for a node that is offline, or that the agent keeps fenced.
+    private func waitUntilNodesAreWritable(at agent: LabNode) throws {
+        let fenced: Set<String> = ["rejecting", "mismatched", "non-primary"]
+        try Lab.eventually("all nodes of \(agent.id) are writable") {
+            let listed = try site(agent)["nodes"] as? [[String: Any]] ?? []
+            let expected = listed.filter { !fenced.contains($0["verdict"] as? String ?? "") }.map {
+                $0["endpoint"] as? String
+            }
+            for node in clusters.flatMap(\.nodes) where expected.contains(node.address) && node.isReadOnly == true {
+                throw LabError("\(node.name) is read-only")
+            }
+            return true
+        }
     }
 
     /// The first line of `wolfscale members`, which begins with "Healthy" if all is well.

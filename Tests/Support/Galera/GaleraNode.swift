@@ -238,6 +238,15 @@ public final class GaleraNode: Sendable {
                 database: LabNode.schema, connectTimeout: connectTimeout, readTimeout: readTimeout))
     }
 
+    /// Nil if the node does not answer.
+    var isReadOnly: Bool? {
+        guard let session = try? administrator(readTimeout: .seconds(3), connectTimeout: .seconds(2)) else {
+            return nil
+        }
+        defer { session.close() }
+        return (try? session.query("SELECT \(SQLSession.isReadOnly)").scalar).map { $0 == "1" }
+    }
+
     public func wsrep(_ name: String) throws -> String {
         let session = try administrator(readTimeout: .seconds(3), connectTimeout: .seconds(2))
         defer { session.close() }
