@@ -39,26 +39,26 @@ struct RepairableTable: Sendable {
 
     /// Deletes the range's rows, except those with these digests.
     ///
-    /// - Parameter willDelete: Gets the image of each row first.
+    /// - Parameter willDelete: Gets the image and the digest of each row first.
     func deleteRows(
         in range: TableChecksumQueries.Range, except digests: [String], _ session: SQLSession,
-        willDelete: ([UInt8]) throws(SQLError) -> Void
+        willDelete: ([UInt8], String) throws(SQLError) -> Void
     ) throws(SQLError) {
         var rest = range
         repeat {
             let part = try queries.prefix(Self.rowsPerDelete, of: rest, session)
-            func query(_ operation: RowEventEncoder.Operation) -> SQL {
-                queries.select(encoder.selection(for: operation), in: part, digests: digests, areExcluded: true)
-            }
+            func query(_ list: SQL) -> SQL { queries.select(list, in: part, digests: digests, areExcluded: true) }
             var failure: SQLError?
-            try session.stream(query(.insert)) { row in
+            try session.stream(query("\(encoder.selection(for: .insert)), \(queries.rowDigest)")) { row in
                 do throws(SQLError) {
-                    guard let image = encoder.image(of: row.copiedValues) else { throw Self.unfitValue }
-                    if failure == nil { try willDelete(image) }
+                    var values: [[UInt8]?] = row.copiedValues
+                    let digest: String = String(decoding: values.removeLast() ?? [], as: UTF8.self)
+                    guard let image = encoder.image(of: values) else { throw Self.unfitValue }
+                    if failure == nil { try willDelete(image, digest) }
                 } catch { failure = error }
             }
             if let failure { throw failure }
-            try Self.apply(events(.delete, query(.delete), session), session)
+            try Self.apply(events(.delete, query(encoder.selection(for: .delete)), session), session)
             rest.after = part.through
         } while rest.after != range.through
     }

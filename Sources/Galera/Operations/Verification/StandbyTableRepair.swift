@@ -60,16 +60,19 @@ final class StandbyTableRepair {
         expected.append((table.queries.sum(of: range), checksum))
         let query = table.queries.select(table.queries.rowDigest, in: range, digests: digests)
         // A table without a key may have several copies of a row.
-        var common: [String: Int] = Self.countCopies(digests)
+        let wanted: [String: Int] = Self.countCopies(digests)
+        var common: [String: Int] = wanted
         for session in sessions {
             let copies: [String: Int] = Self.countCopies(try await session.query(query).rows.compactMap { $0[0] })
             common = common.filter { copies[$0.key] == $0.value }
         }
         try await onEachNode { [table, common, export] session throws(SQLError) in
-            var copies: [Int: Int] = [:]
-            try table.deleteRows(in: range, except: Array(common.keys), session) { image throws(SQLError) in
-                copies[image.hashValue, default: 0] += 1
-                try export.add(image, copy: copies[image.hashValue, default: 1], table.encoder)
+            var copies: [String: Int] = [:]
+            try table.deleteRows(in: range, except: Array(common.keys), session) { image, digest throws(SQLError) in
+                copies[digest, default: 0] += 1
+                // The primary site's copies are inserted again. Applying an export that has them would double them.
+                let surplus: Int = copies[digest, default: 0] - wanted[digest, default: 0]
+                if surplus > 0 { try export.add(image, copy: surplus, table.encoder) }
             }
         }
         return digests.filter { common[$0] == nil }
@@ -91,7 +94,7 @@ final class StandbyTableRepair {
 
     /// Commits only if every range on every node has the primary site's checksum, and the deleted rows are on disk. (I19)
     ///
-    /// - Returns: Nil if no row was deleted.
+    /// - Returns: Nil if no row was removed or overwritten.
     func commit() async throws -> RepairExport.Summary? {
         try await onEachNode { [expected] session throws(SQLError) in
             for (query, checksum) in expected where try session.query(query).rows.map(ChecksumResult.init) != checksum {
