@@ -30,6 +30,8 @@ final class SiteDifferences: GaleraSiteComponent {
     private var lastObstacle: AutomaticRepairObstacle?
     /// How many differences were found and repaired since the agent started.
     private(set) var counts: (found: UInt64, repaired: UInt64) = (0, 0)
+    /// The tables that `wolfscale verify --repair` is repairing. Another comparison's verdict on them would be stale.
+    private(set) var tablesInRepair: Set<ExactText> = []
 
     private static let retryDelays: ClosedRange<Duration> = .seconds(5) ... .seconds(3_600)
     /// How long rows may differ from the log without a verdict before the site is no longer healthy.
@@ -165,14 +167,30 @@ final class SiteDifferences: GaleraSiteComponent {
     /// Records at the primary site what a comparison has found there, and tells the standby site its part.
     func publish(_ verdicts: (standby: ComparisonVerdict, primary: ComparisonVerdict), to standby: Member) async throws
     {
-        var theirs: ComparisonVerdict = verdicts.standby
-        for table in theirs.differences.map(\.table) where ledger.hasAcceptedOrphans(in: table) {
-            theirs.differences.removeAll { $0.table.exact == table.exact }
-        }
+        let theirs: ComparisonVerdict = withoutAcceptedOrphans(verdicts.standby)
         apply(verdicts.primary)
+        try await deliver(theirs, to: standby)
+    }
+
+    /// Tells the standby site what differs before a command repairs it, so that no interruption leaves it trusted.
+    func announceRepair(of found: ComparisonVerdict, to standby: Member) async throws {
+        tablesInRepair.formUnion(found.differences.map(\.table.exact))
+        try await deliver(withoutAcceptedOrphans(found), to: standby)
+    }
+
+    func endRepairs() { tablesInRepair = [] }
+
+    /// A difference in a table in which this site has accepted orphans is not the standby site's fault.
+    private func withoutAcceptedOrphans(_ verdict: ComparisonVerdict) -> ComparisonVerdict {
+        var verdict: ComparisonVerdict = verdict
+        verdict.differences.removeAll { ledger.hasAcceptedOrphans(in: $0.table) }
+        return verdict
+    }
+
+    private func deliver(_ verdict: ComparisonVerdict, to standby: Member) async throws {
         for attempt in 1...Self.deliveryAttempts {
             do {
-                _ = try await peers.ask(.verdict(theirs), of: standby, from: identity.nodeID)
+                _ = try await peers.ask(.verdict(verdict), of: standby, from: identity.nodeID)
                 return
             } catch is ComparisonRefused {
                 // An earlier release keeps no ledger.

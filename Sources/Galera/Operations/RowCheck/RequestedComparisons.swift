@@ -73,7 +73,8 @@ final class RequestedComparisons: GaleraSiteComponent {
         for standby in cluster.otherSites {
             let request: TableComparisonRequest? = cluster.recentReport(of: standby.number)?.tableComparisons?.first {
                 one in
-                one.isUrgent == lane.isUrgent && !answered.contains { $0 == standby.number && $1 == one }
+                one.isUrgent == lane.isUrgent && !differences.tablesInRepair.contains(one.table.exact)
+                    && !answered.contains { $0 == standby.number && $1 == one }
             }
             if let request { return (standby, request) }
         }

@@ -166,6 +166,8 @@ final class CrossSiteDataCheck: DataVerificationBackend, GaleraSiteComponent {
         async throws
     {
         let comparison: SiteComparison = SiteComparison(only: only, with: other, options, verifier, snapshots)
+        comparison.willRepair = { [differences] in try await differences.announceRepair(of: $0, to: other) }
+        defer { differences.endRepairs() }
         try await comparison.run(others: others)
         for (place, differs) in comparison.differsAt {
             if differs { rotation.differing.insert(place) } else if only == nil { rotation.differing.remove(place) }

@@ -36,6 +36,8 @@ final class SiteComparison: GaleraSiteComponent {
     private(set) var verdicts: (standby: ComparisonVerdict, primary: ComparisonVerdict)
     /// Whether each node besides those in use has differed, by its place.
     private(set) var differsAt: [String: Bool] = [:]
+    /// Gets each difference before the repairs begin, in a verdict that clears nothing.
+    var willRepair: (@NodeLoop (ComparisonVerdict) async throws -> Void)?
 
     /// How long a pair of snapshots is used before it is renewed. A snapshot keeps InnoDB from purging old row versions.
     static let roundMax: Duration = .seconds(20)
@@ -203,6 +205,12 @@ final class SiteComparison: GaleraSiteComponent {
         -> [TableChecksumQueries]
     {
         guard options.repairs else { return differing }
+        for table in differing.map(\.description) {
+            var found: ComparisonVerdict = ComparisonVerdict(table: table, beganAt: verdicts.standby.beganAt)
+            found.skip(table)
+            found.add(.init(table: table, endpoint: nodes.endpoint))
+            try await willRepair?(found)
+        }
         var left: [TableChecksumQueries] = []
         for table in differing where try await !repair(table, nodes) { left.append(table) }
         return left
