@@ -3,6 +3,7 @@ import DataTransfer
 import Foundation
 import MariaDBClient
 import MariaDBWire
+import Orphans
 import Platform
 import ReplicatedLog
 import Synchronization
@@ -68,15 +69,11 @@ package final class ServerRowChecker: Sendable {
     package func close() { runner.close(interrupting: callsInFlight.load(ordering: .relaxed) > 0) }
 
     /// Checks the rows of a standby site's server.
-    ///
-    /// - Parameter floor: The last entry that must not be checked.
-    package func run(_ round: RowCheckSchedule.Round, after floor: LSN, position: @escaping PositionReader) async throws
-        -> Outcome
-    {
+    package func run(_ round: RowCheckSchedule.Round, position: @escaping PositionReader) async throws -> Outcome {
         try await withSession { [self] session in
             if case .window = round { cache.expiry = .now }
             if .now >= cache.expiry { renewCatalog() }
-            var outcome: Outcome = try check(round, after: floor, position: position, session)
+            var outcome: Outcome = try check(round, position: position, session)
             let suspects: [TableName: RowCheckFindings.Mismatch] = outcome.findings.mismatches
             guard let first = suspects.values.first?.entries else { return outcome }
             // DDL in skipped entries may have outdated the catalog.
@@ -94,6 +91,21 @@ package final class ServerRowChecker: Sendable {
         try await withSession { [self] session in
             try recheck(entries, selecting: { $0.description.exact == table }, awaitsCapture: true, session)
                 .mismatches.values.first
+        }
+    }
+
+    /// The tables in which foreign keys can change rows when a row of one of `parents` is updated or deleted.
+    package func tablesReachedByCascades(from parents: Set<TableName>) async throws -> Set<TableName> {
+        try await withSession { session in
+            var catalog: CheckedTableCatalog = CheckedTableCatalog()
+            var reached: Set<TableName> = []
+            var next: [TableName] = Array(parents)
+            while let parent = next.popLast() {
+                next += try catalog.cascadingKeys(of: parent, session).map(\.child).filter {
+                    reached.insert($0).inserted
+                }
+            }
+            return reached
         }
     }
 
@@ -122,16 +134,16 @@ package final class ServerRowChecker: Sendable {
         cache.expiry = .now + Self.catalogLifetime
     }
 
-    private func check(
-        _ round: RowCheckSchedule.Round, after floor: LSN, position: PositionReader, _ session: SQLSession
-    ) throws -> Outcome {
+    private func check(_ round: RowCheckSchedule.Round, position: PositionReader, _ session: SQLSession) throws
+        -> Outcome
+    {
         let begun: ContinuousClock.Instant = .now
         if case .window = round { try awaitCertified(session) }
         try session.query("START TRANSACTION WITH CONSISTENT SNAPSHOT")
         let held: GTIDPosition = try session.releasingLocks { () throws(SQLError) in try position(session) }
         let end: LSN = try log.lastEntry(appliedAt: withOwnDomain(held))
         var outcome: Outcome = Outcome(coverage: RowCheckSchedule.Coverage(applied: end))
-        guard let first = try start(of: round, in: max(floor.next, log.first), end) else { return outcome }
+        guard let first = try start(of: round, in: log.first, end) else { return outcome }
 
         var check: LogRowCheck = LogRowCheck(log, from: first, ExpectedRows(catalog: cache.catalog))
         var deadline: ContinuousClock.Instant?

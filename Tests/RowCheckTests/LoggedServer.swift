@@ -78,7 +78,7 @@ final class LoggedServer {
         let checker = makeChecker()
         defer { checker.close() }
         let position = try held ?? self.position
-        return try await checker.run(round, after: .zero) { _ in position }
+        return try await checker.run(round) { _ in position }
     }
 
     func makeChecker() -> ServerRowChecker { ServerRowChecker(server.login(), log: log, ownDomain: 99) }

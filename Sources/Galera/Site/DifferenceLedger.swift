@@ -43,8 +43,8 @@ struct DifferenceLedger: Codable, Sendable, Equatable {
     /// The site has applied every later entry itself, so a row that differs from one of them is wrong. Earlier rows may have
     /// come from a primary site that had changed them without logging it. Nil while the site does not follow.
     var conclusiveAfter: LSN?
-    /// The last entry whose rows accepted orphans may have changed.
-    private(set) var ignoredThrough: LSN = .zero
+    /// The last entry whose rows accepted orphans may have changed, in their tables.
+    private var ignoredThrough: LSN = .zero
     /// The tables that accepted orphans have changed; nil if that may be any.
     private var tablesWithOrphans: Set<ExactText>? = []
     /// The names of the exports of accepted orphans that the ledger knows of.
@@ -75,7 +75,7 @@ struct DifferenceLedger: Codable, Sendable, Equatable {
     /// - Parameter rows: Those that differ; nil if the table's definition is wrong.
     mutating func noteMismatch(in table: String, at node: String, entries: ClosedRange<LSN>, rows: RowKeys?, now: LSN) {
         let isConclusive: Bool = rows == nil || conclusiveAfter.map { entries.upperBound > $0 } == true
-        if !isConclusive, hasAcceptedOrphans(in: table) { return }
+        if !isConclusive || entries.upperBound <= ignoredThrough, hasAcceptedOrphans(in: table) { return }
         update(table, cause: .log, entries: entries, now: now) { doubt in
             if isConclusive { doubt.differing.insert(node) } else { doubt.uncompared.insert(node) }
             guard let rows else { return doubt.isDefinition = true }

@@ -192,6 +192,45 @@ struct BridgeRowCheckTests {
         }
     }
 
+    @Test func anInterruptedRepairLeavesItsTableKnownToDiffer() throws {
+        try BridgeTests.withBridge("row-check-interrupted", nodes: 1) { lab in
+            let scene = try Scene(lab)
+            let standby = lab.b.nodes[0]
+            try scene.write("CREATE TABLE keyless (v INT)")
+            try scene.tamper("INSERT INTO t VALUES (1, 1)", on: [standby])
+
+            // The repair waits for this row, and the primary site's agent is lost meanwhile.
+            let lock = try standby.administrator()
+            for statement in ["BEGIN", "SELECT * FROM shop.t FOR UPDATE"] { try lock.query(statement) }
+            let repair = try Child([
+                Lab.agent, "verify", "--repair", "--table", "shop.t", "--config", lab.agentA.configuration,
+            ])
+            defer { repair.end() }
+            try Lab.eventually("the repair waits") {
+                try standby.execute("SHOW GLOBAL STATUS LIKE 'Innodb_row_lock_current_waits'").rows[0][1] == "1"
+            }
+            lab.agentA.endAgent(SIGKILL)
+            lock.close()
+            try lab.agentA.start(.again)
+            try scene.waitForStatus("Degraded", "the rows of shop.t differ", "site b: replica")
+            try Lab.eventually("the table is repaired") {
+                try !scene.run(lab.agentA, "verify", "--repair", "--table", "shop.t").isEmpty
+            }
+            try scene.waitUntilRepaired()
+
+            // Without a key, the export has only the copies that the primary site lacks.
+            try scene.tamper("INSERT INTO keyless VALUES (1), (1)", on: lab.a.nodes)
+            try scene.tamper("INSERT INTO keyless VALUES (1), (1), (1)", on: [standby])
+            let folder = lab.agentB.dataDirectory + "/orphans"
+            let earlier = try FileManager.default.contentsOfDirectory(atPath: folder)
+            try scene.run(lab.agentA, "verify", "--repair", "--table", "shop.keyless")
+            let export = try #require(
+                FileManager.default.contentsOfDirectory(atPath: folder).first { !earlier.contains($0) })
+            try scene.run(lab.agentB, "orphans", "apply", export, "--yes")
+            #expect(try scene.client.query("SELECT COUNT(*) FROM keyless").scalar == "3")
+        }
+    }
+
     @Test func aSwappedTableIsComparedAndNoAutomaticResynchronisationDecidesItsDifference() throws {
         let lab = try BridgeLab(name: "row-check-swap", ordinary: ["a", "b"])
         try BridgeTests.run(lab) {
@@ -216,8 +255,11 @@ struct BridgeRowCheckTests {
     @Test func acceptedOrphansAreNoDifference() throws {
         try BridgeTests.withBridge("row-check-orphans", nodes: 1) { lab in
             let scene = try Scene(lab)
-            try scene.write("INSERT INTO t VALUES (1, 1), (2, 2)")
-            try lab.b.nodes[0].execute("UPDATE shop.t SET v = 10 WHERE id = 1")
+            try scene.write(
+                "INSERT INTO t VALUES (1, 1), (2, 2)", "CREATE TABLE other LIKE t", "INSERT INTO other VALUES (1, 1)",
+                "CREATE TABLE child (id INT PRIMARY KEY, parent INT REFERENCES t (id) ON DELETE CASCADE)",
+                "INSERT INTO child VALUES (1, 2)")
+            try lab.b.nodes[0].execute("UPDATE shop.t SET v = 10 WHERE id = 1", "DELETE FROM shop.t WHERE id = 2")
             lab.agentB.endAgent()
             try lab.agentB.start(.again)
             try lab.waitUntil(lab.agentB, is: "diverged")
@@ -229,7 +271,15 @@ struct BridgeRowCheckTests {
             try scene.write("INSERT INTO t VALUES (3, 3)")
             try scene.waitUntilChecked()
             #expect(try lab.agentB.metric("wolfscale_row_check_differences_total") == 0)
+
+            // The orphans excuse no other table, not even for the changes before them.
+            try scene.spoil("INSERT INTO t VALUES (4, 4)", with: "UPDATE other SET v = -1", on: lab.b.nodes)
+            try Lab.eventually("the other table is repaired") {
+                try lab.b.nodes[0].execute("SELECT v FROM shop.other").scalar == "1"
+            }
+            try scene.waitUntilChecked()
             #expect(try lab.b.nodes[0].execute("SELECT v FROM shop.t WHERE id = 1").scalar == "10")
+            #expect(try lab.b.nodes[0].execute("SELECT COUNT(*) FROM shop.child").scalar == "0")
         }
     }
 

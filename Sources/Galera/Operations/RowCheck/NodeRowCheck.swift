@@ -76,9 +76,7 @@ final class NodeRowCheck: GaleraSiteComponent {
     }
 
     /// Starts a round if one is due.
-    ///
-    /// - Parameter floor: The last entry that must not be checked.
-    func check(_ channel: BridgeReplicaChannel, after floor: LSN, then handle: @escaping OutcomeHandler) {
+    func check(_ channel: BridgeReplicaChannel, then handle: @escaping OutcomeHandler) {
         guard node.verdict.isSynced, job.isDue, let seen = node.observation else { return }
         job.postpone(by: RowCheckSchedule.interval)
         let lag: Double = channel.lagSeconds
@@ -97,7 +95,7 @@ final class NodeRowCheck: GaleraSiteComponent {
         let isWindow: Bool = schedule.owesWindow
         job.start { [self] in
             let begun: ClusterCore.Instant = clock.now
-            let outcome: ServerRowChecker.Outcome = try await openChecker().run(round, after: floor, position: position)
+            let outcome: ServerRowChecker.Outcome = try await openChecker().run(round, position: position)
             let ended: ClusterCore.Instant = clock.now
             busyTime += ended - begun
             try Task.checkCancellation()

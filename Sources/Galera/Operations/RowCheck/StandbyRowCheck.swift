@@ -67,9 +67,7 @@ final class StandbyRowCheck: GaleraSiteComponent {
             }
             // An alarm names a cause for which the rows are expected to differ.
             guard monitor.problem?.isAlarm != true else { continue }
-            check.check(channel, after: differences.ledger.ignoredThrough) { [self] in
-                try await record($0, isWindow: $1, at: check.node)
-            }
+            check.check(channel) { [self] in try await record($0, isWindow: $1, at: check.node) }
         }
         definitions.reconcile(on: running.filter(\.node.verdict.isSynced))
     }
@@ -94,11 +92,25 @@ final class StandbyRowCheck: GaleraSiteComponent {
 
     /// Exempts the rows of an export's orphans, which stay at this site.
     func accept(_ folder: OrphanExportFolder) async throws {
-        let tables: Set<TableName>? = try await threads.runIfActive { folder.changedTables }
+        let changed: OrphanExportFolder.ChangedTables? = try await threads.runIfActive { folder.changedTables }
+        let children: Set<TableName> = try await tablesReachedByCascades(from: changed?.mayCascade ?? [])
+        let tables: Set<TableName>? = changed?.all.union(children)
         differences.update {
             $0.acceptOrphans(
                 export: folder.name, tables: tables.map { Set($0.map(\.description.exact)) }, through: cluster.last)
         }
+    }
+
+    private func tablesReachedByCascades(from parents: Set<TableName>) async throws -> Set<TableName> {
+        guard !parents.isEmpty, configuration.galera.rowCheck != .off else { return [] }
+        guard let node = site.chosen else {
+            throw AgentError(
+                "no node of this site can list its foreign keys; try again when `wolfscale status` shows one")
+        }
+        let checker: ServerRowChecker = ServerRowChecker(
+            node.login, log: cluster.log, ownDomain: try site.requireDomain())
+        defer { checker.close() }
+        return try await checker.tablesReachedByCascades(from: parents)
     }
 
     private func record(_ outcome: ServerRowChecker.Outcome, isWindow: Bool, at node: MonitoredGaleraNode) async throws
