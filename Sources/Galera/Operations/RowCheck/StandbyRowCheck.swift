@@ -105,7 +105,8 @@ final class StandbyRowCheck: GaleraSiteComponent {
         guard !parents.isEmpty, configuration.galera.rowCheck != .off else { return [] }
         guard let node = site.chosen else {
             throw AgentError(
-                "no node of this site can list its foreign keys; try again when `wolfscale status` shows one")
+                "the orphans cannot be accepted, because no node of this site is usable. Check the nodes with "
+                    + "`wolfscale status`, and try again")
         }
         let checker: ServerRowChecker = ServerRowChecker(
             node.login, log: cluster.log, ownDomain: try site.requireDomain())
