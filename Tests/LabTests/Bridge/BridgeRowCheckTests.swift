@@ -44,6 +44,13 @@ struct BridgeRowCheckTests {
             try Lab.run(agent.agent, arguments + ["--config", agent.configuration], expecting: status).output
         }
 
+        /// Settles the difference of a table that is gone. The comparison after a rename may have done so already.
+        func verifyVanishedTable(_ table: String) throws {
+            let command = ["verify", "--table", table, "--all-nodes", "--config", lab.agentB.configuration]
+            let result = try Lab.run(lab.agentB.agent, command, expecting: nil)
+            #expect(result.status == 0 || result.output.contains("there is no table \(table)"), "\(result.output)")
+        }
+
         func waitForStatus(_ parts: String...) throws {
             try Lab.eventually("status has \(parts)", every: .milliseconds(200)) {
                 let status = try run(lab.agentA, "status")
@@ -184,10 +191,10 @@ struct BridgeRowCheckTests {
             // The difference follows the table's name at the primary site too, and ends with the table.
             try lab.b.nodes[0].execute("RENAME TABLE shop.t TO shop.moved")
             try scene.waitForStatus("shop.moved")
-            try scene.run(lab.agentB, "verify", "--table", "shop.t", "--all-nodes")
+            try scene.verifyVanishedTable("shop.t")
             try scene.waitForStatus("its data may be wrong", "verify --table shop.moved")
             try lab.b.nodes[0].execute("DROP TABLE shop.moved")
-            try scene.run(lab.agentB, "verify", "--table", "shop.moved", "--all-nodes")
+            try scene.verifyVanishedTable("shop.moved")
             try scene.waitForStatus("Healthy")
         }
     }
