@@ -1,4 +1,3 @@
-import ClusterCore
 import Foundation
 import LabSupport
 import MariaDBClient
@@ -11,12 +10,15 @@ struct BridgeBatchTests {
 
     /// Runs the statements at the primary site while the standby's agent is offline. They run on a node that is not the
     /// source, if there is one, because the source logs such writes differently.
-    private func writeBacklog(_ lab: BridgeLab, _ statements: [String]) throws {
+    ///
+    /// - Returns: The values that the statements have selected.
+    @discardableResult private func writeBacklog(_ lab: BridgeLab, _ statements: [String]) throws -> [String] {
         lab.agentB.endAgent()
         let source = try lab.nodeInUse(lab.agentA)
         let client = try (lab.a.nodes.first { $0 !== source } ?? lab.a.nodes[0]).client()
-        for statement in statements { try client.query(statement) }
+        let selected = try statements.compactMap { try client.query($0).scalar }
         try lab.agentB.start(.again)
+        return selected
     }
 
     private func inserts(_ ids: ClosedRange<Int>) -> [String] { ids.map { "INSERT INTO t VALUES (\($0), 0)" } }
@@ -84,13 +86,14 @@ struct BridgeBatchTests {
                 try session.query("SET wsrep_on = OFF, sql_log_bin = 0")
                 try session.query("INSERT INTO shop.t VALUES (100, 1)")
             }
-            try writeBacklog(lab, inserts(1...400))
+            // The GTID cannot be counted from the last one, because a comparison writes transactions of its own.
+            let backlog = inserts(1...100) + ["SELECT WSREP_LAST_WRITTEN_GTID()"] + inserts(101...400)
+            let failing = try #require(try writeBacklog(lab, backlog).first)
             try Lab.eventually("the applier has stopped") { try lab.site(lab.agentB)["state"] as? String == "faulted" }
-            let last = try #require(GTIDPosition(try lab.a.position(lab.a.nodes[0]))?[1])
             let conflict = try Lab.run(
                 Lab.agent, ["bridge", "conflict", "--config", lab.agentB.configuration], expecting: nil
             ).output
-            #expect(conflict.contains("1-\(last.server)-\(last.sequence - 300)"), "\(conflict)")
+            #expect(conflict.contains("\(failing)  conflict"), "\(conflict)")
             for session in standby {
                 try Lab.eventually("exactly the transactions before the conflict are applied") {
                     try session.query("SELECT COUNT(*) FROM shop.t WHERE v = 0").scalar == "99"
