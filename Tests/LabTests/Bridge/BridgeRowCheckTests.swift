@@ -115,14 +115,14 @@ struct BridgeRowCheckTests {
             try scene.write("RENAME TABLE v TO v2, s TO s2, m TO m2, converted TO renamed")
             try scene.waitUntilRepaired()
 
-            // One node gets another definition. The channel may have moved, and its node stands for the whole site.
-            let inUse = try Lab.eventually("a node is in use") { try lab.nodeInUse(lab.agentB) }
-            let spare = try #require(lab.b.nodes.first { $0 !== inUse })
-            try scene.tamper("CREATE INDEX stray ON t (v)", on: [spare])
-            try scene.write("ALTER TABLE t ADD w INT")
-            try scene.waitForStatus("the definition of shop.t differs on \(spare.name)", "SST")
-            try scene.tamper("DROP INDEX stray ON t", on: [spare])
-            try scene.waitUntilChecked()
+            // A wrong definition is blamed on its node alone, whether or not that is the one in use.
+            for (column, node) in zip(["w", "x"], lab.b.nodes) {
+                try scene.tamper("CREATE INDEX stray ON t (v)", on: [node])
+                try scene.write("ALTER TABLE t ADD \(column) INT")
+                try scene.waitForStatus("the definition of shop.t differs on \(node.name)", "SST")
+                try scene.tamper("DROP INDEX stray ON t", on: [node])
+                try scene.waitUntilChecked()
+            }
         }
     }
 

@@ -15,22 +15,24 @@ extension SiteComparison {
 
     /// Compares the definitions, and records and returns the differences.
     ///
-    /// - Parameter known: The differences between the nodes in use, which the standby site's other nodes probably share.
-    func compareDefinitions(only: String?, _ nodes: ComparedNodes, except known: [SchemaAndGrantDefinitions.Difference])
+    /// - Parameter known: The differences that are already recorded for the standby site. They are returned if this node
+    ///   shares them.
+    func compareDefinitions(only: String?, _ nodes: ComparedNodes, known: [SchemaAndGrantDefinitions.Difference])
         async throws -> [SchemaAndGrantDefinitions.Difference]
     {
         verifier.status.table = "definitions"
         let other: Member = nodes.standby
+        let recorded: Set<SchemaAndGrantDefinitions.Difference> = Set(known)
         let findings: CrossSiteSchemaComparison.Findings
         do {
-            findings = try await persistentFindings(only: only, nodes, except: nodes.primaryNode == nil ? known : [])
+            findings = try await persistentFindings(only: only, nodes, known: recorded)
         } catch let refusal as ComparisonRefused {
             verifier.skip("accounts and definitions, because \(refusal)")
-            return []
+            return known
         }
         let reference: String = nodes.primaryNode == nil ? "the primary site" : "the node in use"
         verifier.record(
-            findings.differences.map { difference in
+            findings.differences.filter { !recorded.contains($0) }.map { difference in
                 var reported = difference.reported(at: nodes.place(primary: identity.nodeID), reference: reference)
                 reported.node = nodes.memberID(primary: identity.nodeID)
                 return reported
@@ -58,18 +60,17 @@ extension SiteComparison {
     /// Definitions are not part of a snapshot, and a DDL statement may be in flight. So the standby site catches up before each
     /// pass, and only differences that every pass finds count.
     private func persistentFindings(
-        only: String?, _ nodes: ComparedNodes, except known: [SchemaAndGrantDefinitions.Difference]
+        only: String?, _ nodes: ComparedNodes, known: Set<SchemaAndGrantDefinitions.Difference>
     ) async throws -> CrossSiteSchemaComparison.Findings {
         var lasting = CrossSiteSchemaComparison.Findings()
         var (passes, failures) = (0, 0)
-        while passes == 0 || passes < Self.passesMax && !lasting.differences.isEmpty {
+        while passes == 0 || passes < Self.passesMax && !known.isSuperset(of: lasting.differences) {
             // The first pass at another node follows that at the nodes in use, for which the standby has just caught up.
             if nodes.endpoint == nil || passes + failures > 0 {
                 try await snapshots.withSnapshots(ComparedNodes(standby: nodes.standby)) { _ in }
             }
             do {
                 var found = try await pass(only: only, nodes)
-                found.differences.removeAll(where: Set(known).contains)
                 let before = Set(lasting.differences)
                 if passes > 0 { found.differences.removeAll { !before.contains($0) } }
                 lasting = found

@@ -91,12 +91,12 @@ final class SiteComparison: GaleraSiteComponent {
     /// - Parameter others: The nodes of both sites that are not in use.
     func run(others: [ComparedNodes]) async throws {
         let inUse: ComparedNodes = ComparedNodes(standby: standby)
-        let known: [SchemaAndGrantDefinitions.Difference] = try await compareDefinitions(only: only, inUse, except: [])
+        let known: [SchemaAndGrantDefinitions.Difference] = try await compareDefinitions(only: only, inUse, known: [])
         var differing: [TableChecksumQueries] = try await compareRows(inUse, drift: known)
         let outvoted: [TableChecksumQueries] = try await outvotedTables(among: differing, by: others)
         differing = try await repair(differing.filter { !outvoted.contains($0) }, inUse)
         let sharing: [ComparedNodes] = others.filter { $0.primaryNode == nil }
-        for nodes in [inUse] + sharing { note([], known, at: nodes) }
+        note([], known, at: inUse)
         for nodes in [inUse] + (options.isRequested ? [] : sharing) { note(differing, [], at: nodes) }
 
         let tables: Int = verifier.status.tables
@@ -116,14 +116,17 @@ final class SiteComparison: GaleraSiteComponent {
         _ nodes: ComparedNodes, known: [SchemaAndGrantDefinitions.Difference], except excluded: [TableChecksumQueries]
     ) async throws {
         let place: String = nodes.place(primary: identity.nodeID)
+        // A standby node is taken to share the differences of the one in use until its own definitions are read.
+        let (shared, between): ([SchemaAndGrantDefinitions.Difference], [SchemaAndGrantDefinitions.Difference]) =
+            nodes.primaryNode == nil ? (known, []) : ([], known)
+        var drift: [SchemaAndGrantDefinitions.Difference] = shared
+        defer { note([], drift, at: nodes) }
         do {
-            let drift: [SchemaAndGrantDefinitions.Difference] = try await compareDefinitions(
-                only: only, nodes, except: known)
-            note([], drift, at: nodes)
+            drift = try await compareDefinitions(only: only, nodes, known: shared)
             guard options.isRequested || options.places.contains(place), let endpoint = nodes.endpoint else {
                 return
             }
-            var own: [TableChecksumQueries] = try await compareRows(nodes, drift: known + drift, except: excluded)
+            var own: [TableChecksumQueries] = try await compareRows(nodes, drift: between + drift, except: excluded)
             if nodes.primaryNode == nil { own = try await repair(own, nodes) }
             note(own, [], at: nodes)
             differsAt[place] = !own.isEmpty
