@@ -11,6 +11,17 @@ enum MarkerTransactionTable {
     static let definition: SQL =
         "CREATE OR REPLACE TABLE \(table) (id TINYINT PRIMARY KEY, mark CHAR(36) CHARACTER SET utf8mb4) ENGINE=InnoDB"
 
+    /// Whether the node has the table as ``definition`` creates it.
+    static func exists(_ session: SQLSession) throws(SQLError) -> Bool {
+        try session.query(
+            """
+            SELECT GROUP_CONCAT(CONCAT_WS(' ', COLUMN_NAME, DATA_TYPE, CHARACTER_MAXIMUM_LENGTH, CHARACTER_SET_NAME) \
+            ORDER BY ORDINAL_POSITION) \
+            FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = 'mysql' AND TABLE_NAME = 'wolfscale_marks'
+            """
+        ).scalar == "id tinyint,mark char 36 utf8mb4"
+    }
+
     /// Commits a transaction that leaves the table as it was.
     static func write(_ session: SQLSession) throws(SQLError) {
         try session.commitTogether { () throws(SQLError) in

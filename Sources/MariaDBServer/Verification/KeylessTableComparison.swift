@@ -129,7 +129,7 @@ final class FollowerSnapshotResponder: UsesMariaDBSupervisor {
                 return .checks(try await checksum.poll(table, in: snapshot))
             case .close: close()
             case .sum, .rows, .otherNodes, .atNode, .definitionSums, .definitions, .agentUser, .keptAccounts, .repair,
-                .verdict:
+                .verdict, .nodesWithoutMarkerTable:
                 return .refused(reason: "there is no Galera cluster here")
             }
             return .done

@@ -200,6 +200,8 @@ package enum SiteComparisonRequest: Codable, Sendable {
     case repair(TableRepairStep)
     /// Reports the result of a comparison.
     case verdict(ComparisonVerdict)
+    /// Lists the site's usable nodes that could not apply a marker transaction, because they lack its table.
+    case nodesWithoutMarkerTable
 }
 
 /// A step in one round of a table's repair at a standby site. The round starts after ``SiteComparisonRequest/hold``.

@@ -27,8 +27,6 @@ final class RequestedComparisons: GaleraSiteComponent {
     private let differences: SiteDifferences
     private let monitor: SiteMonitor
     private var lanes: [Lane] = []
-    /// The membership under which the marker table was last created. A site that was loaded since may lack it.
-    private var markedMembership: LSN?
 
     /// The share of time for which a comparison reads rows if nothing points to a difference.
     private static let backgroundShare: Double = 0.1
@@ -101,9 +99,6 @@ final class RequestedComparisons: GaleraSiteComponent {
         guard let node = site.inUse.map({ site[$0] }) else { throw AgentError("the primary site has no usable node") }
         verifier.status = DataVerificationStatus()
         let others: [ComparedNodes] = try await SiteComparison.otherNodes(of: [standby], verifier, snapshots)
-        if exchange(&markedMembership, with: cluster.membershipLSN) != cluster.membershipLSN {
-            snapshots.hasSentMarksTable = false
-        }
         let blank: ComparisonVerdict = ComparisonVerdict(table: request.table, beganAt: cluster.last)
         guard try await hasTable(request.table, at: node) else {
             // If the table was renamed, the standby site must have seen that before it forgets the old name.

@@ -124,7 +124,7 @@ final class CrossSiteDataCheck: DataVerificationBackend, GaleraSiteComponent {
                 self.suspects.formUnion(unchecked)
                 suspectsDueAt = clock.now + (unchecked.isEmpty ? Self.resultReadDelay : Self.suspectRetryDelay)
             }
-            snapshots.hasSentMarksTable = false
+            snapshots.markerTable.askAllSitesAgain()
             // The comparison of a table that has been dropped settles its difference.
             let isInDoubt: Bool = request.table.flatMap { differences.ledger[$0] } != nil
             var options: SiteComparison.Options = SiteComparison.Options(

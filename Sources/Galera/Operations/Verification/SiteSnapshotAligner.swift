@@ -13,8 +13,7 @@ import Replication
 @NodeLoop
 final class SiteSnapshotAligner: GaleraSiteComponent {
     private let capture: BridgeBinlogCapture
-    /// Whether this verification has logged the DDL statement of ``MarkerTransactionTable``.
-    var hasSentMarksTable: Bool = false
+    let markerTable: ComparisonMarkerTable
     /// A standby site has one snapshot, so comparisons take turns. This is the queue, led by the one whose turn it is.
     private var turns: [Int] = []
     private var turnCount: Int = 0
@@ -24,7 +23,10 @@ final class SiteSnapshotAligner: GaleraSiteComponent {
     private static let captureMax: Duration = .seconds(5)
     private static let capturePoll: Duration = .milliseconds(5)
 
-    init(_ capture: BridgeBinlogCapture) { self.capture = capture }
+    init(_ capture: BridgeBinlogCapture) {
+        self.capture = capture
+        markerTable = ComparisonMarkerTable(capture.site)
+    }
 
     var site: GaleraSite { capture.site }
 
@@ -103,14 +105,16 @@ final class SiteSnapshotAligner: GaleraSiteComponent {
         }
         let (endpoint, other): (MonitoredGaleraNode, Member) = (nodes.primaryNode ?? site[id], nodes.standby)
         try await endpoint.require(.verify)
+        let needsMarkerTable: Bool = try await markerTable.isNeeded(comparingWith: other)
         // A standby site that is only busy or behind asks to try later.
         do { _ = try await ask(.hold, other) } catch let refusal as ComparisonRefused {
             throw MissingPrivilegesError(description: refusal.description)
         }
         capture.separatesTransactions = true
         defer { capture.separatesTransactions = false }
+        if needsMarkerTable { try await markerTable.create(at: site[id]) }
         // The marker ensures that the log has a transaction after the point at which the standby has paused.
-        try await mark(site[id])
+        try await site[id].connection.commit(.marker)
         if endpoint.id != id { _ = try await endpoint.observe(inSync: true) }
         let snapshot = try await ConsistentReadSession(endpoint.login)
         do {
@@ -134,13 +138,5 @@ final class SiteSnapshotAligner: GaleraSiteComponent {
         if let lsn { return lsn }
         throw AgentError(
             "transaction \(gtid) of this site did not arrive in the log within 5 seconds; see `wolfscale status`")
-    }
-
-    /// Writes a transaction that every site can apply. `bridge prepare` creates and fills the table at each site separately, so
-    /// another site may lack it or hold other rows.
-    private func mark(_ endpoint: MonitoredGaleraNode) async throws(SQLError) {
-        if !hasSentMarksTable { try await endpoint.connection.commit(.createMarkerTable) }
-        hasSentMarksTable = true
-        try await endpoint.connection.commit(.marker)
     }
 }

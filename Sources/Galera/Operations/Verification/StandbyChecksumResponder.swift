@@ -80,6 +80,8 @@ final class StandbyChecksumResponder: GaleraSiteComponent {
                 return .checks(try await read(table.sums(of: range, rowsMax: Self.rowsListedMax)))
             case .close: close()
             case .verdict(let verdict): differences.apply(verdict)
+            case .nodesWithoutMarkerTable:
+                return .checks(try await site.nodesWithoutMarkerTable().map { ChecksumResult(name: $0) })
             case .definitionSums, .definitions, .agentUser, .keptAccounts:
                 return .checks(try await readDefinitions(request, at: node))
             }

@@ -173,7 +173,8 @@ struct SiteSchemaReader: Sendable {
             }
             let rules: [String] = (detected + serviceAccounts).map { CrossSiteSchemaComparison.rulePrefix + $0 }
             return (names + rules).map { ChecksumResult(name: $0) }
-        case .hold, .look, .sum, .rows, .wholeSum, .otherNodes, .atNode, .close, .repair, .verdict:
+        case .hold, .look, .sum, .rows, .wholeSum, .otherNodes, .atNode, .close, .repair, .verdict,
+            .nodesWithoutMarkerTable:
             throw AgentError("this request does not concern definitions")
         }
     }
