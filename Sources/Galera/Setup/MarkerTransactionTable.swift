@@ -11,15 +11,21 @@ enum MarkerTransactionTable {
     static let definition: SQL =
         "CREATE OR REPLACE TABLE \(table) (id TINYINT PRIMARY KEY, mark CHAR(36) CHARACTER SET utf8mb4) ENGINE=InnoDB"
 
-    /// Whether the node has the table as ``definition`` creates it.
-    static func exists(_ session: SQLSession) throws(SQLError) -> Bool {
-        try session.query(
+    private static let tablespaceDiscarded: Int = 1814
+
+    /// Whether the node can apply a marker. A table that a crash has damaged still lists its columns, so this reads it.
+    static func isUsable(_ session: SQLSession) throws(SQLError) -> Bool {
+        let columns: [[String?]] = try session.query(
             """
-            SELECT GROUP_CONCAT(CONCAT_WS(' ', COLUMN_NAME, DATA_TYPE, CHARACTER_MAXIMUM_LENGTH, CHARACTER_SET_NAME) \
-            ORDER BY ORDINAL_POSITION) \
-            FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = 'mysql' AND TABLE_NAME = 'wolfscale_marks'
+            SELECT COLUMN_NAME, DATA_TYPE, CHARACTER_SET_NAME FROM information_schema.COLUMNS \
+            WHERE TABLE_SCHEMA = 'mysql' AND TABLE_NAME = 'wolfscale_marks' ORDER BY ORDINAL_POSITION
             """
-        ).scalar == "id tinyint,mark char 36 utf8mb4"
+        ).rows
+        guard columns == [["id", "tinyint", nil], ["mark", "char", "utf8mb4"]] else { return false }
+        do throws(SQLError) { return try session.query("SELECT 1 FROM \(table) WHERE id = 127").rows.isEmpty } catch {
+            guard error.isDamage || error.errno == tablespaceDiscarded else { throw error }
+            return false
+        }
     }
 
     /// Commits a transaction that leaves the table as it was.

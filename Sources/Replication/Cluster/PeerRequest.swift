@@ -200,7 +200,7 @@ package enum SiteComparisonRequest: Codable, Sendable {
     case repair(TableRepairStep)
     /// Reports the result of a comparison.
     case verdict(ComparisonVerdict)
-    /// Lists the site's usable nodes that could not apply a marker transaction, because they lack its table.
+    /// Lists the site's usable nodes that could not apply a marker transaction, because its table is missing or damaged.
     case nodesWithoutMarkerTable
 }
 

@@ -56,6 +56,43 @@ struct BridgeDivergenceTests {
         }
     }
 
+    @Test func aComparisonRunsDDLOnlyIfSomeSiteNeedsTheMarkerTable() throws {
+        try BridgeTests.withBridge("bridge-marker-table", nodes: 1) { lab in
+            let c = try lab.addSite("c")
+            try BridgeWorkload.prepare(lab.a)
+            func tablesCreated() throws -> Int {
+                let status = try lab.a.nodes[0].execute("SHOW GLOBAL STATUS LIKE 'Com_create_table'")
+                return try #require(status.rows[0][1].flatMap { Int($0) })
+            }
+            func tablesCreatedByVerify(expecting status: Int32? = 0) throws -> Int {
+                let before = try tablesCreated()
+                try Lab.run(Lab.agent, ["verify", "--config", lab.agentA.configuration], expecting: status)
+                return try tablesCreated() - before
+            }
+            try lab.waitUntilEqualPositions(from: lab.a)
+            #expect(try tablesCreatedByVerify() <= 1)
+            #expect(try tablesCreatedByVerify() == 0)
+
+            for (cluster, statement) in [
+                (lab.b, "ALTER TABLE mysql.wolfscale_marks DISCARD TABLESPACE"),
+                (lab.b, "ALTER TABLE mysql.wolfscale_marks MODIFY mark CHAR(36) CHARACTER SET latin1"),
+                (c.cluster, "DROP TABLE mysql.wolfscale_marks"), (lab.a, "DROP TABLE mysql.wolfscale_marks"),
+            ] {
+                try lab.waitUntilEqualPositions(from: lab.a)
+                try cluster.nodes[0].execute("SET wsrep_on = OFF, sql_log_bin = 0", statement)
+                #expect(try tablesCreatedByVerify() == 1, "after \(statement) at site \(cluster.name)")
+            }
+
+            // A site that is offline cannot say that it lacks the table.
+            try lab.waitUntilEqualPositions(from: lab.a)
+            c.agent.endAgent()
+            try c.cluster.nodes[0].execute("SET wsrep_on = OFF, sql_log_bin = 0", "DROP TABLE mysql.wolfscale_marks")
+            #expect(try tablesCreatedByVerify(expecting: nil) == 1)
+            try c.agent.start(.again)
+            try lab.waitUntilEqualPositions(from: lab.a)
+        }
+    }
+
     /// Restored from an older backup, or all hosts crashed and the last commits were not on their disks.
     @Test func aSiteThatWasSetBackIsFoundOutOnEitherSide() throws {
         try BridgeTests.withBridge("bridge-setback") { lab in

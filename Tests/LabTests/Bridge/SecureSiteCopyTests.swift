@@ -174,15 +174,8 @@ private struct SecureSites {
             "account stray@% is at agent-b only", "role PUBLIC: rights on odd.news",
         ] { #expect(found.contains(text), "\(found)") }
         #expect(!found.contains("192.0.2.1"), "\(found)")
-
-        // The standby site has got the marker table back, so the next comparison runs no DDL at the primary site.
-        func createdTables() throws -> [[String?]] {
-            try primary.query("SHOW GLOBAL STATUS LIKE 'Com_create_table'").rows
-        }
-        let before = try createdTables()
         let one = try verify(["--table", "odd.extra"], expecting: 1)
         #expect(one.contains("at agent-b only"), "\(one)")
-        #expect(try createdTables() == before)
     }
 
     /// As the administrator, unless an account is named.

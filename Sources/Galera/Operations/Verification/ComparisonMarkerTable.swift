@@ -26,21 +26,18 @@ final class ComparisonMarkerTable: GaleraSiteComponent {
     ///
     /// A site that cannot answer gets the table once. So does a third site, which may take hours to apply the statement.
     func isNeeded(comparingWith standby: Member) async throws -> Bool {
-        guard try await site.nodesWithoutMarkerTable().isEmpty else { return true }
         let membership: LSN = cluster.membershipLSN
         let wasComplete: Bool = completeUnder == membership
-        for other in wasComplete ? [standby] : cluster.otherSites {
-            do {
-                let lacking: [ChecksumResult] = try await peers.ask(
-                    .nodesWithoutMarkerTable, of: other, from: identity.nodeID, within: Self.answerMax)
-                guard lacking.isEmpty else { return true }
-            } catch {
-                try Task.checkCancellation()
-                guard wasComplete else { return true }
-            }
-        }
+        var answers: [Bool?] = [try? await site.nodesWithoutMarkerTable().isEmpty]
+        for other in wasComplete ? [standby] : cluster.otherSites { answers.append(try? await hasTable(other)) }
+        try Task.checkCancellation()
+        guard answers.allSatisfy({ $0 ?? wasComplete }) else { return true }
         completeUnder = membership
         return false
+    }
+
+    private func hasTable(_ other: Member) async throws -> Bool {
+        try await peers.ask(.nodesWithoutMarkerTable, of: other, from: identity.nodeID, within: Self.answerMax).isEmpty
     }
 
     func create(at node: MonitoredGaleraNode) async throws(SQLError) {
@@ -53,12 +50,12 @@ final class ComparisonMarkerTable: GaleraSiteComponent {
 extension GaleraSite {
     /// The usable nodes that could not apply a marker transaction.
     func nodesWithoutMarkerTable() async throws -> [String] {
-        guard !usableNodes.isEmpty else { throw AgentError("the site has no usable node") }
+        guard !usableNodes.isEmpty else { throw AgentError("no node of this site is usable; see `wolfscale status`") }
         var lacking: [String] = []
         for node in usableNodes {
             let runner: SQLRunner = SQLRunner(node.login, deadline: .seconds(3), name: "marker table")
             defer { runner.close() }
-            if try await !runner.run(MarkerTransactionTable.exists) { lacking.append(node.name) }
+            if try await !runner.run(MarkerTransactionTable.isUsable) { lacking.append(node.name) }
         }
         return lacking
     }

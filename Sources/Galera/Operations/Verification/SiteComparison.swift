@@ -116,18 +116,18 @@ final class SiteComparison: GaleraSiteComponent {
         _ nodes: ComparedNodes, known: [SchemaAndGrantDefinitions.Difference], except excluded: [TableChecksumQueries]
     ) async throws {
         let place: String = nodes.place(primary: identity.nodeID)
+        let isStandby: Bool = nodes.primaryNode == nil
         // A standby node is taken to share the differences of the one in use until its own definitions are read.
-        let (shared, between): ([SchemaAndGrantDefinitions.Difference], [SchemaAndGrantDefinitions.Difference]) =
-            nodes.primaryNode == nil ? (known, []) : ([], known)
-        var drift: [SchemaAndGrantDefinitions.Difference] = shared
+        var drift: [SchemaAndGrantDefinitions.Difference] = isStandby ? known : []
         defer { note([], drift, at: nodes) }
         do {
-            drift = try await compareDefinitions(only: only, nodes, known: shared)
+            drift = try await compareDefinitions(only: only, nodes, known: drift)
             guard options.isRequested || options.places.contains(place), let endpoint = nodes.endpoint else {
                 return
             }
-            var own: [TableChecksumQueries] = try await compareRows(nodes, drift: between + drift, except: excluded)
-            if nodes.primaryNode == nil { own = try await repair(own, nodes) }
+            var own: [TableChecksumQueries] = try await compareRows(
+                nodes, drift: isStandby ? drift : known + drift, except: excluded)
+            if isStandby { own = try await repair(own, nodes) }
             note(own, [], at: nodes)
             differsAt[place] = !own.isEmpty
             update(nodes) { $0.otherNodes.append(endpoint) }
