@@ -123,6 +123,16 @@ struct BridgeRowCheckTests {
                 try scene.tamper("DROP INDEX stray ON t", on: [node])
                 try scene.waitUntilChecked()
             }
+            // The same holds at the primary site, where a resync of the standby site would spread the wrong definition.
+            for node in lab.a.nodes {
+                try scene.tamper("CREATE INDEX stray ON t (v)", on: [node])
+                try scene.run(lab.agentA, "verify", "--table", "shop.t", expecting: 1)
+                try scene.waitForStatus("agent-a: the definition of shop.t differs on \(node.name)", "SST")
+                #expect(try lab.agentB.metric("wolfscale_row_check_differing_tables") == 0)
+                try scene.tamper("DROP INDEX stray ON t", on: [node])
+                try scene.run(lab.agentA, "verify", "--table", "shop.t", "--all-nodes")
+                try scene.waitUntilChecked()
+            }
         }
     }
 

@@ -52,6 +52,25 @@ extension SiteComparison {
         return findings.differences
     }
 
+    /// The differences among `known` in whose table another node of this site agrees with the standby site.
+    func outvotedDefinitions(
+        only: String?, among known: [SchemaAndGrantDefinitions.Difference], by others: [ComparedNodes]
+    ) async throws -> Set<SchemaAndGrantDefinitions.Difference> {
+        var outvoted: Set<SchemaAndGrantDefinitions.Difference> = []
+        for nodes in others where nodes.primaryNode != nil && !known.isEmpty {
+            // A node that cannot be read has no vote. Its own comparison reports the error.
+            guard let found = try? await pass(only: only, nodes).differences else { continue }
+            let theirs: [ExactText: [SchemaAndGrantDefinitions.Difference]] = Dictionary(
+                grouping: found, by: \.object.exact)
+            for (object, differences) in Dictionary(grouping: known, by: \.object.exact)
+            where Set(differences) == Set(theirs[object] ?? []) {
+                outvoted.formUnion(differences)
+            }
+        }
+        try Task.checkCancellation()
+        return outvoted
+    }
+
     private static func list(_ names: [String]) -> String {
         let limit: Int = DataVerificationRunner.listedMax
         return names.prefix(limit).joined(separator: ", ") + (names.count > limit ? ", …" : "")

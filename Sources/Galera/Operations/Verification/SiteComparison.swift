@@ -36,6 +36,8 @@ final class SiteComparison: GaleraSiteComponent {
     private(set) var verdicts: (standby: ComparisonVerdict, primary: ComparisonVerdict)
     /// Whether each node besides those in use has differed, by its place.
     private(set) var differsAt: [String: Bool] = [:]
+    /// The differences in definitions for which this site's node in use is to blame.
+    private var ownDrift: Set<SchemaAndGrantDefinitions.Difference> = []
     /// Gets each difference before the repairs begin, in a verdict that clears nothing.
     var willRepair: (@NodeLoop (ComparisonVerdict) async throws -> Void)?
 
@@ -92,6 +94,10 @@ final class SiteComparison: GaleraSiteComponent {
     func run(others: [ComparedNodes]) async throws {
         let inUse: ComparedNodes = ComparedNodes(standby: standby)
         let known: [SchemaAndGrantDefinitions.Difference] = try await compareDefinitions(only: only, inUse, known: [])
+        ownDrift = try await outvotedDefinitions(only: only, among: known, by: others)
+        for table in Set(Self.redefinedTables(Array(ownDrift))).sorted() {
+            blameNodeInUse(for: table, isDefinition: true)
+        }
         var differing: [TableChecksumQueries] = try await compareRows(inUse, drift: known)
         let outvoted: [TableChecksumQueries] = try await outvotedTables(among: differing, by: others)
         differing = try await repair(differing.filter { !outvoted.contains($0) }, inUse)
@@ -147,15 +153,26 @@ final class SiteComparison: GaleraSiteComponent {
     private func note(
         _ tables: [TableChecksumQueries], _ definitions: [SchemaAndGrantDefinitions.Difference], at nodes: ComparedNodes
     ) {
-        // A sequence can be behind without any row being wrong.
-        let redefined: [String] = definitions.filter { !$0.name.hasSuffix(": sequence") }
-            .compactMap { $0.object.after(prefix: "table ") }
+        let redefined: [String] = Self.redefinedTables(definitions.filter { !ownDrift.contains($0) })
         update(nodes) { verdict in
             for table in tables { verdict.add(.init(table: table.description, endpoint: nodes.endpoint)) }
             for table in redefined { verdict.add(.init(table: table, endpoint: nodes.endpoint, isDefinition: true)) }
         }
         // This site's rows are not proven right while another site has others.
         for table in tables.map(\.description) + redefined where nodes.endpoint == nil { verdicts.primary.skip(table) }
+    }
+
+    private static func redefinedTables(_ definitions: [SchemaAndGrantDefinitions.Difference]) -> [String] {
+        // A sequence can be behind without any row being wrong.
+        definitions.filter { !$0.name.hasSuffix(": sequence") }.compactMap { $0.object.after(prefix: "table ") }
+    }
+
+    /// Records that another node of this site agrees with the standby site, which is then neither blamed nor cleared.
+    private func blameNodeInUse(for table: String, isDefinition: Bool) {
+        verdicts.primary.add(
+            .init(table: table, endpoint: site.inUse.map { site[$0].name }, isDefinition: isDefinition))
+        verdicts.standby.skip(table)
+        verdicts.standby.failure = "the nodes of the primary site differ from each other in that table"
     }
 
     // MARK: Rows
@@ -176,9 +193,7 @@ final class SiteComparison: GaleraSiteComponent {
                 guard agrees, let used = site.inUse else { continue }
                 let keys: [String] = verifier.takeDifference(in: table, at: nodes.standby.id, endpoint: nil)?.keys ?? []
                 verifier.recordDifference(in: table, at: identity.nodeID, endpoint: site[used].name, keys: keys)
-                verdicts.primary.add(.init(table: table.description, endpoint: site[used].name))
-                verdicts.standby.skip(table.description)
-                verdicts.standby.failure = "the nodes of the primary site differ from each other in that table"
+                blameNodeInUse(for: table.description, isDefinition: false)
                 outvoted.append(table)
             }
         }
