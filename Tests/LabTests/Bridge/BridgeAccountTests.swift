@@ -78,6 +78,11 @@ import Testing
         try lab.b.grant("repair", advisedBy: lab.agentA.refusal("verify", "--repair"))
         try lab.agentA.runCommand("verify", "--repair")
         #expect(try lab.b.nodes[0].client().query("SELECT id FROM orders").rows == [["1"]])
+        // What the row check has found during the repair takes one more comparison, which needs these privileges.
+        try Lab.eventually("no table is in doubt") {
+            try lab.agentB.metric("wolfscale_row_check_differing_tables") == 0
+                && lab.agentB.metric("wolfscale_row_check_tables_to_compare") == 0
+        }
     }
 
     private func applyOrphans(_ lab: BridgeLab) throws {
