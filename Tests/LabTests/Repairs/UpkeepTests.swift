@@ -149,12 +149,15 @@ extension LabTests {
             try LabTests.withCluster("reuse") { cluster in
                 let session = try cluster.leader().administrator()
                 try session.query("INSTALL SONAME 'password_reuse_check'")
-                let count = "SELECT COUNT(*) FROM mysql.global_priv WHERE User = 'wolfscale_agent'"
+                // The agent restores its account in several statements. The last one sets the password's lifetime.
+                let lifetime: SQL = """
+                    SELECT JSON_VALUE(Priv, '$.password_lifetime') FROM mysql.global_priv WHERE User = 'wolfscale_agent'
+                    """
                 for _ in 1...2 {
                     try session.query("DROP USER wolfscale_agent@localhost")
-                    try Lab.eventually("the account is back") { try session.query(count).scalar == "1" }
+                    try Lab.eventually("the account is back") { try session.query(lifetime).scalar == "0" }
+                    #expect(try session.query("SELECT @@global.strict_password_validation").scalar == "1")
                 }
-                #expect(try session.query("SELECT @@global.strict_password_validation").scalar == "1")
                 try cluster.waitUntilComplete()
             }
         }
