@@ -124,8 +124,9 @@ extension MariaDBBackend: RoleActionExecutor {
             }
             do {
                 guard let password = try configuration.databasePassword() else { return }
-                try await control.ensureApplication(
+                let isNew: Bool = try await control.ensureApplication(
                     user: database.user, password: password, database: database.database)
+                if isNew { await verification.accounts.takeNewBaseline() }
             } catch {
                 logger.warning(
                     """

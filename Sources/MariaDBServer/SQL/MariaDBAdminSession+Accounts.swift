@@ -7,7 +7,9 @@ import Reconciler
 /// Creates the application's account, and checks its privileges.
 extension MariaDBAdminSession {
     /// Makes the application's account and schema if they are missing; never alters what is there.
-    func ensureApplication(user: String, password: String, database: String?) async throws {
+    ///
+    /// - Returns: Whether the account was missing.
+    func ensureApplication(user: String, password: String, database: String?) async throws -> Bool {
         try await runner.run(deadline: .seconds(60)) { session throws(SQLError) in
             if let database {
                 let quoted = SQL(identifier: database)
@@ -20,11 +22,12 @@ extension MariaDBAdminSession {
                 for warning in try Self.excessPrivileges(of: user, on: database, session) {
                     logger.warning("\(warning)")
                 }
-                return
+                return false
             }
             let name: SQL = "\(literal: user)@'%'"
             try session.query("CREATE USER IF NOT EXISTS \(name) IDENTIFIED BY \(literal: password)")
             for statement in ApplicationGrants.statements(to: name, on: database) { try session.query(statement) }
+            return true
         }
     }
 

@@ -18,6 +18,8 @@ final class UnloggedGrantMonitor: UsesMariaDBSupervisor {
     private let job: Job
     /// The grant tables' checksums and the accounts at the last poll.
     private var known: (checksums: [[String?]], definitions: SchemaAndGrantDefinitions)?
+    /// Whether the next poll only records the accounts, without looking for changes.
+    private var needsBaseline: Bool = false
     /// The changed accounts that have not been compared with the other members yet.
     private var changed: Set<String> = []
 
@@ -62,6 +64,14 @@ final class UnloggedGrantMonitor: UsesMariaDBSupervisor {
         }
     }
 
+    /// Accepts the accounts as they are. Call it after the agent itself has logged a change, which needs no comparison.
+    func takeNewBaseline() async {
+        needsBaseline = true
+        await settle()
+        // If no poll could run, a later one must not overlook what clients change meanwhile.
+        needsBaseline = false
+    }
+
     func stop() {
         job.cancel()
         runner?.close()
@@ -72,7 +82,8 @@ final class UnloggedGrantMonitor: UsesMariaDBSupervisor {
     private func poll() async throws {
         let session = runner ?? SQLRunner(server.administration, deadline: Self.queryMax, name: "accounts")
         runner = session
-        let (scope, before) = (scope, known)
+        let (scope, before) = (scope, needsBaseline ? nil : known)
+        needsBaseline = false
         let found = try await session.run { session throws(SQLError) in
             try session.query("SET SESSION lock_wait_timeout = 1, sql_mode = 0, time_zone = '+00:00'")
             let checksums = try MySQLSchemaTable.accountChecksums(session)

@@ -38,7 +38,7 @@ extension LabTests {
         @Test func whatAFollowerHasSkippedIsNotForgottenWhenItsAgentRestarts() throws {
             try LabTests.withCluster("skipped", settings: LabCluster.quickElections) { cluster in
                 try AdministratorAct.prepare(cluster)
-                try cluster.waitUntilComplete()
+                try cluster.waitUntilApplied()
                 let replica = try #require(try cluster.followers().first)
                 try cluster.command(replica, ["pause", "--for", "1h"])
                 let session = try replica.administrator()

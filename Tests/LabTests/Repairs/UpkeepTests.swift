@@ -162,6 +162,16 @@ extension LabTests {
             }
         }
 
+        /// A comparison of accounts writes transactions. A switchover waits for one that is due.
+        @Test func theAccountThatTheAgentCreatesForTheApplicationIsNotCompared() throws {
+            try LabTests.withCluster("ownaccount") { cluster in
+                let successor = try #require(try cluster.followers().first)
+                try cluster.switchOver(to: successor)
+                let tables = try successor.administrator().query("SHOW TABLES FROM mysql LIKE 'wolfscale_checks'")
+                #expect(tables.rows.isEmpty)
+            }
+        }
+
         /// As a backup tool takes it.
         @Test func aLockOnAFollowerIsWaitedFor() throws {
             try LabTests.withCluster("lock", nodes: 0) { cluster in
