@@ -22,13 +22,14 @@ import Testing
         try BridgeTests.run(lab) {
             try lab.start()
             let (source, standby) = (lab.a.nodes[0], lab.agentB)
-            // The trigger stands in for a slow disk. It runs only in the channel, where it takes 20 ms for each row.
+            // The trigger stands in for a slow disk. It runs only in the channel, where it takes 80 ms for each row.
+            // The wait must dominate even on a busy host, or parallel appliers would be no faster.
             try source.execute(
                 "USE shop", "CREATE TABLE counters (id INT PRIMARY KEY, n INT)",
                 "INSERT INTO counters SELECT seq, 0 FROM seq_0_to_499",
                 """
                 CREATE TRIGGER slow BEFORE UPDATE ON counters FOR EACH ROW \
-                IF NEW.n < 0 THEN DO SLEEP(600); ELSE DO SLEEP(0.02); END IF
+                IF NEW.n < 0 THEN DO SLEEP(600); ELSE DO SLEEP(0.08); END IF
                 """)
             try lab.waitUntilEqualPositions(from: lab.a)
             for node in lab.a.nodes {
@@ -38,9 +39,9 @@ import Testing
 
             standby.endAgent()
             let writer = try source.client()
-            for number in 1...4_000 {
+            for number in 1...1_500 {
                 try writer.query("UPDATE counters SET n = n + 1 WHERE id = \(number % 500)")
-                if number % 500 == 0 { try writer.query("ALTER TABLE counters ADD extra\(number) INT") }
+                if number % 125 == 0 { try writer.query("ALTER TABLE counters ADD extra\(number) INT") }
             }
             try writer.query("UPDATE counters SET n = -1 WHERE id = 0")
             try standby.start(.again)
