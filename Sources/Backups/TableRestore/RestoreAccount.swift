@@ -85,13 +85,8 @@ package struct RestoreAccount: Sendable, Hashable {
         return exact.unicodeScalars.count <= 64 ? exact : replacingWildcards { _ in "_" }
     }
 
-    /// Password validation plugins refuse a hashed password in strict mode.
     private static func setHash(_ statement: SQL, _ session: SQLSession) throws(SQLError) {
-        try session.query("SET @strict = @@GLOBAL.strict_password_validation")
-        try session.query("SET GLOBAL strict_password_validation = OFF")
-        let result = Result { () throws(SQLError) in try session.query(statement) }
-        try session.query("SET GLOBAL strict_password_validation = @strict")
-        _ = try result.get()
+        for step in PasswordValidation.suspended(for: statement) { try session.query(step) }
     }
 
     /// Drops the unfinished tables, and then the account. If a table is in use, the account is locked instead, and

@@ -1,4 +1,5 @@
 import Config
+import DataTransfer
 import Foundation
 import MariaDBClient
 import MariaDBWire
@@ -41,21 +42,16 @@ package struct AgentAccount: Sendable {
     /// The statements that create the account. They are kept out of the binlog, because each server has its own
     /// password.
     ///
-    /// `password_reuse_check` refuses a password that was used before, so a hash is given. With a validation plugin
-    /// loaded, the server accepts a hash only while `strict_password_validation` is off.
+    /// `password_reuse_check` refuses a password that was used before, so a hash is given.
     package var statements: [SQL] {
-        [
-            "SET SESSION sql_log_bin = 0",
-            "SET @strict = @@GLOBAL.strict_password_validation", "SET GLOBAL strict_password_validation = OFF",
-            // Create the account and its privileges in one statement, so that no session logs in between the two.
-            """
+        // Create the account and its privileges in one statement, so that no session logs in between the two.
+        let grant: SQL = """
             GRANT ALL PRIVILEGES ON *.* TO \(literal: Self.name)@'localhost' \
             IDENTIFIED VIA mysql_native_password USING \(literal: storedPassword) WITH GRANT OPTION
-            """,
-            "SET GLOBAL strict_password_validation = @strict",
-            // `default_password_lifetime` would lock the agents out, all on the same day.
-            "ALTER USER \(literal: Self.name)@'localhost' ACCOUNT UNLOCK PASSWORD EXPIRE NEVER",
-        ]
+            """
+        // `default_password_lifetime` would lock the agents out, all on the same day.
+        let unlock: SQL = "ALTER USER \(literal: Self.name)@'localhost' ACCOUNT UNLOCK PASSWORD EXPIRE NEVER"
+        return ["SET SESSION sql_log_bin = 0"] + PasswordValidation.suspended(for: grant) + [unlock]
     }
 
     /// Recreates a dropped or changed account. Open sessions keep their privileges, but new ones could not log in.
