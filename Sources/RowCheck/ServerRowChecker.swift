@@ -44,13 +44,13 @@ package final class ServerRowChecker: Sendable {
     private static let captureWait: Duration = .seconds(5)
 
     /// The session cannot write, takes no row lock, and never queues for a table lock. Without index dives, the server
-    /// reads each page once.
+    /// reads each page once. The idle timeout ends the snapshot of an agent that is frozen.
     private static let sessionSettings: [SQL] = [
         DataCopySessionSettings.statement,
         """
         SET SESSION autocommit = 1, sql_mode = 'ALLOW_INVALID_DATES', sql_log_bin = 0, lock_wait_timeout = 0, \
         max_statement_time = 60, slow_query_log = 0, eq_range_index_dive_limit = 1, query_cache_type = 0, \
-        sql_auto_is_null = 0
+        sql_auto_is_null = 0, idle_transaction_timeout = 120
         """,
         "SET SESSION TRANSACTION READ ONLY, ISOLATION LEVEL REPEATABLE READ",
         ifGalera("SET SESSION wsrep_sync_wait = 0, wsrep_retry_autocommit = 0"),

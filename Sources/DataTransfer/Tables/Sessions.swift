@@ -5,7 +5,7 @@ import Platform
 /// Session settings for copying and comparing, which must not depend on a server's global settings.
 package enum DataCopySessionSettings {
     /// No limits on statements or idle time, UTC, and the plain SQL dialect. (Under `EMPTY_STRING_IS_NULL`, `sql_mode = ''`
-    /// is an error.)
+    /// is an error.) A session that keeps a transaction open needs a ``SnapshotGuard``, or an idle timeout of its own.
     package static let statement: SQL = """
         SET SESSION sql_mode = 0, time_zone = '+00:00', sql_quote_show_create = 1, \
         sql_select_limit = 18446744073709551615, sql_big_selects = 1, sql_safe_updates = 0, max_statement_time = 0, \
@@ -43,11 +43,12 @@ extension SQLSession {
     }
 }
 
-/// A session that sees all rows as of one transaction, until it is closed.
+/// A session that sees all rows as of one transaction, until it is closed, or its ``SnapshotGuard`` ends it.
 package final class ConsistentReadSession: Sendable {
     package let position: GTIDPosition
     private let runner: SQLRunner
     private let login: SQLConfiguration
+    private let snapshotGuard: SnapshotGuard
 
     package init(_ login: SQLConfiguration) async throws(SQLError) {
         var login = login
@@ -57,7 +58,8 @@ package final class ConsistentReadSession: Sendable {
         ]
         let runner = SQLRunner(login, deadline: .seconds(60), name: "snapshot", keepsTransactions: true)
         do throws(SQLError) {
-            position = try await runner.run { session throws(SQLError) in
+            (position, snapshotGuard) = try await runner.run { session throws(SQLError) in
+                let snapshotGuard: SnapshotGuard = try SnapshotGuard(session)
                 try session.query("START TRANSACTION WITH CONSISTENT SNAPSHOT")
                 try session.query("SET @wolfscale_snapshot = 1")
                 guard let position = try Self.position(of: session, mayRaisePacketLimit: true) else {
@@ -65,7 +67,7 @@ package final class ConsistentReadSession: Sendable {
                         kind: .client,
                         message: "the server does not report its binlog position; check that log_bin is on there")
                 }
-                return position
+                return (position, snapshotGuard)
             }
         } catch {
             runner.close()
@@ -74,17 +76,22 @@ package final class ConsistentReadSession: Sendable {
         (self.runner, self.login) = (runner, login)
     }
 
-    package func close() { runner.close() }
+    package func close() {
+        runner.close()
+        snapshotGuard.end()
+    }
 
     /// Runs queries in the snapshot. Throws if its transaction has ended, which a DDL statement can cause.
     package func read<Value: Sendable>(
         _ body: @escaping @Sendable (SQLSession) throws(SQLError) -> Value
     ) async throws(SQLError) -> Value {
-        try await runner.run { session throws(SQLError) in
-            let value = try body(session)
+        try await runner.run { [snapshotGuard] session throws(SQLError) in
+            let value: Value
+            do throws(SQLError) { value = try body(session) } catch { throw snapshotGuard.explaining(error) }
             // The runner opens a lost session again, and a transaction can be aborted between two statements.
             guard try session.query("SELECT @wolfscale_snapshot = 1 AND @@in_transaction = 1").scalar == "1" else {
-                throw SQLError(kind: .lost, message: "the snapshot has ended before all tables were read")
+                throw snapshotGuard.explaining(
+                    SQLError(kind: .lost, message: "the snapshot has ended before all tables were read"))
             }
             return value
         }

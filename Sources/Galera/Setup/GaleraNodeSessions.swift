@@ -1,4 +1,5 @@
 import Config
+import DataTransfer
 import MariaDBClient
 import Platform
 import Probes
@@ -117,6 +118,12 @@ package struct SQLLogin: Sendable {
     /// A server's global limits would cut off or refuse the agent's own queries.
     static let withoutQueryLimits: SQL = "SET SESSION sql_select_limit = 18446744073709551615, sql_big_selects = 1"
 
+    /// The server ends a transaction or a result that the agent has stopped attending to, and so releases its locks.
+    private static let deadlines: SQL = """
+        SET SESSION idle_transaction_timeout = \(GuardStatement.waitSecondsMax), idle_write_transaction_timeout = 0, \
+        idle_readonly_transaction_timeout = 0, net_write_timeout = \(GuardStatement.waitSecondsMax)
+        """
+
     /// A login with the TLS that `proxy.database_tls` asks for.
     package init(user: String, password: String?, encryptedAs configuration: Configuration) throws {
         self.user = user
@@ -140,7 +147,7 @@ package struct SQLLogin: Sendable {
     func configuration(at node: PeerAddress, initStatements: [SQL] = []) -> SQLConfiguration {
         SQLConfiguration(
             address: .tcp(host: node.host, port: node.port), user: user, password: password, tls: tls?.sql,
-            connectTimeout: .seconds(1), initStatements: [Self.withoutQueryLimits] + initStatements)
+            connectTimeout: .seconds(1), initStatements: [Self.withoutQueryLimits, Self.deadlines] + initStatements)
     }
 
     /// The TLS context for a binlog connection. Like libmariadb, each connection reloads the CA certificates.

@@ -11,6 +11,7 @@ final class SiteCopyReader: @unchecked Sendable {
     let position: GTIDPosition
     private let session: SQLSession
     private let snapshot: SQLSession
+    private let snapshotGuard: SnapshotGuard
     let definitions: SiteDefinitions
     /// Messages about what cannot be read or reproduced.
     let notes: [String]
@@ -26,7 +27,7 @@ final class SiteCopyReader: @unchecked Sendable {
         // With fewer privileges, the server silently hides triggers and events.
         try AccountPrivileges.require(.send, session)
         let limits: [String] = try SiteCopyLimits.ofTables(session)
-        (snapshot, position, definitions) = try Self.begin(session)
+        (snapshot, snapshotGuard, position, definitions) = try Self.begin(session)
         notes = definitions.notes + limits
     }
 
@@ -34,7 +35,10 @@ final class SiteCopyReader: @unchecked Sendable {
 
     private static let attemptsMax = 10
 
-    func close() { for session in [session, snapshot] { session.close() } }
+    func close() {
+        for session in [session, snapshot] { session.close() }
+        snapshotGuard.end()
+    }
 
     var header: SiteCopyHeader {
         SiteCopyHeader(
@@ -70,10 +74,9 @@ final class SiteCopyReader: @unchecked Sendable {
         func rank(_ table: TableCatalogEntry) -> (Int, UInt64) {
             (volatile.contains(table.tableName) || table.engine != "InnoDB" ? 0 : 1, table.bytes)
         }
-        let watchdog = AbortedReadWatchdog(snapshot, login: session.configuration)
         defer {
             snapshot.close()
-            watchdog.stop()
+            snapshotGuard.end()
         }
         try snapshot.query("SAVEPOINT unlocked")
         for (table, creation) in definitions.tablesWithRows.sorted(by: { rank($0.0) < rank($1.0) }) {
@@ -89,13 +92,15 @@ final class SiteCopyReader: @unchecked Sendable {
                 volatile.insert(table.tableName)
                 let prefix: String = "cannot copy the table \(table.description): "
                 if error.isDamage { throw DataTransferError(prefix + "\(error.advisingRepair(of: table, session))") }
-                throw TransientCopyError(prefix + "\(error)")
+                throw TransientCopyError(prefix + "\(snapshotGuard.explaining(error))")
             }
         }
     }
 
     /// Opens the snapshot. It does not cover definitions, so they are read before and after, until both reads agree.
-    private static func begin(_ session: SQLSession) throws -> (SQLSession, GTIDPosition, SiteDefinitions) {
+    private static func begin(_ session: SQLSession) throws -> (
+        SQLSession, SnapshotGuard, GTIDPosition, SiteDefinitions
+    ) {
         let login = session.configuration
         var before = try SiteDefinitions(session)
         var implicit: ImplicitIndexCache = try ImplicitIndexCache(login)
@@ -103,8 +108,9 @@ final class SiteCopyReader: @unchecked Sendable {
         for _ in 0..<Self.attemptsMax {
             try implicit.annotate(&before)
             // With binary logging, a Galera node keeps metadata locks after ROLLBACK TO SAVEPOINT.
-            let settings = TableRowDumper.settings + ["SET SESSION sql_log_bin = 0"]
+            let settings = TableRowDumper.settings + ["SET SESSION sql_log_bin = 0, idle_transaction_timeout = 86400"]
             let snapshot = try SQLSession.snapshot(login, settings: settings)
+            let snapshotGuard: SnapshotGuard = try SnapshotGuard(snapshot)
             guard let position = try ConsistentReadSession.position(of: snapshot, mayRaisePacketLimit: true) else {
                 throw DataTransferError(
                     "\(login.address) does not report its binlog position; set log_bin and log_slave_updates there"
@@ -113,9 +119,10 @@ final class SiteCopyReader: @unchecked Sendable {
             var after = try SiteDefinitions(session)
             if after == before {
                 try implicit.annotate(&after)
-                return (snapshot, position, after)
+                return (snapshot, snapshotGuard, position, after)
             }
             snapshot.close()
+            snapshotGuard.end()
             before = after
         }
         throw TransientCopyError(

@@ -23,6 +23,7 @@ final class PhysicalSiteCopy: Sendable {
     private let donorHost: String
     private let clock: any NodeClock
     private let pause: GlobalVariableOverride?
+    private let lockGuard: BackupLockGuard
     private let result: Mutex<GTIDPosition> = Mutex(GTIDPosition())
 
     private static let secretTimeout: Duration = .seconds(30)
@@ -51,9 +52,16 @@ final class PhysicalSiteCopy: Sendable {
         let request: StateTransferRequest = StateTransferRequest(
             donor: donor, donorHost: host, listener: PeerAddress(host: ownHost, port: listener.port),
             listenerName: listener.name, secret: (0..<16).map { _ in UInt8.random(in: 0 ... .max) }.hex)
-        try request.send(configuration)
-        donorHost = try Self.awaitSecret(of: request, at: listener, clock)
-        try conduct.requireDonor()
+        lockGuard = try BackupLockGuard(at: login)
+        do {
+            try request.send(configuration)
+            donorHost = try Self.awaitSecret(of: request, at: listener, clock)
+            try conduct.requireDonor()
+        } catch {
+            listener.interrupt()
+            lockGuard.end()
+            throw error
+        }
         pause =
             donor.method.hasPrefix(DonorProfile.mariabackup)
             ? try GlobalVariableOverride(
@@ -77,6 +85,7 @@ final class PhysicalSiteCopy: Sendable {
         defer {
             interrupt()
             pause?.end()
+            lockGuard.end()
         }
         try send(PhysicalCopyCodec.encode(.begin(header)))
         let stream: DonorStreamReader = try awaitCopy()
@@ -89,7 +98,14 @@ final class PhysicalSiteCopy: Sendable {
             info.scan(piece)
             try send(PhysicalCopyCodec.encode(.data(piece), prefersSpeed: prefersSpeed()))
         }
-        guard info.isComplete else { throw failure("ended the copy early\(lostBy)") }
+        guard info.isComplete else {
+            guard let reason = lockGuard.outcome else { throw failure("ended the copy early\(lostBy)") }
+            throw DataTransferError(
+                """
+                \(donor.nodeName) has ended the copy, because \(reason). If this repeats, convert large tables to \
+                InnoDB, because all others are copied under that lock
+                """)
+        }
         let files: BackupInfoFiles = BackupInfoFiles(info.files)
         guard files.galeraPosition?.stateID == donor.stateID, let logged = files.binlogPosition else {
             throw failure("has sent a copy without its position, or of another cluster")

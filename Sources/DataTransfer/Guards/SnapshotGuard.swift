@@ -1,0 +1,58 @@
+import Dispatch
+import MariaDBClient
+
+/// Lets the server disconnect a reading session of this process that is in an application's way, or is abandoned.
+///
+/// A snapshot holds the metadata lock of each table that it has read. DDL waits for that lock, and all later statements
+/// on the table wait for the DDL. Galera aborts the reader instead, but a reader that waits for its client to take more
+/// rows keeps the lock, and then all of the cluster's commits wait. A timeout could not tell these cases from a reader
+/// that is only slow, and holds up nobody.
+package struct SnapshotGuard: Sendable {
+    private let statement: GuardStatement
+
+    /// The server does not show who holds a lock, so any such wait counts. A replica's applier is no application.
+    private static let isWaiting: SQL = """
+        STATE IN ('Waiting for table metadata lock', 'Waiting for table level lock', 'Waiting for table flush', \
+        'Waiting for schema metadata lock') AND USER <> 'system user'
+        """
+
+    /// Call this before `reader` reads a table. Blocks.
+    package init(_ reader: SQLSession) throws(SQLError) {
+        let id: UInt = reader.threadID
+        let seconds: Int = GuardStatement.waitSecondsMax
+        let disconnect: SQL = GuardStatement.disconnecting("\(id)")
+        // The reader must not continue unguarded. The statements in `earlier` cannot be waiting for it.
+        statement = try GuardStatement(at: reader.configuration, didEnd: { reader.interrupt() }) { pinged in
+            """
+            BEGIN NOT ATOMIC /* wolfscale snapshot guard */
+              DECLARE earlier, reason TEXT;
+              DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN \(disconnect) RESIGNAL; END;
+              SET earlier = (SELECT COALESCE(GROUP_CONCAT(QUERY_ID), '')
+                FROM information_schema.PROCESSLIST WHERE \(Self.isWaiting));
+              WHILE reason IS NULL DO
+                DO SLEEP(0.25);
+                SET reason = (SELECT CASE
+                  WHEN NOT SUM(ID = \(id)) THEN ''
+                  WHEN SUM(ID = \(id) AND COMMAND = 'Killed') THEN 'the snapshot was aborted, usually in favour of DDL'
+                  WHEN NOT SUM(ID = \(pinged)) THEN 'the snapshot was ended, because the agent was frozen or cut off'
+                  WHEN SUM(ID <> \(id) AND TIME >= \(seconds) AND \(Self.isWaiting)
+                      AND NOT FIND_IN_SET(QUERY_ID, earlier))
+                    THEN 'the snapshot was ended, because a statement had waited \(seconds) s for a table lock'
+                  END FROM information_schema.PROCESSLIST);
+              END WHILE;
+              \(disconnect)
+              SELECT reason;
+            END
+            """
+        }
+    }
+
+    /// The reader's error, or in its place the reason for which the guard has disconnected the reader. Blocks.
+    package func explaining(_ error: SQLError) -> SQLError {
+        guard error.kind == .lost, let reason = statement.outcome(within: .seconds(1)) else { return error }
+        return SQLError(kind: .lost, message: reason)
+    }
+
+    /// Call this after closing the reader.
+    package func end() { statement.end() }
+}
