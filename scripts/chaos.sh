@@ -14,6 +14,8 @@
 #                     --list only prints them, and --keep leaves the run's folder
 #   bridge --sabotage N   N wrong rows at the standby site, which its agent must notice and repair. --only takes
 #                     arrival, stoppedNode, stoppedSite and seed; --list and --keep are as above
+#   bridge --freezes N    N freezes of an agent during backups, copies and comparisons; no write may wait 20 s. --only takes
+#                     logicalBackup, physicalBackup, seed, copy, resync and comparison; --ordinary, --list and --keep are as above
 #   drills            --drills N drills under load, of which every fourth is interrupted; takes --witness and --ordinary
 #   install           no faults: adds a bridge to somebody else's clusters under load. --seeds N runs N seeds from --seed on
 #   copies            no faults: copies a site at a random point of a history, and compares each node and a restore afterwards.
@@ -51,6 +53,10 @@ while [ $# -gt 0 ]; do
         what+=-sabotage
         arguments+=("$1")
         ;;
+    --freezes | --freezes=*)
+        what+=-freezes
+        arguments+=("$1")
+        ;;
     --mariadb | --mixed)
         run=("$1")
         series=${2:?"$1" needs a release, as 11.8}
@@ -60,7 +66,7 @@ while [ $# -gt 0 ]; do
     esac
     shift
 done
-[[ $what != chaos-copies && $what != *-sabotage ]] || need_packages galera-arbitrator-4 >&2
+[[ $what != chaos-copies && $what != *-sabotage && $what != *-freezes ]] || need_packages galera-arbitrator-4 >&2
 [[ " ${arguments[*]} " != *" --mariadb-tests "* ]] || need_packages mariadb-test-data >&2
 if [ $wants_build = yes ]; then
     { need_build_packages; need_server_packages; need_packages iproute2 nftables e2fsprogs xfsprogs; build --product wolfscale; build --product wolfscale-lab; } >&2
