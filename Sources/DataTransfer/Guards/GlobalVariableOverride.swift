@@ -13,9 +13,9 @@ package final class GlobalVariableOverride: Sendable {
     /// - Parameter usual: The value to restore; nil for the present one.
     package init(_ name: SQL, value: SQL, usual: SQL? = nil, at server: SQLConfiguration) throws(SQLError) {
         var login: SQLConfiguration = server
-        login.initStatements = [DataCopySessionSettings.statement]
+        login.initStatements = ["SET SESSION sql_mode = 0, max_statement_time = 0"]
         self.login = login
-        test = "SELECT @@global.\(name) = \(value)"
+        test = "SELECT @@global.\(name) = \(value) LIMIT 1"
         do throws(SQLError) {
             statement = try GuardStatement(at: server) { pinged in
                 """

@@ -15,6 +15,11 @@ struct BackupLockGuard: Sendable {
     /// Shorter than ``GuardStatement/waitSecondsMax``, because the donor refuses DDL while it is locked.
     private static let silenceSeconds: Int = 8
 
+    private static let clientHasWaited: String = """
+        a client had waited \(GuardStatement.waitSecondsMax) s for a lock or a commit. If this repeats, convert large \
+        tables to InnoDB, because all others are copied under a lock
+        """
+
     /// The server does not show who holds the backup lock. These sessions may be `mariadb-backup`'s: they are local,
     /// have connected since the request, use no schema, and have an account that may take the lock.
     private static let backupSessions: SQL = """
@@ -60,7 +65,7 @@ struct BackupLockGuard: Sendable {
                     OR NOT has_agent AND UNIX_TIMESTAMP(SYSDATE(6)) - locked_at >= \(seconds)) THEN
                   FOR backup_session IN (\(Self.backupSessions)) DO
                     \(GuardStatement.disconnecting("backup_session.ID"))
-                    SET reason = IF(has_agent, 'a write had waited \(seconds) s for its backup lock',
+                    SET reason = IF(has_agent, \(literal: Self.clientHasWaited),
                       'the agent was frozen or cut off while it held its backup lock');
                   END FOR;
                 END IF;

@@ -94,18 +94,15 @@ final class PhysicalSiteCopy: Sendable {
         while true {
             var piece: [UInt8] = []
             do { piece = try stream.read() } catch { lostBy = " (\(error))" }
+            // The copy must not continue unguarded either.
+            if !info.isComplete, let reason = lockGuard.outcome {
+                throw DataTransferError("\(donor.nodeName) has ended the copy, because \(reason)")
+            }
             if piece.isEmpty { break }
             info.scan(piece)
             try send(PhysicalCopyCodec.encode(.data(piece), prefersSpeed: prefersSpeed()))
         }
-        guard info.isComplete else {
-            guard let reason = lockGuard.outcome else { throw failure("ended the copy early\(lostBy)") }
-            throw DataTransferError(
-                """
-                \(donor.nodeName) has ended the copy, because \(reason). If this repeats, convert large tables to \
-                InnoDB, because all others are copied under that lock
-                """)
-        }
+        guard info.isComplete else { throw failure("ended the copy early\(lostBy)") }
         let files: BackupInfoFiles = BackupInfoFiles(info.files)
         guard files.galeraPosition?.stateID == donor.stateID, let logged = files.binlogPosition else {
             throw failure("has sent a copy without its position, or of another cluster")
