@@ -112,9 +112,13 @@ public final class FreezeLab {
         case .copy: words = ["bridge", "reload", "--yes"] + standby
         case .resync:
             // The primary site then has rows to send. The application changes none of these.
-            try bridge.b.nodes[0].execute(
-                "SET SESSION wsrep_on = OFF, sql_log_bin = 0",
-                "DELETE FROM shop.\(TimedApplication.innoDBTable) WHERE id > 100")
+            // DDL that the site is still applying aborts the statement.
+            try Lab.eventually("the standby site lacks rows") { () throws -> Bool in
+                try bridge.b.nodes[0].execute(
+                    "SET SESSION wsrep_on = OFF, sql_log_bin = 0",
+                    "DELETE FROM shop.\(TimedApplication.innoDBTable) WHERE id > 100")
+                return true
+            }
             words = ["bridge", "resync", "--yes"] + standby
         case .comparison: words = ["verify"] + primary
         }
