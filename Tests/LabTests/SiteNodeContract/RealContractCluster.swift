@@ -23,8 +23,9 @@ nonisolated struct RealContractCluster: ContractCluster {
     private final class Pause: @unchecked Sendable { var session: SQLSession? }
 
     @NodeLoop
-    static func with(_ name: String, domain: Int, size: Int, _ body: @NodeLoop (Self) async throws -> Void) async throws
-    {
+    static func with(
+        _ name: String, domain: Int, size: Int, options: [String] = [], _ body: @NodeLoop (Self) async throws -> Void
+    ) async throws {
         var configuration = Configuration()
         (configuration.database.user, configuration.database.password) = (GaleraTemplate.user, GaleraTemplate.password)
         configuration.galera.probeIntervalMs = 10_000
@@ -40,7 +41,7 @@ nonisolated struct RealContractCluster: ContractCluster {
                 "innodb_flush_log_at_timeout=2700",
                 // With several appliers, the GTIDs after a numbered FLUSH depend on which one gets the next row.
                 "wsrep_slave_threads=1",
-            ],
+            ] + options,
             // With the cache on a hung disk, a node would leave the cluster instead of stalling it.
             timeouts: GaleraCluster.patient + ";gcache.name=../galera.cache")
         let disk = try galera.nodes[size - 1].moveToDisk()

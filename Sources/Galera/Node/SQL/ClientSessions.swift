@@ -9,12 +9,28 @@ enum ClientSessions {
         """
 
     /// A part of a compound statement that disconnects them, which rolls their transactions back.
+    ///
+    /// If `tmpdir` is full, the process list cannot be read. It then disconnects each other user, including replicas.
+    /// An error leaves that loop, which would never end under the enclosing statement's CONTINUE handler.
     static let kill: SQL = """
-        FOR client IN (SELECT ID \(all)) DO
-          BEGIN
-            DECLARE CONTINUE HANDLER FOR 1094 BEGIN END;
-            KILL client.ID;
-          END;
-        END FOR;
+        BEGIN
+          DECLARE name VARCHAR(128) CHARACTER SET utf8mb3 COLLATE utf8mb3_bin DEFAULT '';
+          DECLARE EXIT HANDLER FOR SQLEXCEPTION
+            BEGIN
+              DECLARE EXIT HANDLER FOR SQLEXCEPTION RESIGNAL;
+              WHILE name IS NOT NULL DO
+                SET name = (SELECT RTRIM(MIN(User)) FROM mysql.global_priv WHERE User > name);
+                IF name <> SUBSTRING_INDEX(CURRENT_USER(), '@', 1) THEN
+                  EXECUTE IMMEDIATE CONCAT('KILL USER ', QUOTE(name));
+                END IF;
+              END WHILE;
+            END;
+          FOR client IN (SELECT ID \(all)) DO
+            BEGIN
+              DECLARE CONTINUE HANDLER FOR 1094 BEGIN END;
+              KILL client.ID;
+            END;
+          END FOR;
+        END;
         """
 }

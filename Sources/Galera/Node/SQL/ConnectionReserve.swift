@@ -51,15 +51,21 @@ final class ConnectionReserve: Sendable {
     }
 
     /// Restores the limit even if the agent ends meanwhile, but not over a value that an administrator has just set.
+    ///
+    /// If `tmpdir` is full, only the status counter is left, which also counts the clients that are logging in.
     private static let statement: SQL = """
         BEGIN NOT ATOMIC
           DECLARE configured, raised INT DEFAULT @@GLOBAL.max_connections;
-          DECLARE steps INT DEFAULT 0;
+          DECLARE steps, clients INT DEFAULT 0;
           DECLARE CONTINUE HANDLER FOR SQLEXCEPTION BEGIN END;
           WHILE steps < 8 AND @@GLOBAL.max_connections = raised DO
-            SET raised = (SELECT LEAST(configured + 16, GREATEST(configured, COUNT(*)))
-              FROM information_schema.PROCESSLIST
-              WHERE USER NOT IN ('system user', 'event_scheduler', 'unauthenticated user'));
+            BEGIN
+              DECLARE EXIT HANDLER FOR SQLEXCEPTION SET clients = (SELECT VARIABLE_VALUE
+                FROM information_schema.GLOBAL_STATUS WHERE VARIABLE_NAME = 'THREADS_CONNECTED');
+              SET clients = (SELECT COUNT(*) FROM information_schema.PROCESSLIST
+                WHERE USER NOT IN ('system user', 'event_scheduler', 'unauthenticated user'));
+            END;
+            SET raised = LEAST(configured + 16, GREATEST(configured, IFNULL(clients, 0)));
             SET GLOBAL max_connections = raised;
             SET steps = steps + 1;
             DO SLEEP(0.01);

@@ -35,6 +35,15 @@ enum FenceGuardStatements {
         END FOR;
         """
 
+    /// One pass of ``release`` that needs no `tmpdir`. It cannot avoid the moment at which a guard wakes up.
+    static func release(among threads: [ServerThread]) -> SQL {
+        let guards: [ServerThread] = threads.filter {
+            $0.statement.hasPrefix(sleep) || $0.statement.hasPrefix(opening.text)
+        }
+        let kills: [SQL] = guards.map { "BEGIN DECLARE CONTINUE HANDLER FOR 1094 BEGIN END; KILL \($0.id); END;" }
+        return "\(kills.joined(separator: " ")) SET GLOBAL read_only = OFF;"
+    }
+
     /// Replaces any guard by a new one. A statement that arrives late leaves a writable node alone.
     ///
     /// It kills only sleeping guards, because two that start together would otherwise kill each other. Its last check
@@ -51,15 +60,18 @@ enum FenceGuardStatements {
         END
         """
 
-    /// Selects the connection id and the digit of each of this account's guards.
-    static let status: SQL = """
-        SELECT ID, SUBSTRING(INFO, 21, 1) \(running) AND \(isSleeping) AND USER = SUBSTRING_INDEX(USER(), '@', 1)
-        """
+    /// Returns the connection id and the digit of each of this account's guards. Blocks.
+    static func status(_ session: SQLSession) throws(SQLError) -> [[String?]] {
+        try ServerThread.own(session).filter { $0.statement.hasPrefix(sleep) }.map {
+            [String($0.id), String($0.statement.dropFirst(sleep.count).prefix(1))]
+        }
+    }
 
     /// Between two of its statements, the process list shows the whole compound statement, which begins like this.
     private static let opening: SQL = "BEGIN NOT ATOMIC /* wolfscale fence */"
     private static let isBetweenStatements: SQL = "INFO LIKE '\(opening)%'"
-    private static let isSleeping: SQL = "INFO LIKE 'DO ''wolfscale fence %'"
+    private static let sleep: String = "DO 'wolfscale fence "
+    private static let isSleeping: SQL = "INFO LIKE \(literal: sleep + "%")"
     private static let running: SQL = "FROM information_schema.PROCESSLIST WHERE COMMAND = 'Query'"
 
     /// A KILL that meets `SLEEP()` as it wakes up stalls for two seconds, and so do the node's probes. So a guard near

@@ -6,7 +6,7 @@ struct FenceGuardWatch {
 
     /// Whether a guard has restored the fence since the last call.
     ///
-    /// - Parameter rows: The result of ``FenceGuardStatements/status``.
+    /// - Parameter rows: The result of ``FenceGuardStatements/status(_:)``.
     mutating func noteRestores(in rows: [[String?]]) -> Bool {
         var hasRestored: Bool = false
         for row in rows {

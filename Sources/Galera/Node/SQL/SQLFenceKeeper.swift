@@ -3,7 +3,6 @@ import Foundation
 import Logging
 import MariaDBClient
 import Platform
-import Probes
 import WANLink
 
 /// Runs the statements by which a node fences itself without its agent: each ``LeaseTimer``, and the guard of a fence.
@@ -18,6 +17,10 @@ final class SQLFenceKeeper {
     private let logger: Logger
     /// The timer that is being started, and the error with which its statement has ended.
     private var starting: (timer: LeaseTimer, failure: SQLError?)?
+    /// The newest lease statement that the node has confirmed.
+    private(set) var lease: LeaseStatement?
+    private let series: String = String(UInt64.random(in: .min ... .max), radix: 16)
+    private var leaseCount: Int = 0
     /// Counts how often the agent has dropped the sessions itself, which makes their statements report an error.
     private var generation: Int = 0
     private var nextWarning: ClusterCore.Instant = .zero
@@ -67,24 +70,25 @@ final class SQLFenceKeeper {
         starting = (timer, nil)
         defer { starting = nil }
         let expiry: ClusterCore.Instant = clock.now + timer.duration
+        leaseCount += 1
+        let statement: LeaseStatement = LeaseStatement(timer: timer, series: series, number: leaseCount)
         do throws(SQLError) {
-            try sleepers.enqueue { [weak self, generation] session in
-                do throws(SQLError) { try session.get().query(Self.statement(for: timer)) } catch {
+            try sleepers.enqueue { [weak self, generation, lease] session in
+                do throws(SQLError) { try statement.run(after: lease, session.get()) } catch {
                     NodeLoop.enqueue { [self] in
                         if self?.generation == generation { self?.failed(timer, error, before: expiry) }
                     }
                 }
             }
-            try await awaitStatement(of: timer)
+            try await awaitStart(of: statement)
+            lease = statement
         } catch {
             reconnect()
             throw error
         }
     }
 
-    /// Returns when the timer's statement is in the node's process list.
-    private func awaitStatement(of timer: LeaseTimer) async throws(SQLError) {
-        let search: SQL = "SELECT 1 \(Self.running) AND \(Self.issueTime) = \(value: Self.unixTime(timer.issuedAt))"
+    private func awaitStart(of statement: LeaseStatement) async throws(SQLError) {
         let limit = clock.now + Self.deadline
         repeat {
             if let failure = starting?.failure { throw failure }
@@ -94,7 +98,7 @@ final class SQLFenceKeeper {
             do { try await clock.sleep(for: Self.pollInterval) } catch {
                 throw SQLError(kind: .cancelled, message: "the renewal of the write lease was cancelled")
             }
-        } while try await runner.query(search).scalar == nil
+        } while try await runner.query(statement.search).scalar == nil
     }
 
     private func failed(_ timer: LeaseTimer, _ error: SQLError, before expiry: ClusterCore.Instant) {
@@ -110,10 +114,13 @@ final class SQLFenceKeeper {
         }
     }
 
-    /// Starts a guard, unless the node is writable.
+    /// Starts a guard, unless the node is writable or has one.
     func startGuard() throws(SQLError) {
         try sleepers.enqueue { [weak self] session in
-            do throws(SQLError) { try session.get().query(FenceGuardStatements.start) } catch {
+            do throws(SQLError) {
+                let open: SQLSession = try session.get()
+                if try FenceGuardStatements.status(open).isEmpty { try open.query(FenceGuardStatements.start) }
+            } catch {
                 NodeLoop.enqueue { [self] in self?.guardEnded(error) }
             }
         }
@@ -134,9 +141,9 @@ final class SQLFenceKeeper {
     /// Starts a guard if none runs, and returns whether a running one has restored the fence since the last call.
     func checkGuard() async throws(SQLError) -> Bool {
         do throws(SQLError) {
-            var running: [[String?]] = try await runner.query(FenceGuardStatements.status).rows
+            var running: [[String?]] = try await runner.run(FenceGuardStatements.status)
             // The list misses a guard that is between two of its statements.
-            if running.isEmpty { running = try await runner.query(FenceGuardStatements.status).rows }
+            if running.isEmpty { running = try await runner.run(FenceGuardStatements.status) }
             guard !running.isEmpty else {
                 guards = FenceGuardWatch()
                 // A session of an earlier guard may still wait for a host that has lost power.
@@ -162,81 +169,41 @@ final class SQLFenceKeeper {
         sleepers.reset(interrupting: true)
     }
 
-    // MARK: The statements
+    // MARK: Making the node writable
 
-    /// The FROM and WHERE clauses that select the sleeping lease statements. Other accounts cannot imitate them.
-    private nonisolated static let running: SQL = """
-        FROM information_schema.PROCESSLIST WHERE USER = SUBSTRING_INDEX(USER(), '@', 1) \
-        AND INFO LIKE 'DO ''wolfscale lease %'
-        """
-    /// Unix time with microseconds has 17 characters, so it sorts as text.
-    private nonisolated static let issueTime: SQL = "SUBSTRING(INFO, 21, 17)"
-
-    private nonisolated static func unixTime(_ time: Duration) -> String {
-        String(format: "%ld.%06ld", time.components.seconds, time.components.attoseconds / 1_000_000_000_000)
-    }
-
-    /// `SET GLOBAL read_only` waits for running writes and table locks. After a second, their connections are killed.
-    ///
-    /// A timer looks for its successor three times per lease, and ends when it finds one, which frees its connection.
-    private nonisolated static func statement(for timer: LeaseTimer) -> SQL {
-        let (nodeTime, milliseconds) = (unixTime(timer.issuedAt), Int(timer.duration / .milliseconds(1)))
-        let left: SQL = "\(setting: nodeTime) + \(milliseconds) / 1000 - UNIX_TIMESTAMP(SYSDATE(6))"
-        return """
-            BEGIN NOT ATOMIC
-              DECLARE rejects TEXT;
-              DECLARE superseded BOOL DEFAULT FALSE;
-              \(FenceGuardStatements.declaration)
-              DECLARE CONTINUE HANDLER FOR SQLEXCEPTION BEGIN END;
-              REPEAT
-                DO \(literal: "wolfscale lease " + nodeTime), SLEEP(GREATEST(0, LEAST(\(milliseconds / 3 + 1) / 1000, \(left))));
-                SET superseded = EXISTS (SELECT 1 \(running) AND \(issueTime) > \(value: nodeTime));
-              UNTIL superseded IS TRUE OR \(left) <= 0 END REPEAT;
-              IF \(timer.fences ? "TRUE" : "FALSE") AND superseded IS NOT TRUE THEN
-                SET GLOBAL read_only = ON;
-                IF NOT \(SQLSession.isReadOnly) THEN
-                  SET rejects = @@GLOBAL.wsrep_reject_queries;
-                  SET GLOBAL wsrep_reject_queries = ALL_KILL;
-                  REPEAT
-                    IF \(OrdinaryServerProbe.isOrdinary) THEN \(ClientSessions.kill) END IF;
-                    SET GLOBAL read_only = ON;
-                    DO SLEEP(0.05);
-                  UNTIL \(SQLSession.isReadOnly) END REPEAT;
-                  SET GLOBAL wsrep_reject_queries = rejects;
-                END IF;
-                SET GLOBAL event_scheduler = OFF;
-                \(FenceGuardStatements.preparation)
-                \(FenceGuardStatements.loop)
-              END IF;
-            END
-            """
-    }
+    /// The error of a `SIGNAL`.
+    private nonisolated static let signalled: UInt32 = 1644
 
     /// Ends the guards, and makes the node writable.
     ///
-    /// - Parameter requiresLease: Does so only while a lease statement is running to fence the node again, however
-    ///   late this arrives.
-    nonisolated static func makeWritable(runsEvents: Bool, requiresLease: Bool, _ session: SQLSession)
+    /// - Parameter isAllowed: An SQL expression that must hold before and after that, however late this arrives.
+    nonisolated static func makeWritable(runsEvents: Bool, while isAllowed: SQL, _ session: SQLSession)
         throws(SQLError)
     {
-        let isAllowed: SQL = requiresLease ? "EXISTS (SELECT 1 \(running))" : "TRUE"
         try session.query("SET SESSION sql_mode = 0")
         defer { _ = try? session.query("SET SESSION sql_mode = DEFAULT") }
-        try session.query(
-            """
-            BEGIN NOT ATOMIC
-              -- The event scheduler may be disabled in the option file.
-              DECLARE CONTINUE HANDLER FOR 1290 BEGIN END;
-              IF \(isAllowed) THEN
-                \(FenceGuardStatements.release)
-                \(runsEvents ? "SET GLOBAL event_scheduler = ON;" : "")
-              END IF;
-              IF NOT \(isAllowed) THEN
-                SET GLOBAL read_only = ON;
-                SET GLOBAL event_scheduler = OFF;
-                SIGNAL SQLSTATE '45000' SET MESSAGE_TEXT = 'the lease has expired';
-              END IF;
-            END
-            """)
+        func run(_ release: SQL) throws(SQLError) {
+            try session.query(
+                """
+                BEGIN NOT ATOMIC
+                  -- The event scheduler may be disabled in the option file.
+                  DECLARE CONTINUE HANDLER FOR 1290 BEGIN END;
+                  IF \(isAllowed) THEN
+                    \(release)
+                    \(runsEvents ? "SET GLOBAL event_scheduler = ON;" : "")
+                  END IF;
+                  IF NOT \(isAllowed) THEN
+                    SET GLOBAL read_only = ON;
+                    SET GLOBAL event_scheduler = OFF;
+                    SIGNAL SQLSTATE '45000' SET MESSAGE_TEXT = 'the lease has expired';
+                  END IF;
+                END
+                """)
+        }
+        do throws(SQLError) { try run(FenceGuardStatements.release) } catch {
+            guard error.kind == .server, error.errno != signalled else { throw error }
+            // The server cannot read its process list if `tmpdir` is full.
+            for _ in 1...2 { try run(FenceGuardStatements.release(among: ServerThread.running(session))) }
+        }
     }
 }

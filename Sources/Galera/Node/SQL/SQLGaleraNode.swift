@@ -34,6 +34,8 @@ package final class SQLGaleraNode: SiteNode {
     private var hungProbes: Int = 0
     private var probeHungAt: ClusterCore.Instant = .zero
 
+    /// MariaDB's default limit for a temporary table in memory.
+    private static let memoryTableBytes: Int = 16 << 20
     private static let hungProbesMax: Int = 3
     private static let hungProbeWait: Duration = .seconds(30)
     private static let fenceDeadline: Duration = .seconds(8)
@@ -55,6 +57,12 @@ package final class SQLGaleraNode: SiteNode {
             "SET SESSION sql_mode = IF(@@sql_mode LIKE '%ORACLE%', 'STRICT_TRANS_TABLES', @@sql_mode)")
         // A position row counts only once it is committed, whatever the server's default is.
         login.initStatements.append("SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ")
+        // With a lower limit, the results of SHOW statements would need files in `tmpdir`, which may be full.
+        login.initStatements.append(
+            """
+            SET SESSION tmp_table_size = GREATEST(@@tmp_table_size, \(Self.memoryTableBytes)), \
+            max_heap_table_size = GREATEST(@@max_heap_table_size, \(Self.memoryTableBytes))
+            """)
         control = SQLRunner(login, deadline: .seconds(5), name: "control-\(address)")
         samples = SQLRunner(login, deadline: .seconds(5), name: "sample-\(address)")
         progress = SQLRunner(login, deadline: Self.writeDeadline, name: "progress-\(address)")
@@ -117,7 +125,13 @@ package final class SQLGaleraNode: SiteNode {
     }
 
     package func startedReadOnly() async throws(SQLError) -> Bool? {
-        try await withProbeSession(GaleraProbe.startedReadOnly)
+        try await withProbeSession { session throws(SQLError) in
+            do throws(SQLError) { return try GaleraProbe.startedReadOnly(session) } catch {
+                // The query needs a file in `tmpdir`, and a node that lacks the space can still take writes.
+                guard error.kind == .server else { throw error }
+                return nil
+            }
+        }
     }
 
     package func observe(inSync: Bool, deadline: Duration) async throws(SQLError) -> GaleraObservation {
@@ -238,8 +252,9 @@ package final class SQLGaleraNode: SiteNode {
     package func guardFence() async throws(SQLError) -> Bool { try await fences.checkGuard() }
 
     package func makeWritable(runsEvents: Bool, requiresLease: Bool) async throws(SQLError) {
+        let isAllowed: SQL = requiresLease ? fences.lease?.isInForce ?? "FALSE" : "TRUE"
         try await control.run(deadline: Self.fenceDeadline) { session throws(SQLError) in
-            try SQLFenceKeeper.makeWritable(runsEvents: runsEvents, requiresLease: requiresLease, session)
+            try SQLFenceKeeper.makeWritable(runsEvents: runsEvents, while: isAllowed, session)
         }
     }
 
