@@ -38,7 +38,8 @@ package protocol SiteConnector: Sendable {
 package protocol NodeObserving: AnyObject, Sendable {
     /// Reads the node's state with a short deadline. It never waits for another call, or for the cluster.
     func probe() async throws(SQLError) -> GaleraObservation
-    /// Whether the node started with `read_only` on; nil if the setting was changed since. It runs like a probe.
+    /// Whether the node started with `read_only` on; nil if the setting was changed since, or that cannot be read.
+    /// It runs like a probe.
     func startedReadOnly() async throws(SQLError) -> Bool?
     /// Reads the node's state after all earlier control statements.
     ///
@@ -79,6 +80,9 @@ package protocol NodeFencing: AnyObject, Sendable {
     /// - Parameter requiresLease: Fails unless a lease timer is running to fence the node again, however late the
     ///   request arrives.
     func makeWritable(runsEvents: Bool, requiresLease: Bool) async throws(SQLError)
+    /// Makes the node writable for test clients, after setting the flag by which load balancers recognise a drill.
+    /// ``fence()`` and ``makeWritable(runsEvents:requiresLease:)`` remove the flag.
+    func openForDrill() async throws(SQLError)
     /// Ends the connections of applications, which rolls their transactions back.
     func disconnectClients() async throws(SQLError)
     /// The time since 1970 on the node's clock.

@@ -41,6 +41,8 @@ final class MonitoredGaleraNode {
     private let clock: any NodeClock
     /// Whether the node is known to have been read-only ever since it started.
     var hasStayedFenced: Bool = false
+    /// The run of the node's server that this agent has opened for a drill; nil if it has fenced the node since.
+    var drillRun: String?
     /// The result of the last successful probe. It is kept while the node is unreachable.
     var observation: GaleraObservation?
     /// When that probe began.
@@ -105,6 +107,7 @@ final class MonitoredGaleraNode {
 
     func fence() async throws(SQLError) {
         drift.forget()
+        drillRun = nil
         try await connection.fence()
         drift.settle(isReadOnly: true, at: clock.now)
         observation?.isReadOnly = true

@@ -58,7 +58,9 @@ final class SiteFence: GaleraSiteComponent {
         let wanted = wantsReadOnly(endpoint)
         if wanted == true, seen.isReadOnly { guardFence(endpoint) }
         let isStrayChannel = seen.channel != nil && site.delegate?.channelHolder != endpoint.id && !site.isForeign(seen)
-        let isWrong = wanted.map { $0 != seen.isReadOnly || $0 && seen.runsEvents } ?? false
+        // A node that has started writable, or that an earlier release has opened, lacks the drill's flag.
+        let mayLackFlag: Bool = site.policy == .drill && wanted == false && endpoint.drillRun != seen.nodeID
+        let isWrong = mayLackFlag || wanted.map { $0 != seen.isReadOnly || $0 && seen.runsEvents } ?? false
         let hasLostDomain = seen.hasLostGTIDDomain && seen.domain == site.expected?.domain && !site.isForeign(seen)
         guard isWrong || isStrayChannel || hasLostDomain else { return }
         endpoint.repairing.startIfDue { [self] in
@@ -134,7 +136,13 @@ final class SiteFence: GaleraSiteComponent {
         // The site may have been fenced while the node's watchdog was being armed.
         guard site.policy == wanted, wanted == .open || wanted == .drill else { return }
         endpoint.drift.forget()
-        try await endpoint.connection.makeWritable(runsEvents: runsEvents, requiresLease: isLeased)
+        if wanted == .drill {
+            let run: String? = endpoint.observation?.nodeID
+            try await endpoint.connection.openForDrill()
+            endpoint.drillRun = run
+        } else {
+            try await endpoint.connection.makeWritable(runsEvents: runsEvents, requiresLease: isLeased)
+        }
         endpoint.drift.settle(isReadOnly: false, at: clock.now)
         endpoint.observation?.isReadOnly = false
         if runsEvents { endpoint.observation?.runsEvents = true }

@@ -197,6 +197,10 @@ package final class ModelSiteNode: SiteNode {
         }
     }
 
+    package func openForDrill() async throws(SQLError) {
+        try await makeWritable(runsEvents: false, requiresLease: false)
+    }
+
     package func disconnectClients() async throws(SQLError) { try await run { _ in } }
 
     package func readClock() async throws(SQLError) -> Duration {

@@ -6,8 +6,12 @@ import Synchronization
 import Testing
 
 /// The shipped configuration, with only its addresses replaced. `WOLFSCALE_LAB_SWITCHOVERS` sets the number of moves.
+/// Without it, site b is an ordinary server.
 @Suite(.serialized) struct HAProxyTests {
-    private static let switchovers = Int(ProcessInfo.processInfo.environment["WOLFSCALE_LAB_SWITCHOVERS"] ?? "") ?? 2
+    private static let measuredSwitchovers: Int? = ProcessInfo.processInfo.environment["WOLFSCALE_LAB_SWITCHOVERS"]
+        .flatMap { Int($0) }
+    /// An odd number leaves the drill to site a, which HAProxy prefers while no agent answers.
+    private static let switchovers: Int = measuredSwitchovers ?? 3
 
     /// Inserts rows through HAProxy, and reconnects after each error, as a connection pool does.
     private final class Writer: Sendable {
@@ -76,7 +80,11 @@ import Testing
     }
 
     @Test(.needs(.program("haproxy"))) func writesFollowEachSwitchoverAndOutliveTheAgents() throws {
-        try BridgeTests.withBridge("haproxy", nodes: 1) { lab in
+        let lab = try BridgeLab(
+            name: "haproxy", nodes: 1, timeouts: GaleraCluster.patient,
+            ordinary: Self.measuredSwitchovers == nil ? ["b"] : [])
+        try BridgeTests.run(lab) {
+            try lab.start()
             try BridgeWorkload.prepare(lab.a)
             try lab.a.nodes[0].execute("CREATE USER haproxy@'127.0.0.1'")
             try lab.waitUntilEqualPositions(from: lab.a)
@@ -104,6 +112,11 @@ import Testing
             }
             Lab.tell("writes paused for \(pauses.sorted().map { Int($0 / .milliseconds(1)) }) ms")
 
+            // From here on the standby site is writable too, and must get no write.
+            _ = try Lab.eventually("a drill begins", every: .milliseconds(200)) {
+                try Lab.run(Lab.agent, ["drill", "start", "--yes", "--config", standby.0.configuration], expecting: 0)
+            }
+            let beforeDrill = writer.record.withLock(\.confirmed.count)
             let failures = writer.record.withLock(\.failures)
             for signal in [SIGTERM, SIGKILL] {
                 primary.0.endAgent(signal)
@@ -117,6 +130,7 @@ import Testing
                 try writer.awaitWrites(50, at: primary.1)
             }
             #expect(writer.record.withLock(\.failures) == failures)
+            #expect(writer.record.withLock { $0.confirmed.dropFirst(beforeDrill).allSatisfy { $0.node == primary.1 } })
             writer.record.withLock { $0.isStopped = true }
             try aFullNodeKeepsItsSessions(primary.1 == "a1" ? lab.a.nodes[0] : lab.b.nodes[0], port: writes)
         }

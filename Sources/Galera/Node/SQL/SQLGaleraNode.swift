@@ -245,6 +245,8 @@ package final class SQLGaleraNode: SiteNode {
             try EventSchedulerControl.switchEvents(on: false, session)
             try session.query("SET SESSION lock_wait_timeout=6")
             try session.query("SET GLOBAL read_only = ON")
+            // The fence holds without this, and the node loses the flag before it takes production's writes.
+            try? DrillFlag.set(false, session)
         }
         try fences.startGuard()
     }
@@ -254,7 +256,15 @@ package final class SQLGaleraNode: SiteNode {
     package func makeWritable(runsEvents: Bool, requiresLease: Bool) async throws(SQLError) {
         let isAllowed: SQL = requiresLease ? fences.lease?.isInForce ?? "FALSE" : "TRUE"
         try await control.run(deadline: Self.fenceDeadline) { session throws(SQLError) in
+            try DrillFlag.set(false, session)
             try SQLFenceKeeper.makeWritable(runsEvents: runsEvents, while: isAllowed, session)
+        }
+    }
+
+    package func openForDrill() async throws(SQLError) {
+        try await control.run(deadline: Self.fenceDeadline) { session throws(SQLError) in
+            try DrillFlag.set(true, session)
+            try SQLFenceKeeper.makeWritable(runsEvents: false, while: "TRUE", session)
         }
     }
 
