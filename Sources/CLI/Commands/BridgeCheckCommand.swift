@@ -73,6 +73,8 @@ struct BridgeCheckCommand: ParsableCommand {
                 + (report.physicalCopyObstacle.map { "\(report.isOrdinaryServer ? "no" : "not yet"), because \($0)" }
                     ?? "possible"),
             section("What a copy by SQL cannot reproduce", report.logicalCopyLimits),
+            "When WolfScale makes production read-only, and how to end that:\n"
+                + "  /usr/share/doc/wolfscale/docs/bridge/fence.md#when-wolfscale-makes-production-read-only",
             section("Findings", report.findings.map { "\($0.result.rawValue): \($0.message)" }),
             section("`wolfscale bridge prepare` would", changes), section("Changes that need a restart", restarts),
         ].joined(separator: "\n\n")
