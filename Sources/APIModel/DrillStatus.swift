@@ -82,7 +82,9 @@ public struct DrillStatus: Sendable, Hashable, Codable {
     public var startedAt: String?
     public var expiresAt: String?
     public var finishedAt: String?
-    /// The `host:port` of the nodes to which test clients connect.
+    /// The `host:port` for test clients. It works only while the drill is open.
+    public var address: String?
+    /// The `host:port` of the site's nodes. A client that connects to them reaches production after a takeover.
     public var endpoints: [String] = []
     /// The primary site's last transactions that the test data contains.
     public var position: String?
@@ -98,7 +100,7 @@ public struct DrillStatus: Sendable, Hashable, Codable {
     public var failure: String?
 
     enum CodingKeys: String, CodingKey {
-        case state, endpoints, position, seconds, discarded, notes, failure
+        case state, address, endpoints, position, seconds, discarded, notes, failure
         case startedAt = "started_at"
         case expiresAt = "expires_at"
         case finishedAt = "finished_at"

@@ -37,8 +37,9 @@ import Testing
         return lines.filter { line in
             if line.hasPrefix("[") { isGalera = line == "[galera]" }
             return !isGalera || line.hasPrefix("[")
-                || ["probe_interval_ms", "batch_apply", "row_check", "service_accounts", "transfer_port"].contains(
-                    where: line.hasPrefix)
+                || ["probe_interval_ms", "batch_apply", "row_check", "service_accounts", "transfer_port", "drill_port"]
+                    .contains(
+                        where: line.hasPrefix)
         }
     }
 

@@ -180,7 +180,7 @@ enum OpenAPISchemas {
         "Drill": {"type":"object","required":["state","endpoints","seconds","notes"],"properties":{
             "state":{"type":"string","enum":["none","preparing","open","discarding","catching_up","comparing","finished"]},
             "started_at":{"type":"string"},"expires_at":{"type":"string"},"finished_at":{"type":"string"},
-            "endpoints":{"type":"array","items":{"type":"string"}},"position":{"type":"string"},"end_reason":{"type":"string"},
+            "address":{"type":"string"},"endpoints":{"type":"array","items":{"type":"string"}},"position":{"type":"string"},"end_reason":{"type":"string"},
             "seconds":{"type":"object","properties":{"preparing":{"type":"number"},"open":{"type":"number"},
                 "discarding":{"type":"number"},"catching_up":{"type":"number"},"comparing":{"type":"number"}}},
             "discarded":{"type":"object","properties":{"row_changes":{"type":"integer"},"statements":{"type":"integer"},

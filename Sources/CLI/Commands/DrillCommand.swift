@@ -37,8 +37,11 @@ struct DrillCommand: AsyncParsableCommand {
             if dryRun || !yes {
                 let preview: DrillStatus = try await ask(isDryRun: true)
                 let notes: String = preview.notes.map { $0 + "\n" }.joined()
-                if dryRun { return options.json ? try preview.printAsJSON() : print(notes + "a drill can begin here") }
-                if preview.state == .none { try ConfirmationPrompt.ask(notes + Self.warning) }
+                if dryRun {
+                    return options.json
+                        ? try preview.printAsJSON() : print(notes + Self.risks + "\na drill can begin here")
+                }
+                if preview.state == .none { try ConfirmationPrompt.ask(notes + Self.warning + "\n" + Self.risks) }
             }
             let started: DrillStatus = try await ask(isDryRun: false)
             let status: DrillStatus = try await follow(started, api, isQuiet: options.json) {
@@ -46,11 +49,16 @@ struct DrillCommand: AsyncParsableCommand {
             }
             try show(status, asJSON: options.json)
             if status.state != .open { throw ExitCode.failure }
+            if options.json { return }
+            print(status.address == nil ? "\n\(Self.risks)" : "\n\(Self.addressAdvice)\n\(Self.risks)")
         }
 
-        private static let warning: String = """
-            All that is written at this site from now on will be discarded. Its servers get read_only = OFF, so make \
-            sure that no load balancer or application sends production traffic there because of that.
+        private static let warning: String = "All that is written at this site from now on will be discarded."
+        private static let addressAdvice: String =
+            "Give the test clients the address after `connect to`. It stops working when the drill ends."
+        private static let risks: String = """
+            A test client that connects directly to a node writes to production if this site takes over.
+            A load balancer that checks only read_only can send production's writes into the drill.
             """
     }
 
@@ -131,10 +139,13 @@ extension DrillStatus {
             ("saving", seconds.preparing), ("open", seconds.open), ("discarding", seconds.discarding),
             ("catching up", seconds.catchingUp), ("comparing", seconds.comparing),
         ]
+        let nodes: String = endpoints.joined(separator: ", ")
+        let connectTo: String? = state == .open ? address ?? nodes : nil
+        let otherNodes: String? = address == nil ? nil : nodes
         let rows: [(label: String, value: String?)] =
             [
                 ("drill", step), ("started", startedAt), ("data as of", position),
-                ("connect to", state == .open ? endpoints.joined(separator: ", ") : nil),
+                ("connect to", connectTo), ("nodes", otherNodes),
                 ("time limit", state == .open ? expiresAt : nil), ("ended", endReason.map { "because \($0)" }),
                 ("finished", finishedAt), ("discarded", discarded?.text),
                 ("times", times.compactMap { name, time in time.map { "\(name) \($0) s" } }.joined(separator: ", ")),

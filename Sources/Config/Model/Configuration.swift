@@ -153,6 +153,8 @@ package struct Configuration: Sendable, Equatable {
         package var serviceAccounts: [String] = []
         /// The port on which the agent receives a donor's state transfer; 0 for any free one.
         package var transferPort: Int = 0
+        /// The port on which the agent accepts the test clients of a drill; 0 for any free one.
+        package var drillPort: Int = 0
         /// The agent's credentials in a cluster whose group communication or state transfers use TLS.
         package var tlsCertificate: String?
         package var tlsPrivateKey: String?

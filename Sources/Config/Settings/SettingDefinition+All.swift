@@ -281,6 +281,10 @@ extension SettingDefinition {
             "galera.transfer_port", \.galera.transferPort, 0...65_535,
             "The port on which the agent receives physical copies from its Galera nodes, on the relay's host. 0: any free port."
         ),
+        .integer(
+            "galera.drill_port", \.galera.drillPort, 0...65_535,
+            "The port on which the agent accepts test clients during a drill, on the host of node.bind_address. 0: any free port."
+        ),
         .text(
             "galera.tls_certificate", \.galera.tlsCertificate, kind: .path, example: "\"/etc/wolfscale/galera.pem\"",
             "A certificate that the Galera nodes accept, like their own socket.ssl_cert. The agent needs it for physical copies if the nodes use TLS among themselves."

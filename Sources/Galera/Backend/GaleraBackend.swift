@@ -54,12 +54,13 @@ package final class GaleraBackend: DatabaseBackend, GaleraSiteComponent {
         try self.init(
             leadership, connector: connector, relayServer: relayServer,
             copies: LogicalCopyReceiver(leadership.environment, login: connector.login),
-            drillSnapshots: FileDrillSnapshotStore(leadership.configuration, login: connector.login))
+            drillSnapshots: FileDrillSnapshotStore(leadership.configuration, login: connector.login),
+            listensForDrills: true)
     }
 
     package init(
         _ leadership: LeadershipCoordinator, connector: any SiteConnector, relayServer: any RelayListener,
-        copies: any SiteCopyReceiver, drillSnapshots: any DrillSnapshotStore
+        copies: any SiteCopyReceiver, drillSnapshots: any DrillSnapshotStore, listensForDrills: Bool = false
     ) throws {
         site = try GaleraSite(leadership, connector: connector)
         channel = try BridgeReplicaChannel(SiteGTIDHistoryCheck(site), relayServer: relayServer)
@@ -84,7 +85,8 @@ package final class GaleraBackend: DatabaseBackend, GaleraSiteComponent {
         rowCheck = StandbyRowCheck(differences, channel, monitor)
         comparisons = RequestedComparisons(verification.snapshots, differences, monitor)
         let drill: SiteDrill = SiteDrill(
-            runner, channel, steps: DrillSteps(runner, channel, exporter, verification, snapshots: drillSnapshots))
+            runner, channel, steps: DrillSteps(runner, channel, exporter, verification, snapshots: drillSnapshots),
+            listener: listensForDrills ? DrillListener(leadership.configuration) : nil)
         operations = SiteOperations(
             runner, SiteDataReload(channel, exporter, truncatedLog, journal, copies: copies), SiteAdoption(exporter),
             drill)

@@ -58,7 +58,7 @@ import Testing
             try Lab.eventually("the bridge is healthy") {
                 try lab.wolfscale("status", at: standby, expecting: nil).hasPrefix("Healthy")
             }
-            try lab.wolfscale("drill start --yes", at: standby)
+            #expect(try lab.wolfscale("drill start --yes", at: standby).contains("if this site takes over"))
             try lab.execute(
                 ["CREATE USER drill", "DELETE FROM orders", "INSERT INTO customers VALUES (2147483000, 'drill')"],
                 at: node)

@@ -127,6 +127,8 @@ public final class DrillLab {
             ["SELECT NEXTVAL(numbers)", "UPDATE customers SET name = RAND() WHERE id = 10"],
             at: primary.cluster.nodes[0])
         try requireWritable(cluster)
+        let port = try testClientPort(of: agent)
+        try writeAsTestClient(at: port)
         for (index, kind) in writes.enumerated() {
             try execute(kind.statements, at: cluster.nodes[index % cluster.nodes.count])
         }
@@ -140,6 +142,7 @@ public final class DrillLab {
                 try wolfscale("drill status", at: agent).contains("connect to")
             }
             try requireWritable(cluster)
+            try writeAsTestClient(at: port)
         case .agentKilledWhileDiscarding:
             try wolfscale("drill end --no-wait", at: agent)
             usleep(.random(in: 0...300_000))
@@ -148,6 +151,7 @@ public final class DrillLab {
         }
         let output = try wolfscale("drill end --json", at: agent)
         let report = try JSONSerialization.jsonObject(with: Data(output.utf8)) as? [String: Any] ?? [:]
+        guard (try? testClient(at: port)) == nil else { throw LabError("the drill's address still works") }
         guard interruption == .primarySiteLost || report["sites_equal"] as? Bool == true else {
             throw LabError("the sites were not found equal: \(output)")
         }
@@ -156,6 +160,32 @@ public final class DrillLab {
         }
         try requireEqual()
         return report
+    }
+
+    private func testClientPort(of agent: LabNode) throws -> Int {
+        try Lab.eventually("the drill has an address") {
+            let output = try wolfscale("drill status --json", at: agent)
+            let status = try JSONSerialization.jsonObject(with: Data(output.utf8)) as? [String: Any]
+            return (status?["address"] as? String)?.split(separator: ":").last.flatMap { Int($0) }
+        }
+    }
+
+    private func testClient(at port: Int) throws -> SQLSession {
+        try SQLSession(
+            SQLConfiguration(
+                address: .tcp(host: "127.0.0.1", port: port), user: LabNode.user, password: LabNode.password,
+                database: LabNode.schema, readTimeout: .seconds(30)))
+    }
+
+    /// The large value fills the buffers of the agent, which forwards the connection, in both directions.
+    private func writeAsTestClient(at port: Int) throws {
+        let session = try Lab.eventually("the drill's address works") { try testClient(at: port) }
+        defer { session.close() }
+        try session.query("UPDATE customers SET name = 'forwarded' WHERE id = 98")
+        let large = String(repeating: "0123456789", count: 400_000)
+        guard try session.query("SELECT \(literal: large) AS large").scalar == large else {
+            throw LabError("the drill's address has changed a value")
+        }
     }
 
     private func restart(_ agent: LabNode) throws {

@@ -26,6 +26,8 @@ struct DrillRecord: Codable, Equatable {
     var limitSeconds: Int = 0
     var expiry: Date?
     var compares: Bool = true
+    /// The port that the test clients were given. It stays the same across restarts of the agent.
+    var port: Int?
     /// What the site has of the log.
     var held: GTIDState = GTIDState()
     /// The sequence number of the drill's last transaction. The membership accepts the site's GTIDs up to there

@@ -10,6 +10,7 @@ import Probes
 import Reconciler
 import ReplicatedLog
 import Replication
+import WANLink
 
 /// Makes a standby site writable for a test, and later discards all that the test has written. (B10, decision 68)
 ///
@@ -22,16 +23,19 @@ final class SiteDrill: SiteOperationSteps, GaleraSiteComponent {
     private let runner: SiteOperationRunner
     private let channel: BridgeReplicaChannel
     private let steps: DrillSteps
+    /// Nil in a simulation, which has no sockets.
+    private let listener: DrillListener?
     /// The step of the last attempt that failed.
     private var failedStep: DrillStatus.State?
 
     private static let takeoverWaitMax: Duration = .seconds(30)
     private static let openingsMax: Int = 3
 
-    init(_ runner: SiteOperationRunner, _ channel: BridgeReplicaChannel, steps: DrillSteps) {
+    init(_ runner: SiteOperationRunner, _ channel: BridgeReplicaChannel, steps: DrillSteps, listener: DrillListener?) {
         self.runner = runner
         self.channel = channel
         self.steps = steps
+        self.listener = listener
     }
 
     var site: GaleraSite { channel.site }
@@ -53,7 +57,12 @@ final class SiteDrill: SiteOperationSteps, GaleraSiteComponent {
 
     var status: DrillStatus {
         var status: DrillStatus = steps.record.status
-        if state == .open, site.usableNodes.allSatisfy(\.isWritable) { status.endpoints = site.usableNodes.map(\.name) }
+        // A command waits for the endpoints, so they come with the address, or with the reason why there is none.
+        let isListenerDue: Bool = listener.map { $0.address == nil && failure == nil } ?? false
+        if state == .open, !isListenerDue, site.usableNodes.allSatisfy(\.isWritable) {
+            status.address = listener?.address?.description
+            status.endpoints = site.usableNodes.map(\.name)
+        }
         status.failure = failure ?? status.failure
         if isStuck { status.failure?.append("; `wolfscale status` shows what to do") }
         if state == .catchingUp { status.failure = status.failure ?? site.state.trouble.map(site.named) }
@@ -136,6 +145,7 @@ final class SiteDrill: SiteOperationSteps, GaleraSiteComponent {
             $0.status.endReason = reason
             $0.advance(to: .discarding, at: clock.date)
         }
+        listener?.close()
         steps.report("the drill ends, because \(reason); its writes are being discarded")
         site.reconciler.handle(.drill(isOpen: false))
         runner.interrupt()
@@ -176,14 +186,31 @@ final class SiteDrill: SiteOperationSteps, GaleraSiteComponent {
                     try steps.update { $0.status.failure = "\(error)" }
                     try windDown(because: "it could not begin")
                 }
-            // The end of the drill interrupts this sleep.
-            case .open: try await clock.sleep(for: .seconds(3_600))
+            case .open: try await serveTestClients()
             case .discarding: try await steps.discard()
             case .catchingUp: try await steps.catchUp()
             case .comparing: try await steps.compare()
             case .none, .finished: return
             }
         }
+    }
+
+    /// Runs until the end of the drill interrupts it.
+    private func serveTestClients() async throws {
+        let configured: Int = configuration.galera.drillPort
+        defer { listener?.close() }
+        try await listener?.open(port: configured == 0 ? steps.record.port ?? 0 : configured) { [weak self] in
+            self?.nodeForTestClients
+        }
+        if let port = listener?.address?.port, port != steps.record.port { try steps.update { $0.port = port } }
+        failedStep = nil
+        while true { try await clock.sleep(for: .seconds(3_600)) }
+    }
+
+    /// All test clients use one node, as those of the proxy do, so that they do not fail each other's certification.
+    private var nodeForTestClients: PeerAddress? {
+        guard state == .open, site.policy == .drill else { return nil }
+        return site.chosen?.address
     }
 
     func didFail(_ error: any Error) {
