@@ -119,7 +119,7 @@ package struct SQLLogin: Sendable {
     static let withoutQueryLimits: SQL = "SET SESSION sql_select_limit = 18446744073709551615, sql_big_selects = 1"
 
     /// The server ends a transaction or a result that the agent has stopped attending to, and so releases its locks.
-    private static let deadlines: SQL = """
+    static let deadlines: SQL = """
         SET SESSION idle_transaction_timeout = \(GuardStatement.waitSecondsMax), idle_write_transaction_timeout = 0, \
         idle_readonly_transaction_timeout = 0, net_write_timeout = \(GuardStatement.waitSecondsMax)
         """

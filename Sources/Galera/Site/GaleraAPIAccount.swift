@@ -77,7 +77,7 @@ final class GaleraAPIAccount: NodeComponent {
         }
         var login = node.login
         // The server's limits apply to applications' queries.
-        login.initStatements.removeAll { $0 == SQLLogin.withoutQueryLimits }
+        login.initStatements.removeAll { $0 == SQLLogin.withoutQueryLimits || $0 == SQLLogin.deadlines }
         (login.user, login.password, login.database) = (
             Self.user, credentials.password, configuration.database.database
         )
