@@ -36,13 +36,16 @@ public struct ClusterOverview: Sendable, Hashable, Codable {
         var atRiskSeconds: Double?
         var warning: Problem?
         var hasOrphans: Bool
+        /// The writes that keep the member's site from taking over automatically.
+        var excessiveLoss: String?
 
         public init(
             site: BridgeSiteStatus? = nil, lagSeconds: Double? = nil, atRiskSeconds: Double? = nil,
-            warning: Problem? = nil, hasOrphans: Bool = false
+            warning: Problem? = nil, hasOrphans: Bool = false, excessiveLoss: String? = nil
         ) {
             (self.site, self.lagSeconds, self.atRiskSeconds) = (site, lagSeconds, atRiskSeconds)
             (self.warning, self.hasOrphans) = (warning, hasOrphans)
+            self.excessiveLoss = excessiveLoss
         }
     }
 
@@ -114,6 +117,12 @@ private struct RootCauseFinder {
             return !waitsForOtherSite && !(problem.code.map(Self.symptoms.contains) ?? false)
         }
         if let (member, problem) = causes.first(where: { $0.problem.code == .majorityLost }) {
+            return cause(problem, at: member)
+        }
+        // An offline primary site is expected to be replaced automatically, so its own advice names no failover.
+        if !online.contains(where: { $0.id == primary }),
+            let (member, problem) = causes.first(where: { $0.problem.code == .failoverLossLimit })
+        {
             return cause(problem, at: member)
         }
         // Most other steps need a leader.

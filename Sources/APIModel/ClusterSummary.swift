@@ -60,6 +60,9 @@ extension ClusterStatus {
         if primary.condition?.code == .commitsStalled {
             return "No writes: commits do not complete at \(source), the primary site."
         }
+        if members.contains(where: { $0.condition?.code == .twoPrimaries }) {
+            return "Degraded: two sites claim to be the primary, and both may take writes."
+        }
         if primary.condition?.code == .nodeStalled { return "Degraded: a Galera node of \(source) is stalled." }
         if primary.condition?.isDifference == true {
             return "Degraded: applications write at \(source), but its data may be wrong."

@@ -90,8 +90,14 @@ struct BridgeAnswers: OverviewAnswers {
             guard let delayed = standbys.first else { return "Not possible, because there is no other site." }
             return "Manual, because \(delayed.siteName) is delayed. It must first apply its backlog."
         }
-        let ready: [MemberStatus] = standbys.filter {
-            details[$0.id]?.site?.state == "replica" && $0.state != .offline && !$0.isDelayed
+        let candidates: [MemberStatus] = standbys.filter { $0.state != .offline && !$0.isDelayed }
+        if candidates.allSatisfy({ details[$0.id]?.excessiveLoss != nil }), let next = candidates.first,
+            let loss = details[next.id]?.excessiveLoss
+        {
+            return "Manual, because \(next.siteName) would lack \(loss)."
+        }
+        let ready: [MemberStatus] = candidates.filter {
+            details[$0.id]?.site?.state == "replica" && details[$0.id]?.excessiveLoss == nil
         }
         guard let next = ready.min(by: { details[$0.id]?.lagSeconds ?? 0 < details[$1.id]?.lagSeconds ?? 0 }) else {
             if let rising = standbys.first(where: { details[$0.id]?.site?.state == "promoting" && $0.state != .offline }

@@ -87,6 +87,7 @@ public struct ProblemCode: RawRepresentable, Sendable, Hashable, Codable {
     public static let awaitingLease: Self = Self(rawValue: "awaiting_lease")
     public static let awaitingAdoption: Self = Self(rawValue: "awaiting_adoption")
     public static let captureInterrupted: Self = Self(rawValue: "capture_interrupted")
+    public static let logFilling: Self = Self(rawValue: "log_filling")
     public static let logFull: Self = Self(rawValue: "log_full")
     public static let binlogOff: Self = Self(rawValue: "binlog_off")
     public static let nodeInconsistent: Self = Self(rawValue: "node_inconsistent")
@@ -100,4 +101,7 @@ public struct ProblemCode: RawRepresentable, Sendable, Hashable, Codable {
     public static let siteReload: Self = Self(rawValue: "site_reload")
     public static let rowsUnchecked: Self = Self(rawValue: "rows_unchecked")
     public static let agentReplacement: Self = Self(rawValue: "agent_replacement")
+    public static let agentOutdated: Self = Self(rawValue: "agent_outdated")
+    public static let twoPrimaries: Self = Self(rawValue: "two_primaries")
+    public static let failoverLossLimit: Self = Self(rawValue: "failover_loss_limit")
 }

@@ -40,7 +40,7 @@ package final class ClusterStatusReporter: NodeComponent {
             details[member.id] = report(of: member).map {
                 ClusterOverview.MemberDetails(
                     site: $0.site, lagSeconds: $0.lagSeconds, atRiskSeconds: $0.atRiskSeconds, warning: $0.warning,
-                    hasOrphans: $0.orphans != nil)
+                    hasOrphans: $0.orphans != nil, excessiveLoss: $0.excessiveLoss)
             }
         }
         status.overview = ClusterOverview(
@@ -49,13 +49,15 @@ package final class ClusterStatusReporter: NodeComponent {
         return status
     }
 
-    /// The longest time from the loss of the primary's host until its successor may take writes.
+    /// The longest time from the loss of the primary's host or database until its successor may take writes.
     private var failoverTime: Duration {
         let election: Duration = .milliseconds(configuration.cluster.electionTimeoutMaxMs)
         guard membership.isBridge else { return election }
         let lease: SiteWriteLease = SiteWriteLease(
             electionTimeout: .milliseconds(configuration.cluster.electionTimeoutMinMs))
-        return election + lease.duration + SiteWriteLease.fencingTime
+        // An agent that has lost all its nodes needs some probes to notice, and gives Galera 6 s to recover.
+        let handover: Duration = .seconds(8) + .milliseconds(4 * configuration.galera.probeIntervalMs)
+        return max(election, handover) + lease.duration + SiteWriteLease.fencingTime
     }
 
     /// The member's latest report, however old.

@@ -38,6 +38,8 @@ package protocol BackendLifecycle: AnyObject, Sendable {
     func stop() async throws
     /// The last log entry that no power cut can take from the database. The log keeps all later ones.
     var storedLSN: LSN { get }
+    /// Whether the agent's state is outdated, so that it must start over as a new member.
+    var mustRejoin: Bool { get }
 }
 
 /// A backend's own rules for the commands that change members or the leader.
@@ -129,6 +131,7 @@ package protocol ClientRouteSource: ServingStateSource {
 extension DatabaseBackend {
     package func prepareToStop() async {}
     package var storedLSN: LSN { appliedLSN }
+    package var mustRejoin: Bool { false }
 
     package var isPrimary: Bool { state == .primary }
     package func prepareHandover() async {}

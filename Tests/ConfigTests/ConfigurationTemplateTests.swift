@@ -37,9 +37,7 @@ import Testing
         return lines.filter { line in
             if line.hasPrefix("[") { isGalera = line == "[galera]" }
             return !isGalera || line.hasPrefix("[")
-                || ["probe_interval_ms", "batch_apply", "row_check", "service_accounts", "transfer_port", "drill_port"]
-                    .contains(
-                        where: line.hasPrefix)
+                || SettingDefinition.all.contains { $0.section == "galera" && line.hasPrefix("\($0.name) = ") }
         }
     }
 

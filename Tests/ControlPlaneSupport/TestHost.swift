@@ -12,12 +12,14 @@ import Replication
 package final class TestHost {
     package var configuration: Configuration = Configuration()
     package var disk: SimulatedDisk = SimulatedDisk()
+    /// Makes the log roll over after so few bytes that a test can fill it. Nil leaves the default.
+    package var segmentBytesMax: Int?
     package var clockRatePerMille: UInt64 = 1_000
     /// Determines the node's election timeouts.
     package var seed: UInt64
     package let identity: MemberIdentity
     package let logger: Logger
-    let store: NodeStateStore
+    package let store: NodeStateStore
 
     /// A host whose log begins with `membership`.
     ///
@@ -43,6 +45,7 @@ package final class TestHost {
     /// An empty host that has just been admitted in place of `lost`.
     package init(replacing lost: TestHost, log: LogIncarnationID, welcome: PeerAnswer.JoinAcceptance) throws {
         configuration = lost.configuration
+        segmentBytesMax = lost.segmentBytesMax
         seed = lost.seed &+ 1
         identity = MemberIdentity(
             clusterName: welcome.clusterName, clusterID: welcome.clusterID, nodeID: lost.identity.nodeID,

@@ -48,6 +48,7 @@ package final class TestNode: NodeComponent, PeerMessengerDelegate {
         let (configuration, identity, logger) = (host.configuration, host.identity, host.logger)
         var options = WALOptions()
         (options.zeroAheadBytes, options.reservesSpace) = (0, false)
+        options.segmentBytesMax = host.segmentBytesMax ?? options.segmentBytesMax
         options.nowMs = { [clock = cluster.clock] in UInt64(clock.date.timeIntervalSince1970 * 1_000) }
         var timing = configuration.raftConfiguration(identity.number)
         timing.seed = host.seed &+ cluster.clock.now.nanoseconds

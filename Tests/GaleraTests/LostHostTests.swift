@@ -1,5 +1,6 @@
 import APIModel
 import ClusterCore
+import Config
 import ControlPlaneSupport
 import GaleraModel
 import Platform
@@ -84,7 +85,10 @@ import Testing
     }
 
     @Test func aJoinWithANewUUIDSaysWhatToDoIfNoOtherSiteCanTakeOver() async throws {
-        try await ModelBridge.with(ModelBridge.Layout(sizes: [1, 1], hasWitness: true)) { bridge, a, b in
+        try await ModelBridge.with(ModelBridge.Layout(sizes: [1, 1], hasWitness: true)) {
+            // The witness is to win the election.
+            $0.cluster.disableAutoElection = $0.node.site == "b"
+        } _: { bridge, a, b in
             try await bridge.commit(1, at: a)
             b.isComparisonStalled = true
             _ = try await b.backend.resyncSite(SiteReloadRequest())

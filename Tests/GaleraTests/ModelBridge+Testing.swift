@@ -1,5 +1,6 @@
 import APIModel
 import ClusterCore
+import Config
 import ControlPlaneSupport
 import GaleraModel
 import Platform
@@ -9,10 +10,10 @@ import Testing
 extension ModelBridge {
     /// Calls `test` with a healthy bridge, its primary site (db1) and its standby site (db2).
     static func with(
-        _ layout: Layout = Layout(),
+        _ layout: Layout = Layout(), configure: @escaping @NodeLoop (inout Configuration) -> Void = { _ in },
         _ test: @escaping @NodeLoop (ModelBridge, ModelSite, ModelSite) async throws -> Void
     ) async throws {
-        try await simulate(layout) { bridge in
+        try await simulate(layout, configure: configure) { bridge in
             try await bridge.start()
             try await bridge.clock.sleep(for: .seconds(2))
             try await test(bridge, bridge.sites[0], bridge.sites[1])

@@ -107,7 +107,7 @@ import Testing
     }
 
     @Test func whatStandsStillIsNamed() {
-        for stall in [SiteProblem.ReplicationStall.capture, .fullLog] {
+        for stall in [SiteProblem.ReplicationStall.capture, .fullLog(binlogsLastFor: nil)] {
             #expect(find(running, isSource: true) { $0.stall = stall } != nil)
         }
         for stall in [SiteProblem.ReplicationStall.applierStalled, .fetching(reason: "error 2003")] {

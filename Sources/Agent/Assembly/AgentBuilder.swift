@@ -45,6 +45,7 @@ struct AgentBuilder {
             pidFile: MariaDBPaths(dataDirectory: configuration.node.dataDirectory).pidFile, clock: clock, logger: logger
         )
         try AgentStartupChecks(configuration: configuration).run()
+        let rejoin: RejoinRequest? = try RejoinRequest.begin(in: directory)
         let store = try NodeStateStore.openOrReplace(in: directory, logger: logger)
         let network = try await startNetwork()
         let tls = try ListenerCertificates(configuration)
@@ -53,11 +54,12 @@ struct AgentBuilder {
             attached: try UnmanagedMariaDB(
                 configuration, number: NodeNumber(1), clock: clock, threads: threads, logger: logger), clock: clock,
             logger: logger
-        ).run(mode)
+        ).run(rejoin.map { .rejoin($0.addresses) } ?? mode)
+        try rejoin?.finish(in: directory)
         let log = try OpenedRaftLog.open(directory.wal, options: try configuration.logOptions(), logger: logger)
         try KeyRing(configuration).saveLegacyKey()
 
-        let (failures, failureSink) = AsyncStream.makeStream(of: String.self, bufferingPolicy: .bufferingOldest(1))
+        let (failures, failureSink) = AsyncStream.makeStream(of: NodeFailure.self, bufferingPolicy: .bufferingOldest(1))
         let node = try await makeNode(start.identity, log, store, network, tls) { failureSink.yield($0) }
         await node.start()
         if start.isCopyQuicker { await node.backend.serverRepair?.beginWithCopy() }
@@ -78,12 +80,12 @@ struct AgentBuilder {
 
     /// Creates the node. This reads a few small files on the node's loop, which is still idle.
     ///
-    /// - Parameter failed: Called once, when the log cannot be written any more.
+    /// - Parameter failed: Called when the node must end.
     @NodeLoop
     private func makeNode(
         _ identity: MemberIdentity, _ log: OpenedRaftLog, _ store: NodeStateStore, _ network: PeerNetwork,
         _ tls: ListenerCertificates,
-        failed: @escaping @Sendable (String) -> Void
+        failed: @escaping @Sendable (NodeFailure) -> Void
     ) async throws -> Node {
         network.setIdentity(
             LocalHandshakeIdentity(clusterID: identity.clusterID, number: identity.number, id: identity.nodeID))
@@ -93,10 +95,10 @@ struct AgentBuilder {
         let environment = NodeEnvironment(
             configuration: configuration, identity: identity, replica: replica, store: store, transport: network,
             clock: clock, threads: threads, logger: logger)
-        let consensus = Consensus(environment, failed: failed)
+        let consensus = Consensus(environment) { failed(.logFailed($0)) }
         let relayServer = try await startServer(of: consensus.relay, identity, tls)
         consensus.relay.server = relayServer
-        return try Node(consensus, network: network, relayServer: relayServer, tls: tls)
+        return try Node(consensus, network: network, relayServer: relayServer, tls: tls) { failed(.outdated($0)) }
     }
 
     /// Listens for other members. Until the node starts, requests can be sent, but incoming ones are refused.

@@ -52,6 +52,7 @@ struct RaftLogInitializer: Sendable {
         switch mode {
         case .bootstrap: return PreparedLog(identity: try await bootstrap(newLog))
         case .join(let address, _): return try await join([address], newLog)
+        case .rejoin(let addresses): return try await join(addresses, newLog)
         case .resume:
             guard !configuration.cluster.peers.isEmpty else {
                 if hasDatabase { throw Self.databaseWithoutLog(directory) }

@@ -25,7 +25,8 @@ struct ReplacedAgentCheck {
             guard answer.isRefusal(.replaced(id: own.nodeID)) else { return }
             throw AgentError(
                 "\(own.nodeID) was replaced by a newer member of that name, and two agents must not manage one Galera cluster. "
-                    + "Run `systemctl disable --now wolfscale` on this host")
+                    + "Run `systemctl disable --now wolfscale` on this host. If this host is that member, and was restored from an "
+                    + "older snapshot, move node.data_dir aside instead, and run `wolfscale join \(member.address)`")
         }
     }
 }

@@ -24,6 +24,8 @@ package enum NodeStartMode: Sendable, Equatable {
     case join(String, JoinToken? = nil)
     /// Resumes an existing membership, or else joins through `cluster.peers`.
     case resume
+    /// Joins through any of these members, after the agent has discarded its outdated state.
+    case rejoin([String])
 }
 
 /// Runs the agent until it is stopped or fails.
@@ -33,8 +35,10 @@ package enum NodeStartMode: Sendable, Equatable {
 package func runAgent(configuration: Configuration, mode: NodeStartMode, stopsOnHangup: Bool = false) async throws {
     let logger = prepareProcess(stopsOnHangup: stopsOnHangup)
     let (node, listeners) = try await AgentBuilder(configuration: configuration, logger: logger).assemble(mode)
-    try await serve(
-        node, listeners + [PlannedStopAnnouncer(node: node.node)], stopsOnHangup: stopsOnHangup, logger: logger)
+    do {
+        try await serve(
+            node, listeners + [PlannedStopAnnouncer(node: node.node)], stopsOnHangup: stopsOnHangup, logger: logger)
+    } catch is RejoinRequest { try RejoinRequest.restartProcess() }
 }
 
 /// Sets up signals, the allocator and metrics for an agent or a standalone proxy, and returns its logger.
@@ -64,15 +68,21 @@ private struct PlannedStopAnnouncer: Service {
     }
 }
 
-/// The node as a service: it runs until the shutdown, or until its log fails.
+/// Why a node ends without a signal.
+enum NodeFailure: Sendable {
+    case logFailed(String)
+    case outdated(RejoinRequest)
+}
+
+/// The node as a service: it runs until the shutdown, or until it fails.
 final class NodeLifecycleService: Service {
     let node: Node
     /// Holds the data directory's lock while the node runs.
     private let directory: AgentDataDirectory
-    private let failures: AsyncStream<String>
+    private let failures: AsyncStream<NodeFailure>
     private let readiness: ServiceReadiness
 
-    init(node: Node, directory: AgentDataDirectory, failures: AsyncStream<String>, readiness: ServiceReadiness) {
+    init(node: Node, directory: AgentDataDirectory, failures: AsyncStream<NodeFailure>, readiness: ServiceReadiness) {
         self.node = node
         self.directory = directory
         self.failures = failures
@@ -86,11 +96,16 @@ final class NodeLifecycleService: Service {
         } onGracefulShutdown: {
             SystemdNotifier.send("STOPPING=1\nSTATUS=handing over")
         }
-        if let failed {
-            await node.fail(failed)
-            throw AgentError(failed)
+        switch failed {
+        case .logFailed(let reason):
+            await node.fail(reason)
+            throw AgentError(reason)
+        case .outdated(let request):
+            await node.stop()
+            try request.save(in: directory)
+            throw request
+        case nil: await node.stop()
         }
-        await node.stop()
     }
 }
 

@@ -48,6 +48,8 @@ final class Node: NodeComponent {
     private let hooks: EventHooks
     private let prefetch: PrefetchService
     private var timers: [ScheduledTimer] = []
+    /// Called when the node must end, so that the agent can join again.
+    private let onRejoin: @Sendable (RejoinRequest) -> Void
 
     // MARK: Status
 
@@ -92,7 +94,11 @@ final class Node: NodeComponent {
     private static let reconcileInterval = Duration.milliseconds(500)
     private static let alarmInterval: Duration = .seconds(1)
 
-    init(_ consensus: Consensus, network: PeerNetwork, relayServer: BinlogServer, tls: ListenerCertificates) throws {
+    init(
+        _ consensus: Consensus, network: PeerNetwork, relayServer: BinlogServer, tls: ListenerCertificates,
+        onRejoin: @escaping @Sendable (RejoinRequest) -> Void
+    ) throws {
+        self.onRejoin = onRejoin
         let (environment, configuration) = (consensus.environment, consensus.configuration)
         self.environment = environment
         self.network = network
@@ -179,9 +185,10 @@ final class Node: NodeComponent {
         permits.resendRequests()
         peers.sendReport()
         cluster.routingChanged()
-        // A server that falls behind the log is rebuilt automatically, and a witness keeps no backlog for others.
-        let mayLeaveBehind: Bool = configuration.capabilities.controlsServer || !configuration.node.role.hasDatabase
-        purger.checkpoint(applied: backend.storedLSN, mayLeaveBehind: mayLeaveBehind)
+        purger.checkpoint(applied: backend.storedLSN)
+        guard backend.mustRejoin else { return }
+        let others: [Member] = cluster.knownMembership.members.filter { $0.number != identity.number }
+        onRejoin(RejoinRequest(addresses: others.map(cluster.address)))
     }
 
     private func checkAlarms() {

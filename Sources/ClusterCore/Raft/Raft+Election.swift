@@ -224,6 +224,10 @@ extension Raft {
         let overtakesLease = role == .leader || follower.mayTrustLeader(now, timing)
         if request.isPreVote {
             refusal = preVoteRefusal(request, now)
+            // A bridge's witness normally lets the sites campaign first. This site needs its log, so waiting is useless.
+            if refusal == .logIsBehind, role == .follower, !canServe, membership.isBridge {
+                electionDeadline = min(electionDeadline, now)
+            }
         } else if request.round > term, !request.overridesLeader, hasLeaderContact(now) {
             refusal = .leaderIsAlive
         } else {

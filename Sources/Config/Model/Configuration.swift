@@ -148,6 +148,7 @@ package struct Configuration: Sendable, Equatable {
         package enum RowCheckMode: String, Sendable, CaseIterable { case repair, report, off }
 
         package var probeIntervalMs = 500
+        package var failoverLossLimitSeconds: Int = 60
         package var batchApply = true
         package var rowCheck: RowCheckMode = .repair
         package var serviceAccounts: [String] = []

@@ -151,7 +151,7 @@ extension SettingDefinition {
         ),
         .integer(
             "wal.max_size_mb", \.wal.maxSizeMB, 64...1_000_000_000,
-            "The maximum size of the log. In a cluster, a member that needs older entries gets a copy of a database. On a Galera bridge, the agent pauses reading the binlog while its backlog fills the log."
+            "The maximum size of the log. In a cluster, a member that needs older entries gets a copy of a database. On a Galera bridge, such a site is resynchronised if another site or the backups wait for the log. Otherwise the agent pauses reading the binlog."
         ),
         .integer(
             "wal.max_fragment_kb", \.wal.maxFragmentKB, 64...32_768,
@@ -265,6 +265,9 @@ extension SettingDefinition {
         .integer(
             "galera.probe_interval_ms", \.galera.probeIntervalMs, 50...60_000,
             "How often the agent probes each Galera node."),
+        .integer(
+            "galera.failover_loss_limit_seconds", \.galera.failoverLossLimitSeconds, 5...1_000_000_000,
+            "This site does not take over automatically if it would lack more than this many seconds of writes."),
         .boolean(
             "galera.batch_apply", \.galera.batchApply,
             "Whether a standby site commits waiting transactions together. Its binlog then has one GTID for each batch."

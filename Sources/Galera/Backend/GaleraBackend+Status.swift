@@ -34,7 +34,8 @@ extension GaleraBackend {
     }
 
     package var warnings: [Problem] {
-        var warnings: [Problem] = [operations.drill.warning].compactMap(\.self)
+        var warnings: [Problem] = [operations.drill.warning, site.rollback.warning, consensus.claims.warning]
+            .compactMap(\.self)
         warnings += site.discovery.unreachableMembers.map {
             Problem(
                 .nodeUnreachable, reason: $0,
@@ -59,6 +60,7 @@ extension GaleraBackend {
     package var problem: Problem? {
         if let problem = environment.logProblem(leads: false) { return problem }
         if let problem = monitor.problem, problem.code.blocksOperations { return problem }
+        if let problem = site.lossLimit.problem { return problem }
         return operations.urgentProblem ?? monitor.problem.map(operations.explain) ?? rowCheck.differences.problem
     }
 

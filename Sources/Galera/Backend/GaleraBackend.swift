@@ -101,6 +101,11 @@ package final class GaleraBackend: DatabaseBackend, GaleraSiteComponent {
         applyDelay.obstacleToHolding = { [weak runner] in
             if case .refuse(let reason)? = runner?.policy.decide(.hold) { reason } else { nil }
         }
+        consensus.gate = site.rollback
+        site.rollback.hasUnfinishedOperation = { [weak runner] in
+            (runner?.policy.facts).map { $0.running != nil || $0.unfinishedResync != nil } == true
+        }
+        site.rollback.willAbandonSite = { [weak self] in self?.abandonSite() }
         cluster.subscribe { [weak self] in self?.handle($0) }
     }
 
@@ -113,6 +118,7 @@ package final class GaleraBackend: DatabaseBackend, GaleraSiteComponent {
     }
 
     package func reconcile() {
+        if site.rollback.hasAbandonedSite { return }
         applyDelay.reconcile(applied: appliedLSN)
         site.checkSettingsIfDue()
         site.strictMode.reconcile()
@@ -135,12 +141,24 @@ package final class GaleraBackend: DatabaseBackend, GaleraSiteComponent {
         if skipsGapAutomatically { skipping.startIfDue { try await self.starter.skipGap() } }
     }
 
-    /// Whether no other site will ask for a resynchronisation, until which nothing would be shipped or backed up.
+    /// Whether to resume the capture after a gap before another site asks for a resynchronisation. Until then, nothing is
+    /// shipped or backed up. The next base backup has the transactions of the gap.
     private var skipsGapAutomatically: Bool {
-        // No other site needs the lost transactions, and the next base backup has them.
-        if starter.isStuck { return cluster.isOnlyDatabase }
+        if starter.isStuck { return cluster.isOnlyDatabase || starter.mayGiveUpBinlogs }
         return continuity.unproven != nil && site.isSource && site.state.isRunning
-            && cluster.otherSites.allSatisfy(cluster.isDelayed)
+            && cluster.otherSites.allSatisfy {
+                cluster.isDelayed($0) || consensus.claims.hasBackups && cluster.isSilent($0.number)
+            }
+    }
+
+    package var mustRejoin: Bool { site.rollback.mustRejoin }
+
+    /// Stops all that an outdated agent does to its site.
+    private func abandonSite() {
+        site.reconciler.stop()
+        site.stopPolling()
+        capture.detach()
+        operations.runner.interrupt()
     }
 
     /// Keeps this site the primary while its agent restarts.
@@ -207,7 +225,9 @@ package final class GaleraBackend: DatabaseBackend, GaleraSiteComponent {
     private func handle(_ event: ClusterEvent) {
         handover.handle(event)
         if case .raft(.membershipChanged(let membership, let lsn)) = event { continuity.note(membership, at: lsn) }
+        if case .raft(.leaderChanged) = event { site.rollback.reconcile() }
         guard case .report(let peer) = event, let report = cluster.reports[peer]?.content else { return }
+        site.rollback.check(report, of: peer)
         monitor.readReports()
         if let topology = report.topology, let member = cluster.knownMembership[peer] {
             site.native.rememberTopology(topology, of: member.id)
@@ -224,6 +244,8 @@ package final class GaleraBackend: DatabaseBackend, GaleraSiteComponent {
         report.delay = applyDelay.status
         report.topology = site.native.topology
         report.atRiskSeconds = unshipped.atRiskSeconds
+        report.primarySite = site.rollback.record
+        report.excessiveLoss = site.lossLimit.excessiveLoss
         report.captureWatermark = capture.watermark
         report.replicated =
             GTIDPosition(site.endpoints.flatMap { $0.observation?.slavePosition.gtids ?? [] }).description

@@ -57,6 +57,8 @@ package protocol NodeObserving: AnyObject, Sendable {
     func hasReloadMarker() async throws(SQLError) -> Bool
     /// Whether a drill has set the reload marker.
     func hasDrillMarker() async throws(SQLError) -> Bool
+    /// The record that the agent `member` has stored on this node; nil if there is none. It runs like a probe.
+    func primarySiteRecord(of member: String) async throws(SQLError) -> PrimarySiteRecord?
 
     /// The node's scheduled events; nil if it is read-only.
     func scheduledEvents() async throws(SQLError) -> SiteEventSchedulerState.Node?
@@ -135,6 +137,8 @@ package protocol NodeWriting: AnyObject, Sendable {
     /// - Returns: The sequence number that the transaction got.
     @discardableResult
     func commit(_ write: BookkeepingWrite, as sequence: UInt64) async throws(SQLError) -> UInt64
+    /// Stores the record of the agent `member` on this node only, without a GTID.
+    func store(_ record: PrimarySiteRecord, of member: String) async throws(SQLError)
     /// Makes the node log its cluster's writes in the domain that `wsrep_gtid_domain_id` shows.
     func restoreGTIDDomain() async throws(SQLError)
     /// Reads `gtid_strict_mode`.

@@ -60,7 +60,7 @@ extension SiteOperations {
                 .diverged, reason: "\(reason), but \(other.id) does not answer",
                 advice: "start it, or restore the link; then \(move)")
         }
-        if runner.needsForcedTakeover {
+        if runner.cannotBeCompared {
             return Problem(
                 .needsResync, reason: "this site must be compared with the primary site, whose agent does not answer",
                 action: "waiting for that agent",

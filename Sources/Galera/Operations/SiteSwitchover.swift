@@ -323,6 +323,7 @@ final class SiteSwitchover: GaleraSiteComponent {
                 risk: "This makes the site of \(identity.nodeID) the primary without asking \(other), \(heard).\n"
                     + "What that site wrote after LSN \(cluster.committed) is not here: it will be missing, and is exported there as "
                     + "orphans when it comes back. Writes that clients still make there now belong to it."
+                    + (site.lossLimit.excessiveLoss.map { "\nThis site will lack \($0)." } ?? "")
                     + (needsRepair ? trouble ?? "" : "") + (mayDiffer ? Self.differenceRisk : "")
                     + wrongDataRisk(at: own)
                     + (applyDelay.gap != nil && runner.policy.facts.running == nil ? Self.gapRisk : "")

@@ -52,6 +52,8 @@ final class GaleraSite: NodeComponent {
     private(set) lazy var service: NodeServiceControl = NodeServiceControl(self)
     private(set) lazy var native: NativeChannelTracker = NativeChannelTracker(self)
     private(set) lazy var filterGuard: FilteredChannelGuard = FilteredChannelGuard(self)
+    private(set) lazy var lossLimit: FailoverLossLimit = FailoverLossLimit(self)
+    private(set) lazy var rollback: RollbackDetector = RollbackDetector(self)
     /// Every node ever polled, indexed by ``GaleraNodeID``. Removed nodes keep their slots.
     private(set) var allEndpoints: [MonitoredGaleraNode] = []
     private(set) var choice = GaleraNodeChoice(id: nil, reason: "no endpoint has been probed yet")
@@ -154,6 +156,12 @@ final class GaleraSite: NodeComponent {
         for endpoint in polled { endpoint.close() }
     }
 
+    /// Stops probing and repairing the nodes. Unlike ``stop()``, this keeps the connections to them.
+    func stopPolling() {
+        isPolling = false
+        for endpoint in polled { for job in [endpoint.polling, endpoint.repairing] { job.cancel() } }
+    }
+
     /// - Parameter weight: The default is the lowest, so that configured nodes are preferred to discovered ones.
     func add(_ address: PeerAddress, weight: Int = 0, as origin: MonitoredGaleraNode.DiscoveryState) {
         let endpoint = MonitoredGaleraNode(address, weight: weight, origin: origin, in: self)
@@ -179,6 +187,8 @@ final class GaleraSite: NodeComponent {
         let sample: GaleraProbeResult
         do {
             let seen = continuity.complete(try await endpoint.connection.probe())
+            try await rollback.check(endpoint, seen)
+            if rollback.hasAbandonedSite { return }
             // The initial `read_only` is read once per start of the node, before the agent changes it.
             let hasRestarted = seen.nodeID != endpoint.observation?.nodeID
             let startedReadOnly = hasRestarted ? try await endpoint.connection.startedReadOnly() : nil
@@ -208,6 +218,7 @@ final class GaleraSite: NodeComponent {
             sample = .seen(service.apply(to: assessment, of: endpoint))
         } catch {
             (sample, endpoint.isIdle) = (Self.sample(error), false)
+            rollback.forget(endpoint)
             endpoint.hasTimedOut = error.kind == .timeout || error.kind == .busy
         }
         if Task.isCancelled { return }
@@ -215,6 +226,8 @@ final class GaleraSite: NodeComponent {
         endpoint.probedAt = begun
         if endpoint.tracker.handle(sample, now: clock.now) { verdictChanged(endpoint, from: before) }
         discovery.updateMembers()
+        rollback.reconcile()
+        if rollback.hasAbandonedSite { return }
         choose()
         guard case .seen = sample, let seen = endpoint.observation, endpoints.contains(where: { $0 === endpoint })
         else { return }

@@ -83,8 +83,12 @@ final class SiteContinuity: GaleraSiteComponent {
     /// Call this when the site has the primary site's data.
     func markProven() {
         record.unproven = nil
+        record.hasLogGap = nil
         record.mayLackAfter = [:]
     }
+
+    /// Records that the agent's log begins after what the site has applied.
+    func noteLogGap() { record.hasLogGap = true }
 
     func noteThatSiteMayLack(after sequence: UInt64, in domain: UInt32) { record.mayLack(after: sequence, in: domain) }
 

@@ -28,6 +28,7 @@ package final class ClusterView: @NodeLoop ReadOnlyRaftState {
     /// When each member last reported. Unlike the report, this is kept when the member's agent exits.
     package internal(set) var lastHeard: [NodeNumber: ClusterCore.Instant] = [:]
     package internal(set) var pause = AutoRepairPause()
+    package internal(set) var failoverLoss: FailoverLoss?
     /// Whether an administrator has paused automatic repairs.
     package var isPaused: Bool { pause.isActive(at: clock.date) }
     /// Whether this agent is shutting down.
@@ -131,7 +132,7 @@ package final class ClusterView: @NodeLoop ReadOnlyRaftState {
 
     /// The last entry that all other members have applied; nil if one has not reported. A delayed member applies from its
     /// own log, so what it has stored counts.
-    package var appliedByOthers: LSN? {
+    var appliedByOthers: LSN? {
         let reported: [LSN] = others.compactMap { report(of: $0.number) }.map { $0.delay?.storedLSN ?? $0.applied }
         return reported.count == others.count ? reported.reduce(.limit, min) : nil
     }
@@ -154,6 +155,12 @@ package final class ClusterView: @NodeLoop ReadOnlyRaftState {
 
     /// Whether the leader reports that its log no longer has the entries that this node needs.
     package var isLeftBehind: Bool { leader.flatMap { reports[$0]?.content.leftBehind?.contains(node) } ?? false }
+
+    /// Like ``isLeftBehind``, unless this log was restarted and has caught up since the leader's report.
+    package var lacksPurgedEntries: Bool {
+        guard isLeftBehind, let report = leader.flatMap({ reports[$0]?.content }) else { return false }
+        return lastTerm < report.lastTerm ?? .zero || last < report.committed?.lsn ?? report.applied
+    }
 
     // MARK: Reports
 

@@ -25,7 +25,9 @@ package final class PeerMessenger {
     private let cluster: ClusterView
     private let history: NodeEventAndStateWriter
     private let logger: Logger
+    private var storedLoss: FailoverLoss?
     private static let pauseKey = "pause"
+    private static let lossKey: String = "failover_loss"
 
     init(_ cluster: ClusterView, transport: any PeerTransport, history: NodeEventAndStateWriter, logger: Logger) {
         self.cluster = cluster
@@ -33,6 +35,9 @@ package final class PeerMessenger {
         self.history = history
         self.logger = logger
         client = PeerRequestClient(network: transport, logger: logger)
+        // Another member has the measurement too, and a store that cannot be read is reported below.
+        storedLoss = try? history.store.load(FailoverLoss.self, Self.lossKey)
+        cluster.failoverLoss = storedLoss
         do { cluster.pause = try history.store.load(AutoRepairPause.self, Self.pauseKey) ?? AutoRepairPause() } catch {
             logger.warning(
                 """
@@ -55,7 +60,8 @@ package final class PeerMessenger {
         report.lastTerm = cluster.lastTerm
         report.eraStart = cluster.eraStart
         report.termBeforeEra = cluster.eraStart.flatMap { cluster.term(at: $0.previous) }
-
+        report.committed = cluster.term(at: cluster.committed).map { RaftLogPosition(lsn: cluster.committed, term: $0) }
+        report.failoverLoss = cluster.failoverLoss
         report.membership = cluster.replica.membershipLSN
         report.logAgeSeconds = cluster.completeAsOf.map {
             ((cluster.clock.now - $0) / .milliseconds(100)).rounded() / 10
@@ -65,11 +71,12 @@ package final class PeerMessenger {
         return report
     }
 
-    package func sendReport() {
+    /// Sends this node's report to `peer`, or to all other members.
+    package func sendReport(to peer: NodeNumber? = nil) {
         guard let local = cluster.localMember else { return }
         var report = local.ownReport
         do {
-            for member in cluster.others {
+            for member in cluster.others where peer == nil || member.number == peer {
                 report.apiKey = local.apiKey(for: member.number)
                 sendControl(PeerMessage.encode(report: try ByteBuffer(json: report)), to: member.number)
                 // A silent member may be replying to an old address of this node.
@@ -91,6 +98,7 @@ package final class PeerMessenger {
         cluster.reports[peer] = ReceivedPeerReport(content: report, at: now)
         cluster.lastHeard[peer] = now
         if let pause = report.pause { merge(pause) }
+        if let loss = report.failoverLoss, cluster.failoverLoss.map(loss.isNewer) ?? true { record(loss) }
         cluster.publish(.report(from: peer))
         if let known = report.membership { sendMembership(to: peer, ifNewerThan: known) }
         cluster.routingChanged()
@@ -105,6 +113,14 @@ package final class PeerMessenger {
                 "cannot send the membership to a member. The agent retries; if this repeats, report it as a bug",
                 metadata: ["error": "\(error)"])
         }
+    }
+
+    /// Keeps the newest measurement of what a failover would lose. The following reports carry it.
+    package func record(_ loss: FailoverLoss) {
+        cluster.failoverLoss = loss
+        guard storedLoss.map(loss.outdates) ?? true else { return }
+        storedLoss = loss
+        history.later { [key = Self.lossKey] in try $0.save(loss, as: key) }
     }
 
     // MARK: Requests

@@ -74,6 +74,14 @@ package struct PeerStatusReport: Codable, Sendable {
     package var eraStart: LSN?
     /// The term of the entry before ``eraStart``.
     package var termBeforeEra: Term?
+    /// The sender's last committed entry.
+    package var committed: RaftLogPosition?
+    /// Sent by a bridge's sites: what they know of the primary site.
+    package var primarySite: PrimarySiteRecord?
+    /// The newest measurement that the sender has of what a bridge's failover would lose.
+    package var failoverLoss: FailoverLoss?
+    /// Sent by a standby site: the writes that keep it from taking over automatically.
+    package var excessiveLoss: String?
 
     /// Sent by a bridge's primary site: when its log last had all of the site's writes.
     package var captureWatermark: CaptureWatermark?

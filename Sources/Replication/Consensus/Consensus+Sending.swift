@@ -15,7 +15,7 @@ extension Consensus {
 
     /// Sends a peer its missing entries while the link has capacity, from the cache or from disk.
     package func pump(_ peer: NodeNumber) {
-        while !isReading(for: peer), network.bulkCapacity(to: peer) > 0,
+        while admits(peer), !isReading(for: peer), network.bulkCapacity(to: peer) > 0,
             let next = replica.nextAppend(to: peer, bytesMax: Self.messageBytesMax)
         {
             switch next {
@@ -27,6 +27,9 @@ extension Consensus {
 
     /// Restarts replication to a peer after a reconnect, because entries in flight may be lost.
     package func connected(_ peer: NodeNumber) {
+        gate?.connected(peer)
+        // A bridge's only voter waits for this report before it sends Raft messages.
+        if cluster.membership.isBridge { peers.sendReport(to: peer) }
         handle(.connectionReset(to: peer))
         pump(peer)
     }

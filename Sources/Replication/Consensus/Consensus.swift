@@ -17,6 +17,13 @@ package protocol LeaderBinlogCapture: AnyObject, Sendable {
     func detach()
 }
 
+/// Decides with which members this node exchanges Raft messages. The others are dropped, as on a broken link.
+@NodeLoop
+package protocol RaftMessageGate: AnyObject, Sendable {
+    func admitsMessages(with peer: NodeNumber) -> Bool
+    func connected(_ peer: NodeNumber)
+}
+
 /// Connects the ``ReplicatedLog`` to the network, the clock and the disk. Each commit goes from here directly to the
 /// capture, which sends the ACK, and to the relay.
 @NodeLoop
@@ -24,6 +31,8 @@ package final class Consensus: NodeComponent {
     package let environment: NodeEnvironment
     package let relay: BinlogRelay
     package weak var source: (any LeaderBinlogCapture)?
+    package weak var gate: (any RaftMessageGate)?
+    package let claims: LogClaims
     package private(set) lazy var members = MembershipAdministration(self)
     package internal(set) var feeds: [NodeNumber: PeerReplicationProgress] = [:]
 
@@ -51,6 +60,7 @@ package final class Consensus: NodeComponent {
         network = environment.peers.transport
         compressesForLinks = environment.configuration.link.compression == .lz4
         relay = BinlogRelay(environment)
+        claims = LogClaims(environment)
         self.writesInline = writesInline
         replica.onFailure = { [logger] error in
             logger.critical(
@@ -145,6 +155,8 @@ package final class Consensus: NodeComponent {
         if event != .tick { reviewTicker() }
     }
 
+    func admits(_ peer: NodeNumber) -> Bool { gate?.admitsMessages(with: peer) ?? true }
+
     private func takeSyncNotice() { if let notice = syncNotices.take() { durable(notice) } }
 
     private func durable(_ notice: WALSyncNotice) {
@@ -156,7 +168,7 @@ package final class Consensus: NodeComponent {
     /// Handles the control messages that concern replication, and ignores the others.
     package func received(_ message: PeerMessage, from peer: NodeNumber) {
         switch message {
-        case .raft(let bytes): received(control: bytes, from: peer)
+        case .raft(let bytes): if admits(peer) { received(control: bytes, from: peer) }
         case .report(let bytes): received(report: bytes, from: peer)
         case .membership(let bytes): received(membership: bytes, from: peer)
         case .tokens, .rebuild: break
@@ -185,6 +197,7 @@ package final class Consensus: NodeComponent {
     }
 
     package func received(bulk: ByteBuffer, from peer: NodeNumber) {
+        guard admits(peer) else { return reportQueuedBytes() }
         do {
             let decoded = try RaftMessageCodec.decode(bulk)
             var batches: [LogBatch] = []
@@ -273,7 +286,7 @@ package final class Consensus: NodeComponent {
     // MARK: Output
 
     private func apply(_ output: ReplicatedLog.Output) {
-        for outbound in output.messages {
+        for outbound in output.messages where admits(outbound.to) {
             if case .standby = outbound.message, !standbyCapablePeers.contains(outbound.to) { continue }
             network.sendControl(PeerMessage.encode(raft: RaftMessageCodec.encode(outbound.message)), to: outbound.to)
         }
@@ -338,50 +351,4 @@ package final class Consensus: NodeComponent {
         cluster.foundAddresses[member.number] = (member.address, address)
         applyMembership()
     }
-}
-
-/// The commands with which the control plane changes leadership, or recovers the log.
-extension Consensus {
-    package func campaign() { handle(.campaign) }
-    package func setMayLead(_ mayLead: Bool) { handle(.mayLead(mayLead)) }
-    package func transferLeadership(to target: NodeNumber?) { handle(.transferLeadership(to: target)) }
-
-    /// Makes this node the only voter, without a quorum. Entries that only the other members have are lost.
-    package func forceMembership(_ membership: Membership) throws {
-        handle(.forceMembership(membership, bytes: try RaftLogEntry(membership: membership).body.readableBytes))
-    }
-
-    /// Exports the log from `first` on as orphans.
-    package func exportAbandoned(from first: LSN) throws { try replica.onAbandoned?(first) }
-
-    /// Restarts this node's log at the leader's commit index, because the leader no longer has the entries in between.
-    /// From then on this node stores every entry, however long the copy of its database takes.
-    ///
-    /// - Parameter atOldestEntry: Fetches all entries that the leader still has, for a database that gets no copy.
-    package func restartLog(atOldestEntry: Bool = false) async throws {
-        guard cluster.leaderMember != nil else { throw AgentError("the cluster has no leader at the moment") }
-        let answer = await peers.askLeader(.baseline(id: identity.nodeID, atOldestEntry: atOldestEntry))
-        guard case .success(.baseline(let baseline, let term)) = answer else {
-            throw AgentError("the leader sent no starting position for the log: \(answer)")
-        }
-        install(baseline, asOf: term)
-        if atOldestEntry { return }
-        logger.notice(
-            "starting a new log at the position of the copied database", metadata: ["lsn": "\(baseline.position.lsn)"])
-    }
-
-    /// The leader's answer to a member that calls ``restartLog(atOldestEntry:)``.
-    package func answerBaseline(atOldestEntry: Bool = false) throws -> PeerAnswer {
-        let lsn = atOldestEntry ? log.first.previous : try log.start(ofCopyAt: raft.committed)
-        guard raft.role == .leader, raft.noOpCommitted, let term = raft.log.term(at: lsn),
-            var record = replica.committedMembership
-        else { return .tryLater(reason: "the cluster has no settled leader at the moment") }
-        // The membership of that time is purged. The current one can stand in, since the asking member is a learner.
-        if atOldestEntry { record.position = RaftLogPosition(lsn: lsn, term: term) }
-        guard record.position.lsn <= lsn else { return .tryLater(reason: "a large transaction is in flight") }
-        let baseline = RaftSnapshotMetadata(
-            position: RaftLogPosition(lsn: lsn, term: term), membership: record, state: try log.state(through: lsn))
-        return .baseline(baseline, asOf: raft.term)
-    }
-
 }

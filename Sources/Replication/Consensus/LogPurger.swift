@@ -21,8 +21,14 @@ package final class LogPurger: NodeComponent {
     }
 
     /// Saves the commit index, and purges segments unless a write of the log's metadata is pending.
-    package func checkpoint(applied: LSN, mayLeaveBehind: Bool) {
+    package func checkpoint(applied: LSN) {
         consensus.replica.markCommitted()
+        let claims: LogClaims? = cluster.membership.isBridge ? consensus.claims : nil
+        claims?.update()
+        // A server that falls behind the log is rebuilt automatically, and a witness keeps no backlog for others.
+        let mayLeaveBehind: Bool =
+            claims?.yieldsToSizeLimit
+            ?? (configuration.capabilities.controlsServer || !configuration.node.role.hasDatabase)
         guard !consensus.replica.hasUnwrittenMetadata else { return }
         let (log, wal) = (cluster.log, configuration.wal)
         let policy = WALRetentionPolicy(
@@ -32,7 +38,7 @@ package final class LogPurger: NodeComponent {
                 .init(
                     last: $0.last, fileBytes: $0.fileBytes, sealed: $0.sealed, endsInTransaction: $0.endsInTransaction)
             }, applied: applied,
-            everywhere: cluster.appliedByOthers.map { min($0, applied) },
+            everywhere: (claims?.unclaimedThrough ?? cluster.appliedByOthers).map { min($0, applied) },
             mayLeaveBehind: mayLeaveBehind, now: UInt64(max(0, clock.date.timeIntervalSince1970)))
         guard let through else { return }
         precondition(through <= applied, "cannot purge through \(through): the database has only \(applied)")

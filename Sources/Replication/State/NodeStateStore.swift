@@ -175,6 +175,12 @@ extension NodeStateStore {
         try read { db in try db.run("SELECT value FROM value WHERE key = ?", [.text(key)]).first?.first?.bytes }
     }
 
+    /// The whole key-value table.
+    package func allValues() throws(NodeStateStoreError) -> [String: [UInt8]] {
+        let rows = try read { try $0.run("SELECT key, value FROM value") }
+        return Dictionary(uniqueKeysWithValues: rows.map { ($0[0].text ?? "", $0[1].bytes ?? []) })
+    }
+
     package func load<Value: Decodable>(_ type: Value.Type, _ key: String) throws -> Value? {
         try value(key).map { try JSONDecoder().decode(type, from: Data($0)) }
     }

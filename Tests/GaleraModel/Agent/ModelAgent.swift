@@ -58,11 +58,12 @@ package class ModelAgent {
             report.condition = (fencing.problem ?? backend.problem).map { MemberHealthProblem($0, since: "") }
             report.warning = backend.warnings.mostUrgentWarning
         }
-        node.onReconcile = {
+        node.onReconcile = { [weak self] in
             // A verification would read tables through SQL sessions of its own.
             if let comparison = backend.comparison, comparison.verifier.isRunning { _ = comparison.cancel() }
             orphans.runPeriodicTasks()
-            purger.checkpoint(applied: backend.storedLSN, mayLeaveBehind: false)
+            purger.checkpoint(applied: backend.storedLSN)
+            if backend.mustRejoin { NodeLoop.enqueue { self?.rejoin(after: backend) } }
         }
         cluster.subscribe { [weak node] event in
             guard case .raft(let notice) = event else { return }
@@ -91,6 +92,27 @@ package class ModelAgent {
             admission = nil
             try start()
         }
+    }
+
+    /// Discards the outdated state, and joins again, as the real agent does.
+    func rejoin(after backend: any DatabaseBackend) {}
+
+    /// Copies what the agent's host has on its disk, as a snapshot of a virtual machine does.
+    package func takeSnapshot() throws -> ModelHostSnapshot {
+        node.history.flush()
+        return try ModelHostSnapshot(of: host)
+    }
+
+    /// Stops the agent, and sets its host back to a snapshot.
+    ///
+    /// - Returns: False if the snapshot is of a host that has been replaced since.
+    @discardableResult
+    package func restore(_ snapshot: ModelHostSnapshot) throws -> Bool {
+        guard admission == nil, snapshot.host === host else { return false }
+        kill()
+        node.history.flush()
+        try snapshot.restore()
+        return true
     }
 
     /// Calls into the agent as over a connection, which closes when the agent is killed.
@@ -158,6 +180,8 @@ package final class ModelSite: ModelAgent {
     package var drillSnapshot: [Int: Int]?
     /// The transfers of reloads and resynchronisations into this site that have run to their end, oldest first.
     package internal(set) var transfers: [ModelTransfer] = []
+    /// How often the agent has found its state outdated.
+    package private(set) var rejoinCount: Int = 0
     /// Whether the site's agent was replaced during a drill, which the new one does not know of.
     private var hasLostDrill: Bool = false
     private var latest: (backend: GaleraBackend, relay: ModelRelayListener)?
@@ -209,6 +233,15 @@ package final class ModelSite: ModelAgent {
         hasLostDrill = isInDrill
         drillSnapshot = nil
         try loseHost(serving: galera)
+    }
+
+    override func rejoin(after backend: any DatabaseBackend) {
+        guard isRunning, latest?.backend === backend else { return }
+        rejoinCount += 1
+        do {
+            try loseHost()
+            try start()
+        } catch { preconditionFailure("\(id) cannot rejoin: \(error)") }
     }
 
     package override func kill() {

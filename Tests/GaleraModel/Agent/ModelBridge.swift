@@ -23,6 +23,8 @@ package final class ModelBridge {
         package var nativeReplicas: Set<Int>
         /// More members, which only store the log and vote.
         package var otherMembers: [Member] = []
+        /// Whether `wal.max_size_mb` is 1, so that ``ModelBridge/fillLog(at:percent:)`` can reach it.
+        package var hasSmallLogs: Bool = false
 
         package init(
             sizes: [Int] = [3, 3], hasWitness: Bool = false, ordinaryServers: Set<Int> = [],
@@ -90,6 +92,7 @@ package final class ModelBridge {
             host.configuration.node.dataDirectory = "\(directory)/\(member.id)"
             try FileManager.default.createDirectory(
                 atPath: host.configuration.node.dataDirectory, withIntermediateDirectories: true)
+            if layout.hasSmallLogs { (host.configuration.wal.maxSizeMB, host.segmentBytesMax) = (1, 64 << 10) }
             configure(&host.configuration)
             if index < clusters.count {
                 sites.append(try ModelSite(clusters[index], on: host, in: self))
@@ -177,6 +180,15 @@ package final class ModelBridge {
             let result = try await leader.call({ [forwarded] in try await leader.backend.switchover(forwarded) })
         else { throw AgentError("the leader does not answer") }
         return result
+    }
+
+    /// Commits statements that change no row, and that take up this share of a small log.
+    package func fillLog(at site: ModelSite, percent: Int = 200) async throws {
+        let statement: String = "ANALYZE TABLE shop.t /* \(String(repeating: "x", count: 52_000)) */"
+        for _ in 0..<percent / 5 {
+            try site.nodes.first(where: \.takesClientWrites)?.commit(ModelWriteSet(statement: statement))
+            try await clock.sleep(for: .milliseconds(100))
+        }
     }
 
     /// Cuts all links of an agent, until the returned function is called.

@@ -167,6 +167,18 @@ package final class ModelSiteNode: SiteNode {
     package func hasDrillMarker() async throws(SQLError) -> Bool { try await run { _ in self.markers[3] != nil } }
     private var markers: [Int: Int] { node.disk.engine.tables[.reloadMarker] ?? [:] }
 
+    package func primarySiteRecord(of member: String) async throws(SQLError) -> PrimarySiteRecord? {
+        try await run(in: probes, deadline: Self.probeDeadline) { _ in self.node.disk.engine.primarySiteRecords[member]
+        }
+    }
+
+    package func store(_ record: PrimarySiteRecord, of member: String) async throws(SQLError) {
+        let session = ModelSQLSession(to: node, from: agent)
+        defer { session.close() }
+        try await session.run(deadline: Self.deadline) { _ in self.node.disk.engine.primarySiteRecords[member] = record
+        }
+    }
+
     package func scheduledEvents() async throws(SQLError) -> SiteEventSchedulerState.Node? {
         try await run { $0.isReadOnly ? nil : SiteEventSchedulerState.Node(runs: $0.runsEvents, statuses: [:]) }
     }

@@ -12,6 +12,8 @@ package struct ModelEngine: Sendable {
     /// `gtid_slave_pos`
     package var replicaPosition: GTIDPosition = GTIDPosition()
     package var positions: ModelPositionTable = ModelPositionTable()
+    /// `mysql.wolfscale_primary`, which is not replicated.
+    package var primarySiteRecords: [String: PrimarySiteRecord] = [:]
 
     /// Throws the error with which the changes would fail. As in MariaDB, a row is found by its key alone.
     func check(_ changes: [ModelChange]) throws(SQLError) {

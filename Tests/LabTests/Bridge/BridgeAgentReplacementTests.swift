@@ -6,6 +6,44 @@ import Testing
 
 @Suite(.serialized)
 struct BridgeAgentReplacementTests {
+    @Test func agentsThatAreRestoredFromSnapshotsJoinAgain() throws {
+        try BridgeTests.withBridge("bridge-rollback", nodes: 1) { lab in
+            let files = FileManager.default
+            try lab.a.nodes[0].client().query("CREATE TABLE notes (id SERIAL PRIMARY KEY)")
+            for agent in lab.agents {
+                agent.endAgent()
+                try files.copyItem(atPath: agent.dataDirectory, toPath: agent.folder + "/snapshot")
+                try agent.start(.again)
+            }
+            try lab.waitUntil(lab.agentA, is: "primary")
+            try lab.waitUntil(lab.agentB, is: "replica")
+            try lab.switchOver(to: lab.agentB, at: lab.agentA)
+            let (production, standby) = (try lab.b.nodes[0].client(), try lab.a.nodes[0].client())
+
+            for (agent, node, role) in [
+                (lab.agentA, lab.a.nodes[0], "replica"), (lab.agentB, lab.b.nodes[0], "primary"),
+            ] {
+                try Lab.eventually("\(agent.id) has recorded the switchover") {
+                    let query = "SELECT 1 FROM mysql.wolfscale_primary WHERE primary_agent = '\(lab.agentB.id)'"
+                    return try !node.execute(query).rows.isEmpty
+                }
+                agent.endAgent(SIGKILL)
+                try files.removeItem(atPath: agent.dataDirectory)
+                try files.moveItem(atPath: agent.folder + "/snapshot", toPath: agent.dataDirectory)
+                try agent.start(.again)
+                try Lab.eventually("\(agent.id) has joined again as the \(role)") {
+                    #expect(throws: Never.self) { try production.query("INSERT INTO notes VALUES ()") }
+                    #expect(throws: SQLError.self) { try standby.query("INSERT INTO notes VALUES ()") }
+                    return try lab.tail(agent, lines: .max).contains("state is outdated")
+                        && agent.status().database.state == role
+                }
+                try lab.waitUntilEqualPositions(from: lab.b)
+                try lab.requireEqual()
+                #expect(try files.contentsOfDirectory(atPath: agent.dataDirectory + "/orphans").isEmpty)
+            }
+        }
+    }
+
     @Test func eitherAgentIsReplacedWithoutAReloadOrALostWrite() throws {
         let settings = ["wal": ["segment_size_mb = 1", "retention_hours = 0", "compression = false"]]
         try BridgeTests.withBridge("bridge-replace", nodes: 1, settings: settings) { lab in

@@ -44,6 +44,8 @@ public struct SiteFacts: Sendable, Hashable {
     public var hasAlarm: Bool = false
     public var isUnproven: Bool = false
     public var isPrimaryUnproven: Bool = false
+    /// Whether the agent's log begins after what the site has applied.
+    public var hasLogGap: Bool = false
     /// The tables in which the sites are known to differ, while nothing shows that the primary site is the right one.
     public var tablesInDoubtAtPrimary: [String] = []
     /// Whether the site has applied all of the committed log.
@@ -83,7 +85,7 @@ public struct SiteFacts: Sendable, Hashable {
 
     /// Whether the site is fenced only until it has been compared, and still has all its own rows.
     public var isWholeButUncompared: Bool {
-        guard case .needsCopy(let need) = state else { return false }
+        guard case .needsCopy(let need) = state, !hasLogGap else { return false }
         switch running {
         case .reload(let phase)?: return phase == .optional
         case .resync(let phase)?: return phase != .writing

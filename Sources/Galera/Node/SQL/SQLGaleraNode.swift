@@ -91,7 +91,7 @@ package final class SQLGaleraNode: SiteNode {
         return try await runner.run(body)
     }
 
-    private func withProbeSession<Value: Sendable>(
+    func withProbeSession<Value: Sendable>(
         _ body: @escaping @Sendable (SQLSession) throws(SQLError) -> Value
     ) async throws(SQLError) -> Value {
         let start: ProbeStart = ProbeStart()

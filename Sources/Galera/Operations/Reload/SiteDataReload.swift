@@ -183,7 +183,11 @@ final class SiteDataReload: SiteOperationSteps, GaleraSiteComponent {
             let held = target.isNew ? GTIDPosition() : try await target.endpoint.observe(inSync: true).binlogPosition
             try exporter.exportDivergedLog(unlessIn: held)
         }
-        if cluster.isLeftBehind || cluster.divergedAt != nil { try await consensus.restartLog() }
+        if cluster.divergedAt != nil {
+            try await consensus.restartLog()
+        } else if cluster.isLeftBehind {
+            try await site.restartLogAfterGap()
+        }
         site.memory.provenPosition = nil
         hasMarked = true
         try await advanceSequences(of: target, clearance)

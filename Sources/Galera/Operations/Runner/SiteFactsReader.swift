@@ -46,6 +46,7 @@ final class SiteFactsReader: GaleraSiteComponent {
         facts.hasAlarm = monitor.problem?.isAlarm == true
         facts.isUnproven = continuity.unproven != nil
         facts.isPrimaryUnproven = !cluster.isLeader && cluster.sourceSite?.galera?.unproven != nil
+        facts.hasLogGap = continuity.record.hasLogGap == true
         facts.tablesInDoubtAtPrimary = tablesInDoubtAtPrimary
         facts.isCaughtUp = channel.applied >= cluster.committed
         facts.hasLeftoverOrphans = exporter.isResolvedWithoutUndo

@@ -75,9 +75,11 @@ final class SiteOperationRunner: NodeComponent {
         return SiteOperationPolicy(facts)
     }
 
-    /// Whether this site's data is whole, but no other site is left to compare it with. With a witness there may be a
-    /// leader, but only an administrator may let it take writes as it is.
-    var needsForcedTakeover: Bool {
+    /// Whether this site's data is whole, but too old, or no other site is left to compare it with. With a witness there
+    /// may be a leader, but only an administrator may let the site take writes as it is.
+    var needsForcedTakeover: Bool { reader.site.lossLimit.awaitsDecision || cannotBeCompared }
+
+    var cannotBeCompared: Bool {
         let stopsAtGap: Bool = applyDelay.gap != nil && [.standby, .elected].contains(cluster.authority)
         return (policy.facts.isWholeButUncompared || stopsAtGap) && cluster.areOtherSitesSilent
     }

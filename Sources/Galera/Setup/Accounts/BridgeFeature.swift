@@ -58,7 +58,11 @@ package enum BridgeFeature: String, CaseIterable, Sendable {
 
     /// What `bridge prepare` also grants. The feature works without it, and says what it leaves out.
     var optionalGrants: [PrivilegeGrant] {
-        self == .send ? [PrivilegeGrant(["CREATE TEMPORARY TABLES"], on: "mysql.*")] : []
+        switch self {
+        case .bridge: [PrivilegeGrant(["CREATE", "DROP", "INSERT", "DELETE"], on: "mysql.wolfscale_primary")]
+        case .send: [PrivilegeGrant(["CREATE TEMPORARY TABLES"], on: "mysql.*")]
+        case .proxy, .events, .verify, .repair, .receive, .api: []
+        }
     }
 }
 

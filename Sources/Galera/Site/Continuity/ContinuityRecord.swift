@@ -53,10 +53,12 @@ struct ContinuityRecord: Codable, Sendable, Equatable {
     var replayStart: GTIDState?
     /// What the clients of a drill have logged in another site's domain. The nodes' binlogs keep showing these GTIDs.
     var testGTIDs: GTIDState?
+    /// True while the agent's log begins after what the site has applied.
+    var hasLogGap: Bool?
 
     private enum CodingKeys: String, CodingKey {
         case uuidChange, standby, hasLed, ledFrom, idle, syncedSeqno, syncedPosition, mayLackAfter, replayStart,
-            testGTIDs
+            testGTIDs, hasLogGap
         case syncPoints = "marks"
         case unproven = "doubt"
     }

@@ -1,5 +1,6 @@
 import APIModel
 import ClusterCore
+import Foundation
 import Logging
 import Platform
 import Probes
@@ -95,7 +96,8 @@ final class SiteMonitor: GaleraSiteComponent {
             other: other?.id ?? "the other site",
             canOtherTakeOver: report.map { $0.database != .provisioning } == true,
             isOtherDown: other != nil && (report.map { $0.condition?.code?.blocksOperations == true } ?? true),
-            hasWitness: membership.members.contains { $0.role == .witness },
+            hasWitness: membership.members.contains { $0.role == .witness } && report?.excessiveLoss == nil,
+            rival: cluster.otherSites.first { cluster.recentReport(of: $0.number)?.database == .primary }?.id,
             awaitedLease: site.lease.awaited, lastFailure: lastFailure, lacksBinlogs: lacksBinlogs,
             unreachable: site.endpoints.filter { !$0.isReachable }.map(\.name), otherCluster: otherCluster.map(\.name),
             quarantined: site.quarantine.nodesWithLostBinlog.map(\.name),
@@ -155,7 +157,7 @@ final class SiteMonitor: GaleraSiteComponent {
             let isBehind = continuity.unproven == nil && (capture.isStalled || !capture.captured.covers(written))
             let progress = isBehind ? "\(capture.captured) \(capture.intake.bytes)" : nil
             guard stallTimer.observe(progress, now: now) >= Self.captureStallMax else { return nil }
-            return capture.isPaused ? .fullLog : .capture
+            return capture.isPaused ? .fullLog(binlogsLastFor: binlogsLastFor) : .capture
         case .following(.running):
             if channel.isLeftStopped { return .leftStopped(until: cluster.pause.until) }
             // A channel that cannot connect is stalled even before there is something to apply.
@@ -177,6 +179,14 @@ final class SiteMonitor: GaleraSiteComponent {
             _ = stallTimer.observe(nil, now: now)
             return nil
         }
+    }
+
+    /// The time until the first binlog that the capture has yet to read may expire; nil if none does.
+    private var binlogsLastFor: Duration? {
+        guard let retention = site.chosen?.observation?.binlogRetentionSeconds, retention > 0,
+            let read = capture.lastEventTime
+        else { return nil }
+        return .seconds(max(0, Double(retention) - clock.date.timeIntervalSince(read)))
     }
 
     /// The last transaction of this cluster that some node has in its binary log.

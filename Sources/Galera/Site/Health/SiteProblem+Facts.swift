@@ -32,8 +32,10 @@ extension SiteProblem {
         var canOtherTakeOver: Bool = true
         /// Whether the other site's agent is silent, or its nodes are lost or stalled.
         var isOtherDown: Bool = false
-        /// Whether the bridge has a witness, which makes failover automatic.
+        /// Whether failover is automatic: the bridge has a witness, and the other site is within the loss limit.
         var hasWitness = false
+        /// Another site's agent that reports its site as the primary.
+        var rival: String?
         var awaitedLease: (site: String, seconds: Int)?
         /// Why the state machine's last action failed.
         var lastFailure: String?
@@ -64,7 +66,7 @@ extension SiteProblem {
         /// Nothing arrives from the node's binary log.
         case capture
         /// The log is full, so the agent reads no more.
-        case fullLog
+        case fullLog(binlogsLastFor: Duration?)
         /// The node can't fetch the log from its agent.
         case fetching(reason: String)
         /// The channel was restarted, and has applied nothing since.

@@ -5,8 +5,11 @@ import Probes
 extension Problem {
     /// The site works, but some writes do not cross the bridge. Load balancers must keep using it.
     var isAlarm: Bool {
-        [.splitCluster, .binlogOff, .nodeInconsistent, .replicationFilter, .standbyWrite, .unshippedWrites]
-            .contains(code)
+        [
+            .twoPrimaries, .splitCluster, .binlogOff, .nodeInconsistent, .replicationFilter, .standbyWrite,
+            .unshippedWrites,
+        ]
+        .contains(code)
     }
     /// The problem may end soon, as with a long statement. Load balancers keep using the site meanwhile.
     var isBrief: Bool { [.applierSlow, .nodeStalled, .commitsStalled].contains(code) }
@@ -41,6 +44,7 @@ enum SiteProblem {
         if let stall = view.clusterStall, !view.state.isRunning { return stall.problem(atPrimarySite: view.isSource) }
         switch view.state {
         case .sourcing(.running, _):
+            if let rival = view.rival { return twoPrimaries(with: rival) }
             if let stall = view.clusterStall, stall.blocksWrites { return stall.problem(atPrimarySite: true) }
             if let stall = view.stall { return stalled(stall, view) }
             if !view.isWritable, view.isLeftReadOnly {
@@ -130,6 +134,13 @@ enum SiteProblem {
         }
     }
 
+    private static func twoPrimaries(with rival: String) -> Problem {
+        Problem(
+            .twoPrimaries, reason: "this site and the site of \(rival) both claim to be the primary",
+            advice: "stop the agent whose host was restored from a snapshot, move its node.data_dir aside, and let it "
+                + "join again with `wolfscale join HOST:PORT`")
+    }
+
     /// Finds a cause for which committed writes do not reach the other site although replication runs.
     private static func alarm(_ view: HealthFacts) -> Problem? {
         let reload = "`wolfscale bridge reload` at the standby site"
@@ -196,10 +207,13 @@ enum SiteProblem {
                 reason:
                     "what is written at this site does not reach \(view.other): nothing comes from the binary log of the node",
                 action: "reading it again soon")
-        case .fullLog:
+        case .fullLog(let binlogsLastFor):
             Problem(
                 .logFull,
-                reason: "the log is full, so what is written at this site waits in the binary logs of its nodes",
+                reason: "the log is full, so what is written at this site waits in the binary logs of its nodes"
+                    + (binlogsLastFor.map {
+                        ". They may expire in \($0.inWords), and the site of \(view.other) then needs a resynchronisation"
+                    } ?? ""),
                 action: "waiting until \(view.other) has caught up",
                 advice:
                     "restore the link to \(view.other), or start its agent; wal.max_size_mb says how much the log may hold"

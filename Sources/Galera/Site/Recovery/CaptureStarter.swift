@@ -14,8 +14,14 @@ final class CaptureStarter: GaleraSiteComponent {
     private let recovery: PrimaryCrashRecovery
     /// Makes the next start fence the site for a moment, and renumber it above this sequence number.
     var renumberingFloor: UInt64?
-    /// Whether no node continues the log, and only an administrator may give up what lies between.
-    private(set) var isStuck: Bool = false
+    /// Whether no node continues the log, so that the capture can only resume after a gap.
+    private(set) var isStuck: Bool = false { didSet { if !isStuck { binlogsPurgedAt = nil } } }
+    /// When the capture got stuck, if the cause is that its binlogs were purged.
+    private var binlogsPurgedAt: ClusterCore.Instant?
+
+    /// How long a stuck capture waits for a node that may have the binlogs, while applications can write and while not.
+    private static let nodeWaitMax: Duration = .seconds(600)
+    private static let nodeWaitWithoutWritesMax: Duration = .seconds(10)
 
     private static let stuckAdvice: String =
         "If another node of this site is down, start it: it may have the missing binlogs. Otherwise run `wolfscale bridge resync` "
@@ -27,6 +33,15 @@ final class CaptureStarter: GaleraSiteComponent {
     }
 
     var site: GaleraSite { capture.site }
+
+    /// Whether to give up the purged binlogs without an administrator. The rows are still in the database, so that costs
+    /// the other sites a resynchronisation, whereas waiting keeps restarted nodes read-only. (I28)
+    var mayGiveUpBinlogs: Bool {
+        guard let binlogsPurgedAt else { return false }
+        if site.managedNodes.allSatisfy(\.verdict.isUsable) { return true }
+        let takesWrites: Bool = site.isSource && site.usableNodes.allSatisfy(\.isWritable)
+        return clock.now - binlogsPurgedAt >= (takesWrites ? Self.nodeWaitMax : Self.nodeWaitWithoutWritesMax)
+    }
 
     private enum Progress {
         /// The site may take writes. The capture runs, unless the site is unproven.
@@ -221,6 +236,10 @@ final class CaptureStarter: GaleraSiteComponent {
         }
         if continuity.unproven != nil { return try await openUnproven(resumePoint) }
         isStuck = true
+        // Another history means that the site was restored, and then a standby site may have the better data.
+        let defects: [BinlogDefect.Kind] = readings.compactMap(\.node.defect?.cause.kind)
+        let isPurged: Bool = defects.contains(.purged) && !defects.contains(.otherHistory)
+        binlogsPurgedAt = isPurged ? binlogsPurgedAt ?? clock.now : nil
         throw ServerControlError.wrongState(
             "\(node.name): \(node.defect?.cause.description ?? ""). \(Self.stuckAdvice)")
     }
@@ -269,6 +288,7 @@ final class CaptureStarter: GaleraSiteComponent {
             }
             try await continuity.renumber(.inBaseline, above: renumberingFloor.take() ?? 0)
             isStuck = false
+            consensus.claims.releaseOfflineSites()
             let text =
                 "the log continues after a gap, so other sites must be resynchronised, and backups need a new base"
             logger.warning("\(text). Follow the resynchronisation with `wolfscale status`")

@@ -24,6 +24,7 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
     private let replacement: SiteAgentReplacement
     private let leadership: LeadershipCoordinator
     private lazy var strayWrites = StandbyWriteDetector(exporter)
+    private lazy var leftBehind: LeftBehindSite = LeftBehindSite(channel)
 
     private lazy var measuring = jobs.makeJob("finding the applied position")
     private lazy var restartingLog: Job = jobs.makeJob("restarting a diverged log")
@@ -65,22 +66,10 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
         strayWrites.rejoinIfHarmless { [site] in site.retry() }
         continuity.saveIfChanged()
         if cluster.isLeader, site.state == .needsCopy(.unproven) { promoteIfNoOtherSiteCan() }
-        fenceIfLeftBehind()
-        if site.awaitsAdoption, cluster.divergedAt != nil { restartUnappliedLog() }
+        leftBehind.reconcile()
+        if site.awaitsAdoption, cluster.divergedAt != nil || cluster.lacksPurgedEntries { restartUnappliedLog() }
         monitor.lacksBinlogs = starter.isStuck
         monitor.update(lastFailure: attempts.lastReason, strayWrite: strayWrites.strayWrite)
-    }
-
-    /// Fences a standby site whose next entries the leader has purged. A delayed site first applies its backlog.
-    private func fenceIfLeftBehind() {
-        // The leader's report may predate a restart of this log, which has caught up since.
-        let lags: Bool =
-            cluster.leader.flatMap { cluster.reports[$0] }.map { cluster.last < $0.content.applied } == true
-        guard cluster.isLeftBehind, lags, case .following = site.state,
-            !applyDelay.isInForce || channel.applied >= cluster.committed
-        else { return }
-        let detail: String = "the log no longer reaches back to what this site has. Run `wolfscale bridge resync` here"
-        site.reconciler.handle(.needsCopy(.logPurged(detail: detail)))
     }
 
     /// A site that awaits its adoption has applied nothing of its log, so a forced failover leaves it no orphans.
@@ -123,7 +112,7 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
     // MARK: Executing the state machine's effects
 
     var vetoesLeadership: Bool {
-        if site.lease.awaitsRestart { return true }
+        if site.lease.awaitsRestart || site.lossLimit.excessiveLoss != nil { return true }
         // Such a site may still lead on behalf of a primary site whose agent is being replaced.
         let lacksEntries: Bool = applyDelay.isInForce || applyDelay.gap != nil && cluster.authority != .sole
         return lacksEntries && cluster.resumingPrimary == nil
@@ -149,7 +138,10 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
             exporter.latest = nil
             exporter.latest = try await exporter.exportOrphans(from: site[id])
         case .clearChannels:
-            if case .promoting = site.state { try await leadership.fencing.fenceFormerPrimary() }
+            if case .promoting = site.state {
+                try await site.lossLimit.awaitClearance()
+                try await leadership.fencing.fenceFormerPrimary()
+            }
             try await channel.clear()
         case .startChannel(let id): return try await channel.start(at: site[id])
         case .awaitApplied(let id, let lsn): try await channel.awaitApplied(at: site[id], through: lsn)

@@ -68,6 +68,7 @@ final class LeadershipHandover: GaleraSiteComponent {
                             metadata: ["error": "\(error)"])
                     }
                 }
+                try await awaitConsent(of: target)
                 try await consensus.lendVoteAndTransferLeadership(to: target) {
                     // A site that was not drained, because it was still being promoted, may have opened since.
                     if site.policy == .open {
@@ -79,6 +80,12 @@ final class LeadershipHandover: GaleraSiteComponent {
                 leadership.transferEnded(.noCandidate)
             }
         }
+    }
+
+    /// A site that is beyond the loss limit refuses to lead, until it hears that this move is meant.
+    private func awaitConsent(of target: NodeNumber) async throws {
+        guard isHandingOver, cluster.recentReport(of: target)?.excessiveLoss != nil else { return }
+        try await clock.wait(upTo: .seconds(3)) { cluster.progress(of: target)?.mayLead == true }
     }
 
     private func isOnline(_ member: NodeNumber) -> Bool {

@@ -133,7 +133,10 @@ final class SiteAgentReplacement: NodeComponent {
         if !cluster.isLeader, let better = cluster.memberAhead(among: standbys) ?? standbys.first(where: winsTie) {
             return .askLeader(address: better.address)
         }
-        if !hadOnlyVote, let witness = cluster.memberAhead(among: cluster.others.filter(\.isWitness)) {
+        // What the witness can no longer deliver, the new agent captures from the binlogs.
+        if !hadOnlyVote, !cluster.lacksPurgedEntries,
+            let witness = cluster.memberAhead(among: cluster.others.filter(\.isWitness))
+        {
             return .tryLater(reason: "\(own.id) is still fetching the log from \(witness.id)")
         }
 

@@ -19,8 +19,6 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
     let intake: BinlogProposer
     private let batchEntriesMax: Int
     private let flushInterval: Duration
-    /// The log size at which the capture pauses until the other members have caught up. (`wal.max_size_mb`)
-    private let logBytesMax: UInt64
     private var pacer: BridgeBatchPacer
     private var flush: ScheduledTimer?
     /// The GTID domain of this cluster's writes. No other domain is shipped.
@@ -58,7 +56,6 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
         batchEntriesMax = min(site.configuration.wal.batchSize, LogBatch.entriesMax)
         flushInterval = .milliseconds(site.configuration.wal.flushIntervalMs)
         pacer = BridgeBatchPacer(delayMax: flushInterval)
-        logBytesMax = UInt64(site.configuration.wal.maxSizeMB) << 20
         intake = BinlogProposer(site.consensus, holdsCommits: false, batchEntriesMax: batchEntriesMax)
         recency = CommitRecencyTracker(probeInterval: site.probeInterval, flushInterval: flushInterval)
         intake.isRecent = { [weak self] in self?.recency.isRecent($0, now: site.clock.now) ?? false }
@@ -80,10 +77,7 @@ final class BridgeBinlogCapture: LeaderBinlogCapture, GaleraSiteComponent {
     private var streamPosition: NodeBinlogOffset? {
         (intake.source?.position).map { NodeBinlogOffset(name: $0.file, offset: $0.offset) }
     }
-    /// Once the others have caught up, waiting frees nothing more: the newest files go only after later entries.
-    private var isLogFull: Bool {
-        cluster.log.sizeBytes > logBytesMax && cluster.appliedByOthers ?? .zero < cluster.committed
-    }
+    private var isLogFull: Bool { consensus.claims.isLogFull }
     /// Whether the node has restarted since the last transaction that was read.
     var hasRestartAhead: Bool { check?.restarts.isEmpty == false }
     var recent: GTIDToLSNCache { intake.recent }
