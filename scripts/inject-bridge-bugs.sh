@@ -37,7 +37,7 @@ inject "a channel starts at the end of the log" bridges Site/GaleraSite+Position
 inject "the capture skips a transaction when it resumes" bridges Site/Continuity/BinlogStreamCheck.swift \
     'return gtid.sequence > logged' 'return gtid.sequence > logged + 1'
 inject "a switchover does not wait for the last writes" bridges Site/Shipping/BridgeBinlogCapture.swift \
-    'if captured.covers(reached), isSettled {' 'if isAttached {'
+    'if captured.covers(reached), isSettled, hasPassedEnd() {' 'if isAttached {'
 inject "a site follows although it has orphans" bridges Site/Shipping/SiteGTIDHistoryCheck.swift \
     'orphans.insert(gtid)' 'orphans.remove(gtid)'
 inject "a site that was set back takes writes" bridges Site/Recovery/CaptureStarter.swift \
@@ -48,4 +48,6 @@ inject "a standby site resumes at gtid_slave_pos" blackouts Site/Shipping/SitePo
     'if seen.isOrdinaryServer { return nil }' 'if seen.domain != 0 { return nil }'
 inject "a lease timer outlasts the lease" leases Site/GaleraFencingWatchdog.swift \
     'newExpiry.duration(since: clock.now)' 'newExpiry.duration(since: clock.now) * 4'
+inject "expired binlogs keep the primary site read-only" outages Backend/GaleraBackend.swift \
+    ' || starter.mayGiveUpBinlogs' ''
 [ $missed = 0 ]

@@ -190,6 +190,7 @@ slow_tests_beside_build() {
     job "simulated bridges with ordinary servers" "$quick_build/Simulator" --only servers --seed 1 --seeds 3
     job "simulated drills" "$quick_build/Simulator" --only drills --seed 1 --seeds 3
     job "a simulated delayed site" "$quick_build/Simulator" --only delays --seed 2 --seeds 2
+    job "simulated outages beside a primary site" "$quick_build/Simulator" --only outages --seed 1 --seeds 1
     job "pairs of actions on a bridge" "$quick_build/Simulator" --pairs '*' --slice 1/1200
 }
 

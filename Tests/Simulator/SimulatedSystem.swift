@@ -26,6 +26,8 @@ enum SimulatedSystem: String, CaseIterable, Sendable {
     case drills
     /// The same with a delayed site, which is often held and rolled forward.
     case delays
+    /// A bridge of which all but the primary site fails, for long too. That site must keep taking writes.
+    case outages
     /// Hosts that form a cluster without a manual bootstrap, and lose their disks.
     case formation
 
@@ -43,11 +45,12 @@ enum SimulatedSystem: String, CaseIterable, Sendable {
         case .proxy: "\(try await Self.runProxy(seed: seed, tracing: tracing))"
         case .bridges, .leases, .blackouts, .servers, .drills, .delays:
             "\(try await BridgeSimulation.run(seed: seed, focus: bridgeFocus ?? .everything, isTracing: tracing))"
+        case .outages: "\(try await OutageSimulation.run(seed: seed, isTracing: tracing))"
         case .formation: "\(try Self.runFormation(seed: seed))"
         }
     }
 
-    /// Nil unless this system is a bridge.
+    /// Nil unless this system is a ``BridgeSimulation``.
     var bridgeFocus: BridgeSimulation.Focus? {
         switch self {
         case .bridges: .everything
@@ -56,7 +59,7 @@ enum SimulatedSystem: String, CaseIterable, Sendable {
         case .servers: .ordinaryServers
         case .drills: .drills
         case .delays: .delay
-        case .logs, .sites, .databases, .restarts, .power, .proxy, .formation: nil
+        case .logs, .sites, .databases, .restarts, .power, .proxy, .outages, .formation: nil
         }
     }
 

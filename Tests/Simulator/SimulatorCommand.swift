@@ -20,7 +20,7 @@ struct SimulatorCommand: AsyncParsableCommand {
     @Option(help: "Run one pair at this step, with its trace. Step 0 runs the first action alone.") var step: Int?
 
     func validate() throws {
-        if sabotage, only?.bridgeFocus != nil {
+        if sabotage, only?.bridgeFocus != nil || only == .outages {
             throw ValidationError("the bugs of a bridge are in its source code; run scripts/inject-bridge-bugs.sh")
         }
         guard sabotage || regressions || seed != nil || minutes != nil || seeds != nil || pairs != nil else {
@@ -71,6 +71,7 @@ struct SimulatorCommand: AsyncParsableCommand {
             for await result in group where !result { isClean = false }
             print("\(count) seeds of \(systems.map(\.rawValue).joined(separator: ", "))")
             if only?.bridgeFocus != nil { print("the seeds that passed had \(await BridgeSimulation.totals)") }
+            if only == .outages { print("the seeds that passed had \(await OutageSimulation.totals)") }
             return isClean
         }
     }

@@ -104,6 +104,7 @@ final class BridgeAdministrator {
         case _ where step.hasPrefix("Bootstrap the cluster") || step.hasPrefix("Start the nodes that are missing"):
             startCluster(of: site)
         case _ where step.hasPrefix("Start it, or restore the link"): for other in bridge.sites { try other.start() }
+        case _ where step.hasPrefix("Bring the site of"): try named(in: step, after: "Bring the site of ")?.start()
         case _ where step.hasPrefix("Choose the site whose data you keep"):
             let others: [ModelSite] = bridge.sites.filter { $0 !== site }
             for other in others.dropFirst() { other.kill() }

@@ -12,6 +12,8 @@ struct BridgeLayout: Sendable {
     /// Whether site `b` is held before anything else happens.
     var isHeld: Bool = false
     var batchesApply: Bool = true
+    /// Whether backups wait for the log. The model makes none.
+    var hasBackups: Bool = false
 
     /// The layouts on which all pairs of actions run. Clusters are small, because each node costs time.
     static let named: [(name: String, layout: BridgeLayout)] = [
@@ -32,6 +34,7 @@ struct BridgeLayout: Sendable {
     ) async throws -> Value {
         try await ModelBridge.simulate(model, seed: seed, isTracing: isTracing) { configuration in
             configuration.galera.batchApply = batchesApply
+            if hasBackups { configuration.backup.destination = "/backups" }
             if configuration.node.site == "b" { configuration.replication.delaySeconds = delaySeconds }
         } _: { bridge in
             prepare(bridge)

@@ -104,6 +104,9 @@ final class BridgeSimulation {
             }
             try await injectLastingFault()
             try await scenario.recover()
+            if let site = bridge.sites.first(where: { $0.rejoinCount > 0 }) {
+                throw Violation("I28: \(site.id) has discarded its state, although it was not rolled back")
+            }
             if bridge.primary !== before { counts.moves += 1 }
         }
         counts.commands = scenario.commands.accepted
