@@ -81,6 +81,24 @@ import Testing
         }
     }
 
+    @Test func aRestoredAgentThatNoLogReachesInventsNoOrphans() async throws {
+        try await withBridge(hasWitness: true) { bridge, a, b in
+            let snapshot = try b.takeSnapshot()
+            try await bridge.fillLog(at: a)
+            try await bridge.commit(1, at: a)
+            try await bridge.settle()
+            _ = a.node.peers.setPause(seconds: 3_600)
+            try b.restore(snapshot)
+            try b.start()
+            try await bridge.wait("b needs a resynchronisation") { b.backend.problem?.code == .needsResync }
+            b.backend.site.retry()
+            #expect(try await !bridge.clock.wait(upTo: .seconds(5)) { b.state == .diverged })
+            _ = a.node.peers.setPause(seconds: 0)
+            try await bridge.expectRows([1])
+            #expect(try b.exportedRows().isEmpty)
+        }
+    }
+
     @Test func aSiteReturnsAfterThePrimarySitesAgentWasReplaced() async throws {
         try await withBridge(sizes: [1, 1, 1]) { bridge, a, b in
             b.kill()

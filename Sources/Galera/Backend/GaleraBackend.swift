@@ -102,9 +102,6 @@ package final class GaleraBackend: DatabaseBackend, GaleraSiteComponent {
             if case .refuse(let reason)? = runner?.policy.decide(.hold) { reason } else { nil }
         }
         consensus.gate = site.rollback
-        site.rollback.hasUnfinishedOperation = { [weak runner] in
-            (runner?.policy.facts).map { $0.running != nil || $0.unfinishedResync != nil } == true
-        }
         site.rollback.willAbandonSite = { [weak self] in self?.abandonSite() }
         cluster.subscribe { [weak self] in self?.handle($0) }
     }
@@ -115,6 +112,8 @@ package final class GaleraBackend: DatabaseBackend, GaleraSiteComponent {
         continuity.noteUnrecordedGap()
         executor.start()
         operations.start()
+        let facts: SiteFacts = operations.runner.policy.facts
+        site.rollback.startedWithOperation = facts.running != nil || facts.unfinishedResync != nil
     }
 
     package func reconcile() {

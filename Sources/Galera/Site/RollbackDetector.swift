@@ -24,8 +24,8 @@ final class RollbackDetector: GaleraSiteComponent, RaftMessageGate {
     unowned let site: GaleraSite
     /// Called before the site is left alone, to stop all that the outdated state has started.
     var willAbandonSite: @NodeLoop () -> Void = {}
-    /// Whether the agent has a drill or a resynchronisation to finish, which would change the site's data.
-    var hasUnfinishedOperation: @NodeLoop () -> Bool = { false }
+    /// Whether the agent has started with a drill or a resynchronisation to finish, which would change the site's data.
+    var startedWithOperation: Bool = false
     /// Nil until this agent has seen a site lead.
     private(set) var record: PrimarySiteRecord?
     /// Whether the agent has stopped acting on its site.
@@ -131,7 +131,7 @@ final class RollbackDetector: GaleraSiteComponent, RaftMessageGate {
         // The only agent has nobody to join, and misleads nobody.
         guard cluster.knownMembership.members.count > 1, !hasAbandonedSite else { return }
         // With a witness, the majority restores the log. A rejoin would cost a vote, or let the lease expire.
-        if cluster.membership.voters.count > 2, !hasUnfinishedOperation() { return }
+        if cluster.membership.voters.count > 2, !startedWithOperation { return }
         if rollback == nil {
             logger.warning(
                 """

@@ -45,6 +45,10 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
         if try await endpoint.connection.hasReloadMarker() { return .needsCopy(.partlyLoaded) }
         if site.awaitsAdoption { return .needsCopy(.notAdopted) }
         if lsn == .zero {
+            // A log that was left behind may end before the site's data, which would then look like orphans.
+            if cluster.lacksPurgedEntries, continuity.unproven != nil, !applyDelay.isInForce {
+                return .needsCopy(.unproven)
+            }
             if site.memory.otherSites == nil { await cluster.awaitFirstReports() }
             if let reason = site.native.competingChannel { throw ServerControlError.wrongState(reason) }
             if try await site.filterGuard.correctOverstatedPositions() {
