@@ -35,10 +35,8 @@ package enum NodeStartMode: Sendable, Equatable {
 package func runAgent(configuration: Configuration, mode: NodeStartMode, stopsOnHangup: Bool = false) async throws {
     let logger = prepareProcess(stopsOnHangup: stopsOnHangup)
     let (node, listeners) = try await AgentBuilder(configuration: configuration, logger: logger).assemble(mode)
-    do {
-        try await serve(
-            node, listeners + [PlannedStopAnnouncer(node: node.node)], stopsOnHangup: stopsOnHangup, logger: logger)
-    } catch is RejoinRequest { try RejoinRequest.restartProcess() }
+    try await serve(
+        node, listeners + [PlannedStopAnnouncer(node: node.node)], stopsOnHangup: stopsOnHangup, logger: logger)
 }
 
 /// Sets up signals, the allocator and metrics for an agent or a standalone proxy, and returns its logger.
@@ -103,7 +101,7 @@ final class NodeLifecycleService: Service {
         case .outdated(let request):
             await node.stop()
             try request.save(in: directory)
-            throw request
+            try RejoinRequest.restartProcess()
         case nil: await node.stop()
         }
     }

@@ -5,8 +5,8 @@ import ReplicatedLog
 
 /// Makes an agent whose state is outdated start over as its own replacement. (Decision 74)
 ///
-/// The request is a file in the data directory, so it survives a crash at any step. It is thrown to end the running node.
-struct RejoinRequest: Error, Codable {
+/// The request is a file in the data directory, so it survives a crash at any step.
+struct RejoinRequest: Codable, Sendable {
     /// The `host:port` of the other members.
     let addresses: [String]
 
