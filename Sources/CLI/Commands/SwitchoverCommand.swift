@@ -41,6 +41,7 @@ struct SwitchoverCommand: AsyncParsableCommand {
         let body = try await move(request, api)
         if json { return body.printAsIs() }
         let result = try api.decode(SwitchoverResult.self, from: body)
+        if dryRun, let risk = result.risk { printError(risk + "\n") }
         if dryRun { return print("it could be done now: \(result.leaderID) would lead") }
         let pause = result.pauseMS.map { "; writes paused for \($0) ms" } ?? ""
         print("\(result.leaderID) leads, term \(result.term)\(pause)")
