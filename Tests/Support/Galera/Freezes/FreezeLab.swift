@@ -14,7 +14,7 @@ public final class FreezeLab {
 
     /// Only the primary site makes backups, because those at a standby site cannot reach production.
     public init(primaryNodes: Int, ordinary: Set<String> = []) throws {
-        let settings: [String: [String]] = ["database": ["verify_hours = 0"]]
+        let settings: [String: [String]] = ["database": ["verify_hours = 0"], "wal": StandbyOutage.logSettings]
         bridge = try BridgeLab(
             name: "freezes", nodes: 1, settings: settings, timeouts: GaleraCluster.patient, ordinary: ordinary)
         while !bridge.a.isOrdinaryServer, bridge.a.nodes.count < primaryNodes { _ = try bridge.a.addNode() }
@@ -26,10 +26,10 @@ public final class FreezeLab {
 
     /// - Parameters:
     ///   - operations: Must succeed after the last freeze.
-    ///   - report: Called with a line for each freeze.
-    public func run(_ freezes: [PlannedFreeze], then operations: [PlannedFreeze.Operation], report: (String) -> Void)
-        throws
-    {
+    ///   - report: Called with a line for each fault.
+    public func run(
+        _ freezes: [PlannedFreeze], then operations: [PlannedFreeze.Operation], report: (String) -> Void
+    ) throws {
         let needsStandby: Bool =
             (freezes.map(\.operation) + operations).contains {
                 [.copy, .resync, .comparison].contains($0)
@@ -55,6 +55,15 @@ public final class FreezeLab {
                     "\(index + 1)/\(freezes.count) \(freeze): longest wait \(String(format: "%.1f", seconds)) s, "
                         + "exit \(status) after \(Int(Workload.now - begun)) s")
             } catch { throw LabError("\(freeze): \(error)") }
+            guard needsStandby, let outage = freeze.outageAfterwards else { continue }
+            do {
+                try awaitIdle()
+                try outage.cause(in: bridge, application)
+                try awaitIdle()
+                let seconds: Double = try application.takeLongestWait()
+                longestWaitSeconds = max(longestWaitSeconds, seconds)
+                report("\(outage) at the standby site: longest wait \(String(format: "%.1f", seconds)) s")
+            } catch { throw LabError("\(outage): \(error)") }
         }
         for operation in operations {
             try awaitIdle()

@@ -37,6 +37,9 @@ public struct PlannedFreeze: Sendable, CustomStringConvertible {
     public let victim: Victim
     /// The process stays frozen for this time, and then until the application has run its DDL.
     let length: Duration
+    var outageAfterwards: StandbyOutage?
+
+    private static let freezesPerOutage: Int = 8
 
     public init(_ operation: Operation, at step: Step, victim: Victim = .primaryAgent, for length: Duration) {
         self.operation = operation
@@ -65,6 +68,10 @@ public struct PlannedFreeze: Sendable, CustomStringConvertible {
                 }
             }
             plan += deck.shuffled(using: &generator)
+        }
+        let outages: [StandbyOutage] = StandbyOutage.allCases.shuffled(using: &generator)
+        for (turn, index) in stride(from: freezesPerOutage - 1, to: plan.count, by: freezesPerOutage).enumerated() {
+            plan[index].outageAfterwards = outages[turn % outages.count]
         }
         return Array(plan.prefix(count))
     }
