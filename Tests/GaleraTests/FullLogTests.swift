@@ -81,6 +81,21 @@ import Testing
         }
     }
 
+    @Test func aNewAgentThatStartsBeyondItsAdmissionDoesNotOutdateTheLeader() async throws {
+        try await withBridge(hasBackups: true) { bridge, a, b in
+            try b.loseHost()
+            try b.start()
+            try await bridge.wait("the new agent is admitted") { b.admission == nil }
+            let repair = bridge.isolate(b)
+            try await bridge.fillLog(at: a)
+            #expect(b.cluster.last == .zero && a.cluster.membershipLSN < a.cluster.log.first)
+            repair()
+            try await bridge.commit(1, at: a)
+            try await bridge.expectRows([1])
+            #expect(a.rejoinCount == 0)
+        }
+    }
+
     @Test func aRestoredAgentThatNoLogReachesInventsNoOrphans() async throws {
         try await withBridge(hasWitness: true) { bridge, a, b in
             let snapshot = try b.takeSnapshot()

@@ -110,10 +110,16 @@ final class RollbackDetector: GaleraSiteComponent, RaftMessageGate {
         guard let committed = report.committed,
             [cluster.term.era, cluster.lastTerm.era].allSatisfy({ $0 == committed.term.era })
         else { return }
-        // Within an era, a leader has every committed entry, and the only voter makes every change of the membership.
+        let id: String = cluster.knownMembership[peer]?.id ?? "another member"
+        // Within an era, a leader has every committed entry. Two agents that both lead may have written the same term, and
+        // then the later membership shows that. A follower's membership has no such meaning, because a restarted log
+        // dates it to its first entry.
+        let hasLedSince: Bool =
+            report.primarySite?.primary == id
+            && report.membership.map { $0 > cluster.membershipLSN && $0 <= committed.lsn } == true
         let lacksItsCommits: Bool =
             committed.lsn > cluster.last || cluster.term(at: committed.lsn).map { $0 != committed.term } == true
-            || report.membership.map { $0 > cluster.membershipLSN && $0 <= committed.lsn } == true
+            || hasLedSince
         guard lacksItsCommits else { return }
         guard isOnlyVoter || cluster.knownMembership.voters.map(\.number) == [identity.number] else {
             // A voter that was rolled back has elected this agent. The member with the longer log must lead.
@@ -123,7 +129,6 @@ final class RollbackDetector: GaleraSiteComponent, RaftMessageGate {
             return
         }
         guard let record, let other = report.primarySite, record.yields(to: other) else { return }
-        let id: String = cluster.knownMembership[peer]?.id ?? "another member"
         noteRollback("\(id) has committed the log through \(committed), which this agent's log lacks", other)
     }
 

@@ -71,6 +71,7 @@ final class OutageSimulation {
                 try await scenario.recover()
             }
             guard let primary = bridge.primary else { throw Violation("no primary site: \(bridge.summary)") }
+            let rejoinCount: Int = primary.rejoinCount
             let watching = Task { try await availability.watch(primary) }
             defer { watching.cancel() }
             // With a witness, one member after the other fails, so that a majority is left.
@@ -79,7 +80,9 @@ final class OutageSimulation {
                 try await causeOutage(of: bridge.witness == nil ? others : [world.pick(others)], beside: primary)
             }
             try await scenario.recover()
-            guard bridge.primary === primary else { throw Violation("I28: \(primary.id) is no longer the primary") }
+            guard bridge.primary === primary, primary.rejoinCount == rejoinCount else {
+                throw Violation("I28: \(primary.id) has lost its role, or has discarded its state")
+            }
         }
         Self.totals.add(counts, longestWait: availability.longestWait)
         counts.longestWait = availability.longestWait
