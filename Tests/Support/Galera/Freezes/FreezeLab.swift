@@ -49,6 +49,8 @@ public final class FreezeLab {
             let begun: Double = Workload.now
             do {
                 let status: Int32 = try inject(freeze, application)
+                // The rows that were deleted for a resynchronisation must not stay missing.
+                if freeze.operation == .resync, status != 0 { try complete(.resync) }
                 let seconds: Double = try application.takeLongestWait()
                 longestWaitSeconds = max(longestWaitSeconds, seconds)
                 report(
@@ -65,12 +67,14 @@ public final class FreezeLab {
                 report("\(outage) at the standby site: longest wait \(String(format: "%.1f", seconds)) s")
             } catch { throw LabError("\(outage): \(error)") }
         }
-        for operation in operations {
-            try awaitIdle()
-            guard try finish(start(operation)) == 0 else { throw LabError("\(operation) has failed: \(output)") }
-        }
+        for operation in operations { try complete(operation) }
         try awaitIdle()
         longestWaitSeconds = max(longestWaitSeconds, try application.takeLongestWait())
+    }
+
+    private func complete(_ operation: PlannedFreeze.Operation) throws {
+        try awaitIdle()
+        guard try finish(start(operation)) == 0 else { throw LabError("\(operation) has failed: \(output)") }
     }
 
     /// - Returns: The exit status of the operation's command. A freeze, or the DDL during it, may fail that.
