@@ -96,11 +96,15 @@ lint_and_build() {
 }
 
 module_tests() {
-    local module
-    # APITests mostly waits for timeouts, so it starts first, while others keep the cores busy.
+    local module letters
+    # GaleraTests is the longest module, and has one thread, so its halves start at once.
+    for letters in A-O P-Z; do
+        test_job "GaleraTests, $letters" --filter "^GaleraTests\\.(?i:[$letters])" --skip 'Benchmarks/'
+    done
+    # APITests mostly waits for timeouts, so it starts early, while others keep the cores busy.
     while read -r module; do
         test_job "$module" --filter "^$module\\." --skip 'Benchmarks/'
-    done < <(echo APITests; cut -d. -f1 "$logs/tests" | grep -vxE 'APITests|LabTests' | sort -ru)
+    done < <(echo APITests; cut -d. -f1 "$logs/tests" | grep -vxE 'APITests|GaleraTests|LabTests' | sort -ru)
     job "module structure" scripts/structure.py
     job "the test runner" Tests/Scripts/runner-test.sh
     job "the demos' work directory" Tests/Scripts/demo-test.sh
