@@ -75,7 +75,8 @@ struct BridgeTests {
     }
 
     @Test func aSwitchoverMovesThePrimarySiteThereAndBack() throws {
-        try Self.withBridge("bridge-switchover") { lab in
+        // Both sites vote during a switchover, and busy agents without optimisation answer too late for quick elections.
+        try Self.withBridge("bridge-switchover", settings: LabCluster.patientElections) { lab in
             try BridgeWorkload.prepare(lab.a)
             let workload = BridgeWorkload(lab: lab, clients: 4, backlogMax: 40)
             workload.start()
