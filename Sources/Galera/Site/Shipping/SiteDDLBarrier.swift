@@ -18,6 +18,8 @@ final class SiteDDLBarrier: GaleraSiteComponent, DDLBarrier {
     let site: GaleraSite
     private(set) var isOpen: Bool = true
     private var lastDDL: GTIDPosition = GTIDPosition()
+    /// Whether the current channel has sent DDL. Before that, the barrier is closed only as a precaution.
+    private var hasSentDDL: Bool = false
     /// Copies a table from a node to the site's other nodes.
     var copyTable: (@NodeLoop (TableName, MonitoredGaleraNode) async -> Void)?
     /// The table that the last DDL converts to InnoDB, and the only node that has got its earlier changes.
@@ -28,7 +30,8 @@ final class SiteDDLBarrier: GaleraSiteComponent, DDLBarrier {
     /// Short DDL is noticed at once, and long DDL costs few queries.
     private static let pollIntervals: ClosedRange<Duration> = .milliseconds(2) ... .milliseconds(250)
     private static let queryDeadline: Duration = .seconds(2)
-    private static let silenceMax: Duration = .seconds(10)
+    private static let waitBeforeNotice: Duration = .seconds(10)
+    private static let nodeSilenceMax: Duration = .seconds(60)
 
     init(_ site: GaleraSite) { self.site = site }
 
@@ -38,6 +41,7 @@ final class SiteDDLBarrier: GaleraSiteComponent, DDLBarrier {
     ///   parallel appliers would not wait for it.
     func channelWillStart(after preamble: GTID?) {
         lastDDL = GTIDPosition(preamble.map { [$0] } ?? [])
+        hasSentDDL = false
         close()
     }
 
@@ -79,6 +83,7 @@ final class SiteDDLBarrier: GaleraSiteComponent, DDLBarrier {
             return
         }
         lastDDL.advance(to: ddl)
+        hasSentDDL = true
         close()
     }
 
@@ -110,8 +115,8 @@ final class SiteDDLBarrier: GaleraSiteComponent, DDLBarrier {
         // The cluster does not wait for a donor or a joiner, so the bridge does not either.
         for node in site.endpoints where node.id != holder {
             var isReported: Bool = false
-            try await poll(node, while: { node.verdict.isSynced }) { seen, waited in
-                if waited > Self.silenceMax, !exchange(&isReported, with: true) {
+            try await poll(node, while: { node.verdict.isSynced || mayBeOverloaded(node) }) { seen, waited in
+                if waited > Self.waitBeforeNotice, !exchange(&isReported, with: true) {
                     logger.notice(
                         """
                         replication is waiting for \(node.name) to finish a DDL statement, and continues when it has. \
@@ -123,12 +128,19 @@ final class SiteDDLBarrier: GaleraSiteComponent, DDLBarrier {
         }
     }
 
+    /// Whether a synced node has stopped answering, but is still in its cluster. A node that is too busy to answer is
+    /// also the one that is furthest behind. A promotion does not wait for it.
+    private func mayBeOverloaded(_ node: MonitoredGaleraNode) -> Bool {
+        hasSentDDL && !cluster.isLeader && !node.isReachable && node.observation?.localState == 4
+            && clock.now - node.observedAt < Self.nodeSilenceMax && !site.discovery.isOutside(node)
+    }
+
     private func poll(
         _ node: MonitoredGaleraNode, while matters: () -> Bool, until isDone: (GaleraObservation, Duration) -> Bool
     ) async throws {
         let begun: ClusterCore.Instant = clock.now
         while matters() {
-            // A failed query is repeated. The node's monitor reports a node that stays silent, which ends the wait.
+            // A failed query is repeated. The caller decides when a silent node no longer matters.
             let seen: GaleraObservation? = try? await node.observe(inSync: false, deadline: Self.queryDeadline)
             let waited: Duration = clock.now - begun
             if let seen, isDone(seen, waited) { return }
