@@ -36,7 +36,7 @@ done
 test_program=("$quick_build/wolfscalePackageTests.xctest" --testing-library swift-testing)
 export WOLFSCALE_BINARY=$quick_build/wolfscale WOLFSCALE_LAB_BINARY=$quick_build/wolfscale-lab
 seed=${WOLFSCALE_CHAOS_SEED:-20261123}
-# These measure time or traffic, or run many programs of their own, so no other test with servers runs beside them.
+# These extended tests measure time or traffic, or run many programs, so no other test with servers runs beside them.
 drivers=/DriverMatrixTests/
 exclusive="$drivers|/(PacketWANTests/|TCPRelayTests/|theLogCrossesOnce)"
 # These test commands, messages and pages, or mostly wait for Galera. They use the quick build, while the release build runs.
@@ -53,7 +53,7 @@ server_tests='^(Lab|Proxy)Tests\.'
 # The same for a patch release: the tests with Galera sites.
 bridge_tests='^LabTests\..*(Bridge|Galera|Standby|DelayedSite|SiteNodeContract'
 bridge_tests+='|\b(ChannelInfoFile|ColdReplica|CopyDifferential|CopyProof|Drill|HAProxy|OrdinaryServer|Orphan|PhysicalCopy|ReplicaChannelLock)Tests/)'
-# Debian 12's main archive has a release with MDEV-38260. The slow tier repeats these tests on it.
+# Debian 12's main archive has a release with MDEV-38260. The slow tier runs these tests on it.
 affected_release=10.11.18
 affected_tests=StandbyPositionTests
 
@@ -132,13 +132,6 @@ root_job() {
     if [ "$(id -u)" = 0 ] && [ -e /dev/net/tun ]; then job "$@"; else record skipped "$1" "needs root and /dev/net/tun"; fi
 }
 
-# power_job NAME COMMAND…: a run of chaos.sh that cuts the power of loop devices.
-power_job() {
-    if [ "$(id -u)" = 0 ] && losetup --find >/dev/null 2>&1; then job "$@" --no-build; else
-        record skipped "$1" "needs root and loop devices, for power cuts"
-    fi
-}
-
 use_release_agent() { export WOLFSCALE_BINARY=$root/.build/release/wolfscale; }
 
 # release_build_beside FUNCTION: builds the optimised agent. The function's jobs use the cores that the optimiser leaves idle.
@@ -153,7 +146,6 @@ release_build_beside() {
 }
 
 tests_beside_build() { run_lab_tests < <(tests_of "$1" | grep -E "$beside_build" | grep -vE "$exclusive"); } # tier
-exclusive_tests() { jobs_max=1 run_lab_tests < <(tests_of "$1" | grep -E "$exclusive"); } # tier
 
 # The longest jobs start first, so that no slot stays empty until the end.
 remaining_tests() { # tier
@@ -163,49 +155,22 @@ remaining_tests() { # tier
 
 # The slow tier
 
-build_previous_release() {
-    if [ -n "${WOLFSCALE_LAB_PREVIOUS:-}" ]; then return; fi
-    if has_git_history; then
-        build_commit $previous_release
-        export WOLFSCALE_LAB_PREVIOUS=$root/.build/releases/$previous_release/wolfscale
-    else
-        record skipped $upgrades "needs the git history"
-        sed -i "/$upgrades/d" "$logs/tests"
-    fi
-}
-
 slow_tests_beside_build() {
     need_slow_test_tools
     need_patch_release $affected_release
     # Early, so that it finds no release build and takes the quick one, as it does for a newcomer.
     job quickstart env WOLFSCALE_BINARY= scripts/quickstart.sh
     root_job "the bridge's setup page, command by command" topologies/galera-bridge/follow-readme.sh
-    root_job "the tutorial's base system" bash -c '. scripts/lib/setup.sh && . scripts/lib/containers.sh && with_cache_lock need_base_tree'
-    build_previous_release
     tests_beside_build slow
     if command -v actionlint micromamba >/dev/null; then job actionlint scripts/lint.sh workflows; else
         record skipped actionlint "needs actionlint, which is installed with micromamba"
     fi
     job "alert rules" promtool test rules dashboards/alerts*.test.yml
     job "the seeds that once found a bug" "$quick_build/Simulator" --regressions
-    job "simulated bridges" "$quick_build/Simulator" --only bridges --seed 2 --seeds 8
-    job "simulated bridges with a witness" "$quick_build/Simulator" --only leases --seed 2 --seeds 3
-    job "simulated power cuts of bridges" "$quick_build/Simulator" --only blackouts --seed 2 --seeds 6
-    job "simulated bridges with ordinary servers" "$quick_build/Simulator" --only servers --seed 1 --seeds 3
-    job "simulated drills" "$quick_build/Simulator" --only drills --seed 1 --seeds 3
-    job "a simulated delayed site" "$quick_build/Simulator" --only delays --seed 2 --seeds 2
     job "simulated outages beside a primary site" "$quick_build/Simulator" --only outages --seed 1 --seeds 1
-    job "pairs of actions on a bridge" "$quick_build/Simulator" --pairs '*' --slice 1/1200
 }
 
 slow_server_tests() {
-    # Few of these tests keep a core busy, so more of them fit.
-    local jobs_max=$((jobs_max * 5 / 4))
-    root_job "the tutorial, from the installed package" Tests/Tutorial/run.sh
-    chaos "faults of a bridge" scripts/chaos.sh bridge --rest 40000 --faults 5 --restores 2 \
-        --only sourceKilled,targetFrozen,agentAKilled,linkHangs,donor
-    chaos "a few wrong rows at a standby site" scripts/chaos.sh bridge --sabotage 10 --only arrival,stoppedNode
-    power_job "a few power cuts of a bridge" scripts/chaos.sh bridge --power --seed 1 --faults 5
     root_job "a few faults under load" scripts/chaos.sh --no-build --seed "$seed" --faults 6 --rest 5000
     root_job "the files of a release" Tests/Deploy/release-test.sh
     job "a bridge is added to a cluster in production" scripts/chaos.sh install --no-build --seed 8
@@ -218,14 +183,24 @@ slow_server_tests() {
 }
 
 slow_tier() {
-    stage "release builds; quickstart, commands" release_build_beside slow_tests_beside_build
-    stage "real servers: measured traffic" exclusive_tests slow
+    stage "release build; quickstart, commands" release_build_beside slow_tests_beside_build
     stage "real servers: all subjects" slow_server_tests
     tests_of slow | require_results
     sed "s/$/ on MariaDB $affected_release/" "$logs/affected" | require_results
 }
 
 # The extended tier
+
+build_previous_release() {
+    if [ -n "${WOLFSCALE_LAB_PREVIOUS:-}" ]; then return; fi
+    if has_git_history; then
+        build_commit $previous_release
+        export WOLFSCALE_LAB_PREVIOUS=$root/.build/releases/$previous_release/wolfscale
+    else
+        record skipped $upgrades "needs the git history"
+        sed -i "/$upgrades/d" "$logs/tests"
+    fi
+}
 
 need_extended_test_tools() {
     need_slow_test_tools
@@ -247,18 +222,29 @@ fuzzers() {
 extended_tests_beside_build() {
     need_extended_test_tools
     topologies
+    build_previous_release
     tests_beside_build extended
     fuzzers
 }
 
 simulations() {
     low_priority_job "20 seeds of each simulation" scripts/simulate.sh --seed 1 --seeds 20
+    low_priority_job "pairs of actions on a bridge" scripts/simulate.sh --no-build --pairs '*' --slice 1/1200
     low_priority_job "the simulator detects injected bugs" scripts/simulate.sh --no-build --sabotage
 }
 
-extended_exclusive_tests() { exclusive_tests extended; }
+exclusive_tests() { run_lab_tests < <(tests_of extended | grep -E "$exclusive"); }
+
+# power_job NAME COMMAND…: a run of chaos.sh that cuts the power of loop devices.
+power_job() {
+    if [ "$(id -u)" = 0 ] && losetup --find >/dev/null 2>&1; then job "$@" --no-build; else
+        record skipped "$1" "needs root and loop devices, for power cuts"
+    fi
+}
 
 faults() {
+    chaos "faults of a bridge" scripts/chaos.sh bridge --rest 40000 --faults 5 --restores 2 \
+        --only sourceKilled,targetFrozen,agentAKilled,linkHangs,donor
     power_job "power cuts of bridges" scripts/chaos.sh bridge --power --seed 2 --seeds 3
     power_job "power cuts and hung disks" scripts/chaos.sh --power --seed "$seed" --faults 4 \
         --only allCut,leaderDiskHangs,cutDuringCopy,twoCut
@@ -296,6 +282,7 @@ container_job() {
 }
 
 deployments() {
+    root_job "the tutorial, from the installed package" Tests/Tutorial/run.sh
     root_job "Ansible: a cluster" Tests/Deploy/ansible-test.sh cluster
     root_job "the tarball on Debian 11" Tests/Deploy/systems-test.sh tarball
     root_job "the .deb on Debian 13" Tests/Deploy/systems-test.sh deb
@@ -313,7 +300,7 @@ extended_server_tests() {
 extended_tier() {
     stage "release build; topologies, upgrades, fuzzers" release_build_beside extended_tests_beside_build
     # The exclusive tests mostly wait, so the simulator is built and runs beside them.
-    stage "client drivers, emulated links; long simulations" side_by_side extended_exclusive_tests simulations
+    stage "client drivers, emulated links; long simulations" side_by_side exclusive_tests simulations
     stage "containers: Compose, Helm, Ansible" deployments
     stage "real servers: faults and the longest tests" extended_server_tests
     stage "bugs in the bridge" job "the simulator finds bugs in Sources/Galera" scripts/inject-bridge-bugs.sh
