@@ -116,4 +116,9 @@ import Testing
         let applier = threads[2].merging(["State": "Waiting to execute in isolation"]) { $1 }
         #expect(NodeStallCause.find(in: [applier]) != nil)
     }
+
+    @Test func theAgentsLocalDDLDoesNotExplainAStall() {
+        let thread = ["Id": "9", "Time": "30", "Info": "CREATE OR REPLACE TABLE mysql.wolfscale_primary (member INT)"]
+        #expect(NodeStallCause.find(in: [thread]) == nil)
+    }
 }

@@ -5,8 +5,9 @@ import MariaDBClient
 ///
 /// The writes are neither replicated nor logged. So they take no GTID, and creating the table does not pause the cluster.
 enum PrimarySiteTable {
+    static let name: SQL = "mysql.wolfscale_primary"
     private static let table: BookkeepingTable = BookkeepingTable(
-        name: "mysql.wolfscale_primary",
+        name: name,
         definition: """
             (member VARBINARY(128) PRIMARY KEY, primary_agent VARCHAR(255) CHARACTER SET utf8mb4 NOT NULL, \
             since_term BIGINT UNSIGNED NOT NULL, term BIGINT UNSIGNED NOT NULL) ENGINE=InnoDB

@@ -41,6 +41,8 @@ extension NodeStallCause {
             guard let verb = thread["Info"]?.split(whereSeparator: \.isWhitespace).first?.uppercased(),
                 ddlVerbs.contains(verb), let id = thread["Id"], let seconds = thread["Time"].flatMap({ Int($0) })
             else { return nil }
+            // The agent creates this table on one node only, which holds up no other commit.
+            if thread["Info"]?.contains(PrimarySiteTable.name.text) == true { return nil }
             return NodeStallCause(kind: .ddl(verb: verb, thread: id), seconds: seconds)
         }
         let waits: [NodeStallCause] = threads.compactMap { thread in
