@@ -3,7 +3,7 @@ import LabSupport
 import MariaDBClient
 import Testing
 
-/// A site's position commits with its rows, on the nodes without the channel too. CI also runs these on MariaDB 10.11.18,
+/// A site's position commits with its rows, on the nodes without the channel too. CI runs these on MariaDB 10.11.18,
 /// where a sequence or `CREATE TABLE … SELECT` from a channel hangs those nodes unless the position row comes first.
 @Suite(.serialized) struct StandbyPositionTests {
     private func withBridge(
