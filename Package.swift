@@ -56,6 +56,9 @@ let package = Package(
         // Decisions: pure values, without I/O and without a clock.
         .target(name: "ClusterCore", dependencies: [deques], exclude: ["Raft/README.md"], swiftSettings: strict),
 
+        // What a bridge does about each setting of MariaDB and Galera.
+        .target(name: "ServerSettings", swiftSettings: strict),
+
         // Digests, encryption, certificates and TLS, by Debian's OpenSSL.
         .target(name: "Cryptography", dependencies: ["COpenSSL"], swiftSettings: strict),
         .target(name: "TLS", dependencies: ["COpenSSL", "Cryptography", nioCore], swiftSettings: strict),
@@ -70,7 +73,8 @@ let package = Package(
         .target(
             name: "MariaDBWire",
             dependencies: [
-                "CZlib", "Channels", "ClusterCore", "Cryptography", "MariaDBClient", "Statements", "TLS", nioCore,
+                "CZlib", "Channels", "ClusterCore", "Cryptography", "MariaDBClient", "ServerSettings", "Statements",
+                "TLS", nioCore,
                 nioPosix, logging,
             ],
             swiftSettings: strict),
@@ -82,7 +86,8 @@ let package = Package(
             ],
             swiftSettings: strict),
         .target(
-            name: "Probes", dependencies: ["CLinux", "ClusterCore", "MariaDBClient", logging], swiftSettings: strict),
+            name: "Probes", dependencies: ["CLinux", "ClusterCore", "MariaDBClient", "ServerSettings", logging],
+            swiftSettings: strict),
 
         // What the HTTP API is asked and answers. Most modules need these types, and not the server.
         .target(name: "APIModel", dependencies: ["ClusterCore"], swiftSettings: strict),
@@ -123,6 +128,7 @@ let package = Package(
             name: "DataTransfer",
             dependencies: [
                 "CLinux", "CZstd", "ClusterCore", "Cryptography", "MariaDBClient", "MariaDBWire", "Platform",
+                "ServerSettings",
                 "Statements",
             ],
             swiftSettings: strict),
@@ -164,7 +170,7 @@ let package = Package(
             name: "Reconciler",
             dependencies: [
                 "APIModel", "ClusterCore", "Config", "Jobs", "MariaDBClient", "Orphans", "Platform", "Probes",
-                "ReplicatedLog", "Replication", "Verification", "WANLink",
+                "ReplicatedLog", "Replication", "ServerSettings", "Verification", "WANLink",
             ], swiftSettings: strict),
 
         // The two backends. They do not import each other.
@@ -180,7 +186,7 @@ let package = Package(
             dependencies: [
                 "APIModel", "ClusterCore", "Config", "Cryptography", "DataTransfer", "Jobs", "MariaDBClient",
                 "MariaDBWire", "Orphans", "Platform", "Probes", "Reconciler", "ReplicatedLog", "Replication",
-                "RowCheck", "Statements", "TLS", "Verification", "WANLink",
+                "RowCheck", "ServerSettings", "Statements", "TLS", "Verification", "WANLink",
             ], swiftSettings: strict),
 
         // Jobs that move data into or out of the cluster.
@@ -241,7 +247,7 @@ let package = Package(
             dependencies: [
                 "API", "APIModel", "AccessControl", "Agent", "Backups", "ClusterCore", "Config", "Cryptography",
                 "Galera", "MariaDBClient", "MariaDBServer", "MariaDBWire", "Platform", "Probes", "ReplicatedLog",
-                "Replication", "Restore", "WANLink", argumentParser,
+                "Replication", "Restore", "ServerSettings", "WANLink", argumentParser,
             ],
             swiftSettings: strict),
 
@@ -299,7 +305,8 @@ let package = Package(
             name: "MariaDBClientTests", dependencies: ["ClusterCore", "LabSupport", "MariaDBClient"],
             swiftSettings: strict),
         .testTarget(
-            name: "ProbesTests", dependencies: ["ClusterCore", "LabSupport", "MariaDBClient", "Probes"],
+            name: "ProbesTests",
+            dependencies: ["ClusterCore", "LabSupport", "MariaDBClient", "Probes"],
             swiftSettings: strict),
         .target(name: "CGlobalExecutorHook", path: "Tests/CGlobalExecutorHook"),
         .target(
@@ -371,7 +378,7 @@ let package = Package(
             dependencies: [
                 "APIModel", "ClusterCore", "Config", "ControlPlaneSupport", "DataTransfer", "Galera", "GaleraModel",
                 "Jobs", "LabSupport", "MariaDBClient", "MariaDBWire", "Orphans", "Platform", "Probes", "Reconciler",
-                "ReplicatedLog", "Replication", "RowCheck", "Verification", "WANLink",
+                "ReplicatedLog", "Replication", "RowCheck", "ServerSettings", "Verification", "WANLink",
             ], swiftSettings: strict),
         .testTarget(
             name: "BackupsTests",
@@ -418,13 +425,14 @@ let package = Package(
             name: "CLITests",
             dependencies: [
                 "API", "APIModel", "AccessControl", "CLI", "ClusterCore", "Config", "DataTransfer", "LabSupport",
-                "MariaDBServer", "Platform", "Probes", "ReplicatedLog", "Replication", "Verification", "WANLink",
+                "MariaDBServer", "Platform", "Probes", "ReplicatedLog", "Replication", "ServerSettings", "Verification",
+                "WANLink",
             ], swiftSettings: strict),
         .testTarget(
             name: "LabTests",
             dependencies: [
                 "ClusterCore", "Config", "ControlPlaneSupport", "Galera", "GaleraModel", "LabSupport", "MariaDBClient",
-                "MariaDBWire", "Platform", "Probes", "Replication", "WANLink",
+                "MariaDBWire", "Platform", "Probes", "Replication", "ServerSettings", "WANLink",
             ],
             exclude: ["Clients", "Corpus/statements.sql"], swiftSettings: strict),
         .target(

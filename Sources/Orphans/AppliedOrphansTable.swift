@@ -59,9 +59,11 @@ extension DecodedBinlogTransaction {
             || ["mysql.wolfscale_", "wolfscale."].contains { plain.hasPrefix("CREATE TABLE IF NOT EXISTS \($0)") }
     }
 
-    /// The changes without those to the agent's tables in `mysql`, which describe one site only.
+    /// The changes without those to the tables in `mysql` that describe one site only.
     package var applicationChanges: [RowChange] {
-        changes.filter { !($0.table.name.schema == "mysql" && $0.table.name.name.hasPrefix("wolfscale_")) }
+        changes.filter {
+            !$0.isOfLocalSystemTable && !($0.table.name.schema == "mysql" && $0.table.name.name.hasPrefix("wolfscale_"))
+        }
     }
 
     /// Whether the transaction changes any application data.

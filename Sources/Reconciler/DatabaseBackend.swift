@@ -159,7 +159,7 @@ extension DatabaseBackend {
     package var details: BackendSpecificStatus { BackendSpecificStatus() }
     package var verifyHours: Int { 0 }
     package var metrics: [MetricFamily] { [] }
-    package var resultSettings: ResultAffectingVariables? { nil }
+    package var resultSettings: ComparedSettings? { nil }
 
     package func fill(_ report: inout PeerStatusReport) {}
     package func answer(_ request: PeerRequest) async -> PeerAnswer? { nil }

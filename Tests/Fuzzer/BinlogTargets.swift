@@ -21,7 +21,10 @@ enum BinlogTarget: FuzzTarget {
         let events = sealed(input)
         let whole = ByteBuffer(joining: events)
         _ = DecodedBinlogTransaction(whole).changes
-        _ = ReadableTransactionSummary.lines(of: whole)
+        var summary = ReadableTransactionSummary()
+        _ = summary.lines(of: whole)
+        var sequences = PartialSequenceRowRewriter()
+        _ = sequences.rewrite(whole)
         _ = FollowerBinlogFilter.filter(whole, without: [TableName(schema: "shop", name: "t")])
         _ = FollowerBinlogFilter.noOp(replacing: whole)
         _ = BinlogDDLStatement(whole)

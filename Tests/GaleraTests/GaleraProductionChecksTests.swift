@@ -6,7 +6,7 @@ import Testing
 @Suite struct GaleraProductionChecksTests {
     @Test(arguments: [
         ("binlog_expire_logs_seconds", "0"), ("binlog_expire_logs_seconds", "86400"), ("sync_binlog", "0"),
-        ("max_binlog_total_size", "1073741824"), ("innodb_buffer_pool_size", "134217728"),
+        ("innodb_buffer_pool_size", "134217728"),
     ])
     func aRiskySettingGetsOneWarningThatNamesIt(name: String, value: String) {
         var variables = [

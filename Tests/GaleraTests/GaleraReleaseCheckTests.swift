@@ -6,14 +6,14 @@ import Testing
 @testable import Galera
 
 @Suite struct GaleraReleaseCheckTests {
-    private func findings(_ version: String, size: Int = 2, hasChannel: Bool = false, fragmentSize: Int = 0)
+    private func findings(_ version: String, size: Int = 2, hasChannel: Bool = false)
         -> [DiagnosticCheck]
     {
         var seen = GaleraObservation(syncedIn: "uuid", domain: 1)
         if hasChannel { seen.native.channels = [NativeChannel(["Master_Host": "legacy", "Master_Port": "3306"])] }
-        let settings = ["version": "\(version)-MariaDB-log", "wsrep_trx_fragment_size": "\(fragmentSize)"]
+        let settings = NodeSettings(variables: ["version": "\(version)-MariaDB-log"])
         return GaleraReleaseCheck.findings(
-            (1...size).map { SurveyedNode(name: "n\($0)", settings: settings, seen: seen) })
+            (1...size).map { SurveyedNode(name: "n\($0)", configuration: settings, seen: seen) })
     }
 
     @Test(arguments: [("10.6.21", "10.11.19"), ("10.11.18", "10.11.19"), ("11.4.5", "11.4.13"), ("11.8.8", "11.8.9")])
@@ -22,10 +22,6 @@ import Testing
         #expect(found.map(\.result) == [.warning] && found[0].message.contains("Upgrade to \(fix),"))
         #expect(findings(version).map(\.result) == [.ok])
         #expect(findings(version, size: 1, hasChannel: true).isEmpty && findings(fix, hasChannel: true).isEmpty)
-    }
-
-    @Test func streamingIsNamed() {
-        #expect(findings("10.11.10", hasChannel: true, fragmentSize: 100).map(\.name) == ["streaming"])
     }
 
     /// The threads are those of a node of 10.11.18 after a `NEXTVAL` from a native channel.

@@ -1,6 +1,7 @@
 import ClusterCore
 import MariaDBClient
 import Platform
+import ServerSettings
 import Testing
 
 @testable import Galera
@@ -11,7 +12,8 @@ import Testing
 
     /// A node that needs no change, except for `settings`.
     private func node(_ number: Int, _ settings: [String: String] = [:], position: String = "") -> SurveyedNode {
-        var values = Dictionary(uniqueKeysWithValues: RequiredGaleraSetting.all.map { ($0.name, $0.value) })
+        let required = SettingCatalog.requirements(of: .variable).filter { $0.requirement.enforcement == .required }
+        var values = Dictionary(uniqueKeysWithValues: required.map { ($0.name, $0.requirement.recommended) })
         let own = [
             "server_id": "1", "wsrep_gtid_domain_id": "7", "gtid_domain_id": "\(70 + number)", "datadir": "/data/",
             "log_bin_basename": "/data/mysql-bin", "binlog_expire_logs_seconds": "0",
@@ -21,7 +23,7 @@ import Testing
         var seen = galeraNode(binlog: position, localDomain: value("gtid_domain_id"))
         seen.domain = value("wsrep_gtid_domain_id")
         seen.native = NativeReplication(serverID: value("server_id"), loggedServerID: 1)
-        return SurveyedNode(name: "n\(number):3306", settings: values, seen: seen)
+        return SurveyedNode(name: "n\(number):3306", configuration: NodeSettings(variables: values), seen: seen)
     }
 
     @Test func valuesThatWorkAreKept() {
@@ -80,6 +82,19 @@ import Testing
         let new = PreparationPlan([node(1, ["log_bin": "OFF", "log_bin_basename": ""])], .init())
         #expect(new.optionFile.contains("binlog_expire_logs_seconds = 604800\n") && new.restarts == ["n1:3306"])
         #expect(!new.optionFile.contains("read_only"))
+    }
+
+    @Test func aServerThatWouldKeepItsBinlogsForEverIsMadeToPurgeThem() {
+        let nodes = [node(1, ["slave_connections_needed_for_purge": "1"])]
+        let plan = PreparationPlan(nodes, .init())
+        #expect(
+            plan.changes(on: nodes[0]).flatMap(\.statements).map(\.text) == [
+                "SET GLOBAL slave_connections_needed_for_purge = 0"
+            ])
+        #expect(plan.optionFile.contains("loose_slave_connections_needed_for_purge = 0\n"))
+        #expect(!PreparationPlan([node(1)], .init()).optionFile.contains("purge"))
+        let variables = ["binlog_expire_logs_seconds": "604800", "slave_connections_needed_for_purge": "1"]
+        #expect(GaleraProductionChecks.retention(of: "n1", variables).isEmpty, "it does not keep them for 7 days")
     }
 
     @Test func noDomainInUseIsChosen() {

@@ -2,6 +2,7 @@ import ArgumentParser
 import Config
 import Foundation
 import Platform
+import ServerSettings
 import WANLink
 
 struct InfoCommand: ParsableCommand {
@@ -10,12 +11,16 @@ struct InfoCommand: ParsableCommand {
 
     @OptionGroup var options: ConfigFileOption
     @Flag(help: "Print it as JSON.") var json = false
+    @Flag(help: "Show instead what a bridge does about each setting of MariaDB and Galera.")
+    var serverSettings: Bool = false
     @Flag(help: .hidden) var reference = false
     @Flag(help: .hidden) var commands = false
 
     func run() throws {
         if reference { return print(SettingsReferencePage.render(), terminator: "") }
         if commands { return print(CommandReferencePage.render(WolfscaleCommand.self), terminator: "") }
+        if serverSettings, json { return try SettingCatalogPage.entries.printAsJSON(pretty: true) }
+        if serverSettings { return print(SettingCatalogPage.render(), terminator: "") }
         let configuration = try options.load()
         print(json ? try ConfigurationFormatter.json(configuration) : ConfigurationFormatter.render(configuration))
     }

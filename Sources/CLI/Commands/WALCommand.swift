@@ -3,7 +3,6 @@ import ArgumentParser
 import ClusterCore
 import Config
 import Foundation
-import MariaDBWire
 import Platform
 import ReplicatedLog
 
@@ -81,7 +80,7 @@ struct WALCommand: AsyncParsableCommand {
 
 extension LogInspector {
     /// Inspects the log, and throws the first error of `visit`.
-    fileprivate func visitBatches(_ visit: (LogBatch) throws -> Void) throws -> [SegmentReport] {
+    func visitBatches(_ visit: (LogBatch) throws -> Void) throws -> [SegmentReport] {
         var outcome: Result<Void, any Error> = .success(())
         let segments: [SegmentReport] = try inspect { _, batch in
             if case .success = outcome { outcome = Result { try visit(batch) } }
@@ -132,91 +131,5 @@ struct WALSegmentLine: Encodable {
         (usedBytes, fileBytes) = (report.usedBytes, report.fileBytes)
         lastLSN = report.last
         damage = report.damage
-    }
-}
-
-/// Finds a statement in the log, so that an administrator can restore to the point just before it.
-struct WALStatementSearch {
-    private let words: [String]
-    /// The search words for row events, which have no SQL text: `DELETE FROM orders WHERE …` becomes `DELETE orders`.
-    private let rowWords: [String]
-    private let isDelayed: Bool
-
-    init(_ text: String, isDelayed: Bool = false) throws(CLIError) {
-        self.isDelayed = isDelayed
-        words = Self.words(text)
-        rowWords = Self.rowWords(words)
-        if words.isEmpty { throw CLIError("--find takes words of a statement, as 'DROP TABLE orders'") }
-    }
-
-    func run(_ inspector: LogInspector, json: Bool) throws {
-        var previous: GTID?
-        var count = 0
-        _ = try inspector.visitBatches { batch in
-            // Damaged batches are skipped here; `wal inspect` without `--find` reports them.
-            guard let entries = try? batch.entries() else { return }
-            for (index, entry) in entries.enumerated() {
-                guard let gtid = entry.gtid else { continue }
-                for line in ReadableTransactionSummary.lines(of: entry.body) where isMatch(line) {
-                    count += 1
-                    try show(
-                        line, gtid, at: batch.first + index, timeMs: batch.header.appendedMs ?? entry.eventTimeMs,
-                        after: previous, json: json)
-                }
-                previous = gtid
-            }
-        }
-        guard !json else { return }
-        if count == 0 {
-            print("nothing in this node's log has these words")
-        } else {
-            fflush(nil)
-            printError("To restore one table and leave all others as they are, add --table DATABASE.TABLE.")
-        }
-    }
-
-    private func show(_ line: String, _ gtid: GTID, at lsn: LSN, timeMs: UInt64?, after previous: GTID?, json: Bool)
-        throws
-    {
-        let date = timeMs.map { Date(timeIntervalSince1970: Double($0) / 1_000) }
-        let time = date?.formatted(.iso8601) ?? "?"
-        if json {
-            let fields = [
-                "time": time, "gtid": "\(gtid)", "lsn": "\(lsn)", "previous_gtid": previous?.description,
-                "statement": line,
-            ]
-            return try fields.printAsJSON()
-        }
-        print("\(time)  \(gtid)  \(line.prefix(200))")
-        if isDelayed { print("  to stop this member before it: wolfscale delay forward --before \(gtid)") }
-        if let previous { print("  the moment before it: wolfscale restore --to-gtid \(previous)") }
-    }
-
-    /// Whether the search words occur in `line` in order. A table also matches without its schema.
-    func isMatch(_ line: String) -> Bool {
-        let found = Self.words(line)
-        return Self.occur(words, in: found) || !rowWords.isEmpty && Self.occur(rowWords, in: found)
-    }
-
-    private static func occur(_ words: [String], in found: [String]) -> Bool {
-        var wanted = words[...]
-        for word in found {
-            guard let next = wanted.first else { break }
-            if word == next || word.hasSuffix("." + next) { wanted.removeFirst() }
-        }
-        return wanted.isEmpty
-    }
-
-    private static func rowWords(_ words: [String]) -> [String] {
-        guard let verb = words.first, ["insert", "replace", "update", "delete"].contains(verb) else { return [] }
-        let names = words.dropFirst().prefix { !["set", "where", "values", "value", "select"].contains($0) }
-        let table = names.filter { !["from", "into", "ignore", "low_priority", "quick", "delayed"].contains($0) }
-        // A REPLACE is logged as the row changes that it made, so only its table is matched.
-        return table.prefix(1).isEmpty ? [] : (verb == "replace" ? [] : [verb]) + table.prefix(1)
-    }
-
-    private static func words(_ text: String) -> [String] {
-        text.lowercased().filter { $0 != "`" }.split { !($0.isLetter || $0.isNumber || "._$@".contains($0)) }.map(
-            String.init)
     }
 }

@@ -49,12 +49,6 @@ struct UpgradePlan: Equatable, Sendable {
 
     func needsRestart(_ id: String) -> Bool { hosts.contains { $0.id == id && $0.steps.contains(.restart) } }
 
-    /// The MariaDB series that this release of WolfScale accepts as the target of an upgrade.
-    static let acceptedSeries = [
-        ServerVersion.Series(10, 6), ServerVersion.Series(10, 11), ServerVersion.Series(11, 4),
-        ServerVersion.Series(11, 8),
-    ]
-
     init(_ cluster: ClusterStatus) {
         let goal = TargetVersions(cluster.members)
         hosts = cluster.members
@@ -128,10 +122,10 @@ struct UpgradePlan: Equatable, Sendable {
                 later there
                 """
         }
-        if !acceptedSeries.contains(installed.series) {
-            let list = acceptedSeries.map(\.description).joined(separator: ", ")
+        if !ServerVersion.Series.accepted.contains(installed.series) {
+            let list = ServerVersion.Series.accepted.map(\.description).joined(separator: ", ")
             return
-                "MariaDB \(installed.series) is installed, and was not tested with this WolfScale. Choose from \(list)"
+                "MariaDB \(installed.series) is installed, which this WolfScale does not support. Choose from \(list)"
         }
         return installed.truncatesUnacknowledgedTail ? nil : "MariaDB \(installed) is installed, which \(tooOld)"
     }
@@ -158,12 +152,21 @@ struct UpgradePlan: Equatable, Sendable {
     }
 
     private static func warnings(_ members: [MemberStatus]) -> [String] {
-        members.compactMap { member in
+        let old: [String] = members.compactMap { member in
             guard let running = member.software?.runningVersion, !running.truncatesUnacknowledgedTail else {
                 return nil
             }
             return "\(member.id) runs MariaDB \(running), which \(tooOld)"
         }
+        let targets: [ServerVersion.Series] = members.compactMap(\.software).compactMap { software in
+            guard problem(software) == nil, let series = software.installedVersion?.series else { return nil }
+            return series == software.runningVersion?.series || ServerVersion.Series.tested.contains(series)
+                ? nil : series
+        }
+        return old
+            + Set(targets).sorted().map {
+                "MariaDB \($0) was not tested with this WolfScale, so try the upgrade on a staging copy first"
+            }
     }
 }
 

@@ -1,5 +1,6 @@
 import ClusterCore
 import MariaDBClient
+import ServerSettings
 
 /// The rows of a server's grant tables and of `mysql.servers`.
 ///
@@ -35,9 +36,7 @@ package struct GrantTables: Codable, Equatable, Sendable {
 
     private var tables: [Table]
 
-    private static let names = [
-        "global_priv", "db", "tables_priv", "columns_priv", "procs_priv", "proxies_priv", "roles_mapping", "servers",
-    ]
+    private static let names: [String] = SettingCatalog.grantTables.names
     private static let rowsPerStatement = 100
 
     /// Reads the grant tables. Skips built-in accounts such as `root@localhost`, but not their role memberships.

@@ -49,7 +49,7 @@ extension GaleraBackend {
         warnings.add(.gtidsShifted, auditor.warnings)
         warnings.add(.siteTopology, monitor.topologyWarnings)
         warnings.add(.scheduledEvents, events.warnings)
-        warnings.add(.nodeSetting, site.settingFindings.map(\.message))
+        warnings.add(.nodeSetting, site.settings.findings.map(\.message))
         warnings.add(.apiPrivileges, apiAccount.warning)
         warnings.add(.siteReload, operations.reload.warning)
         warnings.add(.siteReload, operations.automatic.warning)

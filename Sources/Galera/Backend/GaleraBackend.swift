@@ -119,7 +119,7 @@ package final class GaleraBackend: DatabaseBackend, GaleraSiteComponent {
     package func reconcile() {
         if site.rollback.hasAbandonedSite { return }
         applyDelay.reconcile(applied: appliedLSN)
-        site.checkSettingsIfDue()
+        site.settings.reconcile()
         site.strictMode.reconcile()
         replacement.reconcile()
         capture.applyBackpressure()
@@ -371,7 +371,7 @@ package final class GaleraBackend: DatabaseBackend, GaleraSiteComponent {
             isPrimary: (isPrimary || site.isSource) && hasRightData, isReplica: isReplica && hasRightData)
     }
 
-    package var resultSettings: ResultAffectingVariables? { (readableNode ?? site.chosen)?.observation?.resultSettings }
+    package var resultSettings: ComparedSettings? { (readableNode ?? site.chosen).flatMap(site.settings.compared) }
     package var writableAddress: BackendAddress? { writableNode.map { .tcp(host: $0.host, port: $0.port) } }
 
     package var readableAddress: (address: BackendAddress, secondsBehind: Int)? {

@@ -31,6 +31,8 @@ package protocol SiteConnector: Sendable {
     /// Corrects the dynamic settings of the nodes that belong to `cluster`, and returns what is still wrong.
     func checkSettings(at addresses: [PeerAddress], of cluster: GaleraClusterIdentity?) async throws
         -> [DiagnosticCheck]
+    /// Reads a node's settings over a connection of its own; nil if the node has none to read.
+    func readSettings(at address: PeerAddress) async throws(SQLError) -> NodeSettings?
 }
 
 /// Reads a node's state.

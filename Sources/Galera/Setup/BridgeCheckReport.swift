@@ -40,6 +40,16 @@ package struct BridgeCheckReport: Encodable {
     /// Whether `wolfscale bridge prepare` would write a transaction to align the nodes' GTIDs.
     package var changesGtids: Bool
 
+    private static let reportedVariables: Set<String> = [
+        "binlog_checksum", "binlog_expire_logs_seconds", "binlog_format", "binlog_row_image", "datadir",
+        "gtid_domain_id",
+        "gtid_strict_mode", "innodb_flush_log_at_trx_commit", "log_bin", "log_bin_basename",
+        "log_bin_trust_function_creators", "log_slave_updates", "server_id", "sync_binlog", "system_time_zone",
+        "time_zone",
+        "version", "wsrep_cluster_address", "wsrep_gtid_domain_id", "wsrep_gtid_mode", "wsrep_mode", "wsrep_provider",
+        "wsrep_trx_fragment_size",
+    ]
+
     /// Surveys the cluster of the node at `address`. Changes nothing. Blocks.
     ///
     /// - Parameter number: The number that `wolfscale bridge prepare` would be given.
@@ -73,9 +83,8 @@ package struct BridgeCheckReport: Encodable {
         findings += GaleraSettingChecks.channels(survey.nodes.topology)
         findings += GaleraSettingChecks.majority(survey.sessions.memberCount)
         findings += try GaleraSettingChecks.tables(of: first, session)
-        for node in survey.nodes {
-            findings += GaleraSettingChecks.otherEngines(node.name, mode: node.settings["wsrep_mode"] ?? "")
-            guard node.seen.binlog == .open else { continue }
+        findings += survey.nodes.settingFindings().beforePreparation
+        for node in survey.nodes where node.seen.binlog == .open {
             findings += GaleraProductionChecks.retention(of: node.name, node.settings).filter { $0.result != .ok }
         }
     }
@@ -101,7 +110,8 @@ package struct BridgeCheckReport: Encodable {
         let native = node.seen.native.named(node.name)
         return NodeEntry(
             address: node.name, name: node.seen.nodeName, state: node.seen.localStateComment,
-            readOnly: node.seen.isReadOnly, gtidPosition: node.seen.position.description, settings: node.settings,
+            readOnly: node.seen.isReadOnly, gtidPosition: node.seen.position.description,
+            settings: node.settings.filter { reportedVariables.contains($0.key) },
             channels: native.channels, replicas: native.replicas, binlogReaders: readers.rows.compactMap { $0[0] },
             changes: plan.changes(on: node).map(\.summary), restartFor: plan.restartReasons(of: node))
     }

@@ -66,6 +66,7 @@ struct GaleraAgentAccount {
                 continue
             }
             if current == nil { changes.append(try passwordChange(of: account, node.session)) }
+            if try Self.expiresByDefault(account, node.session) { changes.append(Self.endOfExpiry(of: account)) }
             changes += try privileges.missing(for: required, withOptional: true).map {
                 try Self.addition(of: $0, to: account, node.session)
             }
@@ -93,6 +94,12 @@ struct GaleraAgentAccount {
         let privileges: AccountPrivileges = try AccountPrivileges(node.session)
         if let obstacle = privileges.obstacle(to: .bridge) {
             return [DiagnosticCheck("galera", .warning, "\(node.name): \(obstacle)")]
+        }
+        if try expiresByDefault(nil, node.session) {
+            let text: String =
+                "the agent's password will expire after default_password_lifetime, and the bridge then stops; run "
+                + "`wolfscale bridge prepare`, which exempts its account"
+            return [DiagnosticCheck("galera", .warning, "\(node.name): \(text)")]
         }
         guard !isRunningAgent else { return [] }
         if isUnlimited(privileges) {
@@ -137,10 +144,26 @@ struct GaleraAgentAccount {
         return privileges.account.user == user ? privileges : nil
     }
 
+    /// - Parameter account: Nil for the session's own.
+    private static func expiresByDefault(_ account: GaleraAccountName?, _ session: SQLSession) throws(SQLError) -> Bool
+    {
+        guard try session.query("SELECT @@global.default_password_lifetime > 0").scalar == "1" else { return false }
+        let definition: String? = try session.query("SHOW CREATE USER \(account?.quoted ?? "CURRENT_USER")").scalar
+        return definition?.contains(/PASSWORD EXPIRE (NEVER|INTERVAL)/) == false
+    }
+
     // MARK: Changes
 
+    private static func endOfExpiry(of account: GaleraAccountName) -> NodeChange {
+        NodeChange(
+            summary: "exempt \(account) from default_password_lifetime",
+            statements: ["ALTER USER \(account.quoted) PASSWORD EXPIRE NEVER"],
+            undo: ["ALTER USER IF EXISTS \(account.quoted) PASSWORD EXPIRE DEFAULT"])
+    }
+
     private func creation(of account: GaleraAccountName, with grants: [PrivilegeGrant]) -> NodeChange {
-        let create: SQL = "CREATE USER \(account.quoted) IDENTIFIED BY \(literal: password)\(tlsClause)"
+        let create: SQL =
+            "CREATE USER \(account.quoted) IDENTIFIED BY \(literal: password)\(tlsClause) PASSWORD EXPIRE NEVER"
         return NodeChange(
             summary: "create the account \(account)", statements: [create] + grants.map { $0.statement(to: account) },
             undo: ["DROP USER IF EXISTS \(account.quoted)"])

@@ -29,7 +29,7 @@ extension GaleraClusterIdentity {
                     initStatements: GaleraProbe.initStatements),
                 name: "identify")
             defer { runner.close() }
-            do {
+            do throws(SQLError) {
                 let seen = try await runner.run { session throws(SQLError) in
                     let seen = try GaleraProbe.observe(session, channel: ChannelSource.bridgeChannel)
                     guard GaleraNodeAssessment(seen, expected: nil).verdict.isSynced else { return seen }
@@ -47,7 +47,14 @@ extension GaleraClusterIdentity {
                 // is asked, because after a state transfer a node's binlog begins at a GTID that nobody wrote.
                 own.advance(to: GTIDState(seen.binlogState.gtids.filter { $0.domain == found?.domain }))
                 domains.formUnion(seen.position.gtids.map(\.domain))
-            } catch { reasons.append("\(name): \(error)") }
+            } catch {
+                let address: PeerAddress = PeerAddress(host: endpoint.host, port: endpoint.port)
+                let refusal: String? = try await BlockingThread.run("identify") {
+                    login.refusal(ofProductAt: address, after: error)
+                }
+                if let refusal { throw AgentError(refusal) }
+                reasons.append("\(name): \(error)")
+            }
         }
         found?.baseline = own.description
         if let found { return (found, domains) }

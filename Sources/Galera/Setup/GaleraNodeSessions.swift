@@ -50,6 +50,8 @@ struct GaleraNodeSessions {
     private(set) var nodes: [ConnectedNode] = []
     /// The known addresses at which no login succeeded.
     private(set) var failures: [(address: PeerAddress, error: SQLError)] = []
+    /// A sentence for each known address at which a server of another product answers.
+    private(set) var otherProducts: [String] = []
     /// A sentence for each member of the cluster that is not among ``nodes``.
     private(set) var unreachableMembers: [String] = []
     /// The size of the Galera cluster, including arbitrators.
@@ -57,7 +59,13 @@ struct GaleraNodeSessions {
 
     init(from known: [PeerAddress], login: SQLLogin, initStatements: [SQL] = []) {
         for address in known {
-            do { try connect(address, login, initStatements) } catch { failures.append((address, error)) }
+            do { try connect(address, login, initStatements) } catch {
+                if let refusal = login.refusal(ofProductAt: address, after: error) {
+                    otherProducts.append(refusal)
+                } else {
+                    failures.append((address, error))
+                }
+            }
         }
         guard let (reporter, members) = listMembers() else { return }
         memberCount = members.count
@@ -116,7 +124,10 @@ package struct SQLLogin: Sendable {
     private var tls: (sql: SQLConfiguration.TLS, capture: TLSContext)?
 
     /// A server's global limits would cut off or refuse the agent's own queries.
-    static let withoutQueryLimits: SQL = "SET SESSION sql_select_limit = 18446744073709551615, sql_big_selects = 1"
+    static let withoutQueryLimits: SQL = """
+        SET SESSION sql_select_limit = 18446744073709551615, sql_big_selects = 1, sql_safe_updates = 0, \
+        max_statement_time = 0, sql_quote_show_create = 1
+        """
 
     /// The server ends a transaction or a result that the agent has stopped attending to, and so releases its locks.
     static let deadlines: SQL = """
@@ -148,6 +159,23 @@ package struct SQLLogin: Sendable {
         SQLConfiguration(
             address: .tcp(host: node.host, port: node.port), user: user, password: password, tls: tls?.sql,
             connectTimeout: .seconds(1), initStatements: [Self.withoutQueryLimits, Self.deadlines] + initStatements)
+    }
+
+    /// Names the server if a session has failed because that is MySQL or Percona Server; nil otherwise. Blocks.
+    func refusal(ofProductAt node: PeerAddress, after error: SQLError) -> String? {
+        let unknownVariable: UInt32 = 1193
+        var plain: SQLConfiguration = configuration(at: node)
+        plain.initStatements = []
+        guard error.errno == unknownVariable, let session = try? SQLSession(plain) else { return nil }
+        defer { session.close() }
+        // Only MariaDB executes this kind of comment. Its version string can be configured.
+        guard let row = try? session.query("SELECT 0 /*M! + 1 */, @@version, @@version_comment").rows.first,
+            row[0] == "0"
+        else { return nil }
+        let product: String = row[2]?.contains("Percona") == true ? "Percona Server" : "MySQL"
+        return
+            "\(node) is \(product) \(row[1] ?? ""), and WolfScale works only with MariaDB, whose GTIDs and binlogs it "
+            + "relies on. Migrate that server to MariaDB first"
     }
 
     /// The TLS context for a binlog connection. Like libmariadb, each connection reloads the CA certificates.

@@ -10,7 +10,7 @@ package enum GaleraProductionChecks {
     private static let retentionSecondsMin: UInt64 = 3 * 86_400
     private static let defaultBufferPoolBytes: UInt64 = 128 << 20
     private static let variables: [String] = [
-        "binlog_expire_logs_seconds", "max_binlog_total_size", "sync_binlog", "innodb_buffer_pool_size",
+        "binlog_expire_logs_seconds", "slave_connections_needed_for_purge", "sync_binlog", "innodb_buffer_pool_size",
     ]
 
     package static func run(_ configuration: Configuration) -> [DiagnosticCheck] {
@@ -65,13 +65,8 @@ package enum GaleraProductionChecks {
             warn("binlogs never expire, so they can fill the disk", set: week)
         } else if retention < retentionSecondsMin {
             warn("binlogs expire after \(retention) s, even if they are not shipped yet", set: week)
-        } else {
+        } else if values["slave_connections_needed_for_purge"] ?? 0 == 0 {
             checks.append(DiagnosticCheck("binlogs", .ok, "\(node) keeps its binlogs for \(retention / 86_400) days"))
-        }
-        if let bytes = values["max_binlog_total_size"], bytes > 0 {
-            warn(
-                "binlogs beyond \(bytes >> 20) MB are purged early, and no alert warns of that",
-                set: "max_binlog_total_size=0")
         }
         return checks
     }

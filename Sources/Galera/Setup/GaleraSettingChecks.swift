@@ -5,6 +5,7 @@ import Logging
 import MariaDBClient
 import Platform
 import Probes
+import ServerSettings
 import WANLink
 
 /// Checks that the Galera nodes have the settings that a bridge needs. Each finding names its remedy.
@@ -42,7 +43,7 @@ package struct GaleraSettingChecks {
         var survey = GaleraSurvey(from: addresses, login: login)
         defer { survey.close() }
         var checks = programs()
-        if let corrected, let failures = RequiredGaleraSetting.correct(survey, of: corrected, logger: logger) {
+        if let corrected, let failures = correct(survey, of: corrected) {
             checks += failures.map { DiagnosticCheck("galera", .warning, $0) }
             survey.close()
             survey = GaleraSurvey(from: addresses, login: login)
@@ -53,21 +54,28 @@ package struct GaleraSettingChecks {
             if let mixed = survey.mixedClusters { return checks + [.failed(mixed)] }
             checks += Self.channels(survey.nodes.topology) + GaleraReleaseCheck.findings(survey.nodes)
         }
+        // A running agent reads the variables far more often than it runs these checks.
+        let variables: [DiagnosticCheck] =
+            isRunningAgent ? [] : survey.nodes.settingFindings(isInBridge: configuration.hasLog).afterPreparation
         for (index, node) in survey.nodes.enumerated() {
             do {
-                checks += try check(node, survey[node])
+                let findings: [DiagnosticCheck] = try check(node, survey[node])
+                if !(findings + variables).contains(where: { $0.result == .failed }) {
+                    checks.append(DiagnosticCheck("galera", .ok, "\(node.name) is set as a bridge needs it"))
+                }
+                checks += findings
                 if index == 0 { checks += try Self.tables(of: node, survey[node].session) }
             } catch {
                 if !isRunningAgent { checks.append(.failed("cannot check \(node.name): \(error)")) }
             }
         }
-        return checks + Self.majority(survey.sessions.memberCount) + consistency(survey.nodes)
+        return checks + variables + Self.majority(survey.sessions.memberCount) + consistency(survey.nodes)
     }
 
     private func check(_ node: SurveyedNode, _ connection: GaleraNodeSessions.ConnectedNode) throws(SQLError)
         -> [DiagnosticCheck]
     {
-        var findings = settings(of: node)
+        var findings = identifiers(of: node)
         findings += try GaleraAgentAccount.checks(connection, isRunningAgent: isRunningAgent)
         if !isRunningAgent {
             findings += Self.filters(on: node).map(DiagnosticCheck.failed)
@@ -75,9 +83,41 @@ package struct GaleraSettingChecks {
                 findings.append(.warning(Self.startsWritable(node.name)))
             }
         }
-        findings += Self.otherEngines(node.name, mode: node.settings["wsrep_mode"] ?? "")
-        if findings.contains(where: { $0.result == .failed }) { return findings }
-        return [DiagnosticCheck("galera", .ok, "\(node.name) is set as a bridge needs it")] + findings
+        return findings
+    }
+
+    /// Gives each node of `cluster` a distinct `gtid_domain_id`, and turns `log_bin_trust_function_creators` on. A
+    /// restart resets these, because the nodes share one option file.
+    ///
+    /// - Returns: The corrections that failed, with the reasons; nil if none was needed.
+    private func correct(_ survey: GaleraSurvey, of cluster: GaleraClusterIdentity) -> [String]? {
+        let nodes = survey.nodes.filter { $0.seen.stateID == cluster.stateID }
+        let domains = NodeLocalDomain.changes(nodes, cluster: cluster.domain)
+        var wasNeeded = false
+        var failures: [String] = []
+        for node in nodes {
+            let trust = "log_bin_trust_function_creators"
+            let assignments: [SQL?] = [
+                domains[node.name].map { "gtid_domain_id = \($0)" },
+                node.settings[trust] == "OFF" ? "\(word: trust) = ON" : nil,
+            ]
+            for case let assignment? in assignments {
+                do {
+                    try survey[node].session.query("SET GLOBAL \(assignment)")
+                    logger?.notice(
+                        "\(node.name) had a setting that the bridge cannot work with; the agent has set \(assignment.text)"
+                    )
+                } catch {
+                    failures.append(
+                        """
+                        \(node.name): the agent cannot correct a setting: \(error). Run `wolfscale bridge prepare` \
+                        at this site
+                        """)
+                }
+                wasNeeded = true
+            }
+        }
+        return wasNeeded ? failures : nil
     }
 
     static func majority(_ members: Int) -> [DiagnosticCheck] {
@@ -104,7 +144,7 @@ package struct GaleraSettingChecks {
             }
     }
 
-    /// Describes each replication filter of a node, with its remedy. ``RequiredGaleraSetting`` covers `wsrep_gtid_mode`.
+    /// Describes each replication filter of a node, with its remedy. ``SettingFindings`` covers `wsrep_gtid_mode`.
     static func filters(on node: SurveyedNode) -> [String] {
         node.seen.filters.filter { $0.name != "wsrep_gtid_mode" }.map { "\(node.name): \($0.effect); \($0.remedy)" }
     }
@@ -113,21 +153,6 @@ package struct GaleraSettingChecks {
         "\(nodes) started without read_only. After a restart, such a node can take writes that never reach the primary "
             + "site. Make sure that it has the option file of `wolfscale bridge prepare`, with read_only = ON. No restart is "
             + "needed, but this warning stays until the next one"
-    }
-
-    /// How to convert a table of a Galera cluster to InnoDB. With nodes that differ, a later change evicts some of them.
-    static let conversionAdvice: String =
-        "replace each such table by a new one with ENGINE=InnoDB, and fill that with INSERT … SELECT on the node that "
-        + "has the rows. Do not use ALTER TABLE, which leaves each node with its own rows; see "
-        + "/usr/share/doc/wolfscale/docs/bridge/operate.md#convert-a-table-to-innodb"
-
-    /// Warns of MyISAM and Aria replication. Galera replicates such rows only from clients, not from a replica channel.
-    static func otherEngines(_ name: String, mode: String) -> [DiagnosticCheck] {
-        guard mode.contains("REPLICATE_MYISAM") || mode.contains("REPLICATE_ARIA") else { return [] }
-        let text =
-            "\(name): with wsrep_mode = \(mode), rows of MyISAM and Aria tables reach only one node of the other site. "
-            + "Its other nodes lack them. At the primary site, \(conversionAdvice)"
-        return [.warning(text)]
     }
 
     private func programs() -> [DiagnosticCheck] {
@@ -139,17 +164,9 @@ package struct GaleraSettingChecks {
         ]
     }
 
-    private func settings(of node: SurveyedNode) -> [DiagnosticCheck] {
+    private func identifiers(of node: SurveyedNode) -> [DiagnosticCheck] {
         let (name, found): (String, [String: String]) = (node.name, node.settings)
-        var checks = RequiredGaleraSetting.unmet(found).map { setting in
-            let now = found[setting.name] ?? "missing"
-            let remedy =
-                setting.isDynamic
-                ? "SET GLOBAL \(setting.name)=\(setting.value), and put it" : "put \(setting.name)=\(setting.value)"
-            return DiagnosticCheck(
-                "galera", setting.isRequired ? .failed : .warning,
-                "\(name): \(setting.name) is \(now): \(setting.reason); \(remedy) under [mariadb]")
-        }
+        var checks: [DiagnosticCheck] = []
         if node.seen.isUnpreparedServer {
             checks.append(.failed("\(name) is an ordinary server without a site id; run `wolfscale bridge prepare`"))
         }
@@ -213,7 +230,8 @@ package struct GaleraSettingChecks {
             checks.append(
                 .warning(
                     "tables outside InnoDB are not replicated by Galera, and not shipped: "
-                        + foreign.map(\.description).joined(separator: ", ") + ". To fix that, \(conversionAdvice)"))
+                        + foreign.map(\.description).joined(separator: ", ")
+                        + ". To fix that, \(SettingCatalog.conversionAdvice)"))
         }
         return checks
     }

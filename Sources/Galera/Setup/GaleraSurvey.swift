@@ -10,12 +10,12 @@ import WANLink
 struct SurveyedNode {
     /// The node's `host:port`.
     var name: String
-    /// The values of ``RequiredGaleraSetting/variables``.
-    var settings: [String: String]
+    var configuration: NodeSettings
     var seen: GaleraObservation
     /// The events that are enabled on this node while its `event_scheduler` is off.
     var dormantEvents: [String] = []
 
+    var settings: [String: String] { configuration.variables }
     /// Whether the node logs all its site's writes in the site's GTID domain, as an ordinary server always does.
     var hasGTIDMode: Bool { seen.isOrdinaryServer || settings["wsrep_gtid_mode"] == "ON" }
     /// The GTID domain in which the node logs the cluster's writes.
@@ -29,6 +29,10 @@ extension [SurveyedNode] {
 
     /// Whether the nodes log one transaction under different server ids.
     var hasMixedServerIDs: Bool { topology.loggedServerIDs.count > 1 }
+
+    func settingFindings(isInBridge: Bool = false) -> SettingFindings {
+        SettingFindings(map { ($0.name, $0.configuration) }, isInBridge: isInBridge)
+    }
 
     /// The value of a variable, if all nodes have the same.
     func common(_ variable: String) -> String? {
@@ -48,13 +52,14 @@ struct GaleraSurvey {
 
     init(from addresses: [PeerAddress], login: SQLLogin) {
         sessions = GaleraNodeSessions(from: addresses, login: login, initStatements: GaleraProbe.initStatements)
+        unreadable = sessions.otherProducts
         for node in sessions.nodes {
             do throws(SQLError) {
                 try OrdinaryServerSetup.requireNoClusterMember(node.session)
                 let seen = try GaleraProbe.observe(node.session, channel: ChannelSource.bridgeChannel)
-                let settings = try DatabaseProbe.variables(node.session, RequiredGaleraSetting.variables)
+                let settings = try NodeSettings(node.session)
                 let events = seen.runsEvents || !seen.isReady ? [] : try Self.enabledEvents(node.session)
-                nodes.append(SurveyedNode(name: node.name, settings: settings, seen: seen, dormantEvents: events))
+                nodes.append(SurveyedNode(name: node.name, configuration: settings, seen: seen, dormantEvents: events))
             } catch { unreadable.append("cannot check \(node.name): \(error)") }
         }
     }
@@ -101,6 +106,7 @@ struct GaleraSurvey {
         let session = self[node].session
         var summary = SiteSummary(
             nodes.topology, contents: try SiteContents.read(session, withSizes: false), nodes: nodes.map(\.seen))
+        summary.settings = node.configuration.compared.values
         guard watchingForWrites, summary.isWritable, !summary.contents.isEmpty else { return summary }
         // A native channel may deliver transactions in the same domain, but under another server id.
         func lastWrite() throws(SQLError) -> GTID? {
@@ -116,7 +122,10 @@ struct GaleraSurvey {
 
     /// Throws unless the cluster's GTIDs can serve as the starting point of a bridge.
     fileprivate func requirePrepared() throws {
-        if let mixedClusters { throw AgentError(mixedClusters) }
+        if let reason = sessions.otherProducts.first ?? mixedClusters { throw AgentError(reason) }
+        if case let obstacles = nodes.settingFindings().obstacles, !obstacles.isEmpty {
+            throw AgentError(obstacles.joined(separator: "\n"))
+        }
         for node in nodes {
             let names: [String] = ["log_bin", "log_slave_updates"] + (node.hasGTIDMode ? [] : ["wsrep_gtid_mode"])
             for name in names where node.settings[name] != "ON" {

@@ -1,6 +1,7 @@
 import ClusterCore
 import Platform
 import Probes
+import ServerSettings
 
 /// The fewest changes to server settings that make a surveyed cluster ready for a bridge. It performs no I/O.
 ///
@@ -35,7 +36,7 @@ struct PreparationPlan {
         self.numbering = numbering
         domain = Self.chooseDomain(nodes, numbering)
         serverIDs = ServerIDPlan(nodes: nodes)
-        localDomains = RequiredGaleraSetting.localDomainChanges(nodes, cluster: domain)
+        localDomains = NodeLocalDomain.changes(nodes, cluster: domain)
     }
 
     private static func chooseDomain(_ nodes: [SurveyedNode], _ numbering: Numbering) -> UInt32 {
@@ -80,8 +81,8 @@ struct PreparationPlan {
     /// The changes that a running node accepts. In this order, its writes move straight into the cluster's domain.
     func changes(on node: SurveyedNode) -> [NodeChange] {
         var wanted = [(domainVariable, "\(domain)")]
-        wanted += RequiredGaleraSetting.all(for: node.settings).filter { $0.isRequired && $0.isDynamic }.map {
-            ($0.name, $0.value)
+        wanted += node.configuration.preparedSettings.filter(\.requirement.isDynamic).map {
+            ($0.name, $0.requirement.recommended)
         }
         if let local = localDomains[node.name] { wanted.append(("gtid_domain_id", "\(local)")) }
         return wanted.compactMap { name, value in
@@ -91,7 +92,9 @@ struct PreparationPlan {
 
     /// The settings that a node gets only by a restart with the ``optionFile``.
     func restartReasons(of node: SurveyedNode) -> [String] {
-        RequiredGaleraSetting.unmet(node.settings).filter { !$0.isDynamic }.map(\.name)
+        node.configuration.preparedSettings.filter {
+            !$0.requirement.isDynamic && node.configuration.unacceptedValue(of: $0) != nil
+        }.map(\.name)
     }
 
     var restarts: [String] { nodes.filter { !restartReasons(of: $0).isEmpty }.map(\.name) }
@@ -146,7 +149,8 @@ struct PreparationPlan {
                     + "\($0.dormantEvents.joined(separator: ", ")). Run ALTER EVENT … DISABLE for each, or turn that scheduler on"
             }
         }
-        obstacles += OrdinaryServerSetup.obstacles(nodes)
+        obstacles +=
+            OrdinaryServerSetup.obstacles(nodes) + nodes.settingFindings(isInBridge: numbering.isInBridge).obstacles
         return obstacles + nodes.flatMap(GaleraSettingChecks.filters) + (changesGTIDs ? replicationObstacles : [])
     }
 
@@ -188,15 +192,17 @@ struct PreparationPlan {
 
     /// The file repeats values that all nodes share, because it may replace an earlier one from which they came.
     var optionFile: String {
-        let required = RequiredGaleraSetting.all(for: nodes[0].settings).filter {
-            $0.isRequired && $0.name != "log_bin"
+        // A node of an older release may share the file, and ignores an unknown option with the prefix `loose_`.
+        let required: [(String, String?)] = nodes[0].configuration.preparedSettings.filter { $0.name != "log_bin" }.map
+        {
+            (($0.requirement.isNew ? "loose_" : "") + $0.name, $0.requirement.recommended)
         }
         let options: [(name: String, value: String?)] =
             [
                 ("log_bin", binlogName), ("binlog_expire_logs_seconds", retentionSeconds),
                 ("server_id", serverIDs.optionValue),
             ]
-            + required.map { ($0.name, $0.value) }
+            + required
             + [
                 (domainVariable, "\(domain)"),
                 ("skip_slave_start", nodes.topology.channels.isEmpty ? "ON" : nil),

@@ -1,5 +1,6 @@
 import ClusterCore
 import Probes
+import ServerSettings
 
 /// Decides whether a step at one site of a bridge could harm data that is in use. (I22) Each rule returns why the step
 /// is refused, with the remedy, or nil if it is safe.
@@ -23,6 +24,14 @@ enum SiteSafetyRules {
             "this Galera cluster \($0), but would become a read-only standby. If it is meant to be the primary site, "
                 + "stop the agent \(id), empty its data_dir except for prepared.json, run `wolfscale start --bootstrap` here, and let \(id) "
                 + "join. If it is meant to be the standby, run SET GLOBAL read_only = ON on its nodes, and join again"
+        }
+    }
+
+    /// Refuses a new site with which replication cannot work, because a setting differs from the primary site's.
+    static func obstacle(toAdmitting site: ComparedSettings, to primary: ComparedSettings) -> String? {
+        site.differences(from: primary).first { $0.family.comparison == .refusesJoin }.map {
+            "at this site, \($0.description), which the primary site has. Otherwise \($0.family.note). Put the primary "
+                + "site's value under [mariadb] on all nodes of this site, restart them, and join again"
         }
     }
 

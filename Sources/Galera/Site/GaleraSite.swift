@@ -67,10 +67,7 @@ final class GaleraSite: NodeComponent {
         didSet { if let events, events != oldValue { saveState(events, as: Self.eventsKey) } }
     }
     private(set) lazy var strictMode: StrictGTIDMode = StrictGTIDMode(self)
-    /// The wrong settings that the last check of the nodes found.
-    private var allFindings: [DiagnosticCheck] = []
-    private var areSettingsUnchecked: Bool = true
-    private lazy var settingsCheck = jobs.makeJob("checking the Galera nodes' settings")
+    private(set) lazy var settings: SiteSettingsMonitor = SiteSettingsMonitor(self)
     private var isPolling = false
 
     private static let eventsKey = "site_events"
@@ -129,6 +126,7 @@ final class GaleraSite: NodeComponent {
     /// Compares the site with the log again after a reload or a resynchronisation. If that has failed, nothing counts
     /// as repaired.
     func endReplacement(hasFailed: Bool = false) {
+        settings.readSoon()
         if hasFailed { reconciler.handle(.replacementEnded) } else { delegate?.startOver(with: .replacementEnded) }
         if let lsn = cluster.divergedAt { reconciler.handle(.logDiverged(at: lsn)) }
     }
@@ -263,29 +261,7 @@ final class GaleraSite: NodeComponent {
         history.record("galera", now.reason.isEmpty ? text : "\(text): \(now.reason)")
         // A node that returns may have been restarted with different settings.
         let absent: Set<GaleraNodeVerdict> = [.unreachable, .joining, .nonPrimary, .rejecting, .mismatched]
-        if absent.contains(before), !absent.contains(now.verdict) { areSettingsUnchecked = true }
-    }
-
-    /// Checks the nodes' settings in the background, if a node has returned since the last check began. Each finding is
-    /// logged once, and stays in `/status` until it is fixed. Call this periodically.
-    func checkSettingsIfDue() {
-        guard areSettingsUnchecked, settingsCheck.isDue else { return }
-        areSettingsUnchecked = false
-        settingsCheck.start { [self] in
-            let findings = try await connector.checkSettings(
-                at: managedNodes.map(\.address), of: galeraIdentity ?? cluster.knownMembership[identity.number]?.galera)
-            let known: [DiagnosticCheck] = settingFindings
-            allFindings = findings
-            for finding in settingFindings where !known.contains(finding) {
-                logger.log(level: finding.result == .failed ? .error : .warning, "\(finding.message)")
-                history.record("galera.setting", finding.message)
-            }
-        }
-    }
-
-    var settingFindings: [DiagnosticCheck] {
-        let feedsGalera: Bool = cluster.others.contains { $0.galera?.isOrdinaryServer == false }
-        return allFindings.filter { feedsGalera || $0.name != GaleraCompatibility.checkName }
+        if absent.contains(before), !absent.contains(now.verdict) { settings.nodeReturned() }
     }
 
     // MARK: Choosing a node

@@ -150,7 +150,7 @@ package final class MariaDBBackend: DatabaseBackend, UsesLocalDatabase {
 
     // MARK: Other members
 
-    package var resultSettings: ResultAffectingVariables? { driver.monitor?.resultSettings }
+    package var resultSettings: ComparedSettings? { driver.monitor?.resultSettings }
 
     package func fill(_ report: inout PeerStatusReport) {
         report.sql = configuration.advertisedSQL

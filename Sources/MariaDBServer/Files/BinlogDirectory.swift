@@ -61,7 +61,7 @@ package struct BinlogDirectory: Sendable {
                         guard let event, let gtid = Self.gtid(header, event) else { return nil }
                         found.maintenance.insert(gtid)
                         last = gtid
-                    } else if header.type != .query || event.map(MaintenanceStatement.isLogged) != true {
+                    } else if !header.type.isQuery || event.map(MaintenanceStatement.isLogged) != true {
                         guard let last else { return nil }
                         found.maintenance.remove(last)
                         found.others.insert(last)

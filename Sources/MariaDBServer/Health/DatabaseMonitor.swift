@@ -26,7 +26,7 @@ final class DatabaseMonitor: UsesLocalDatabase {
     private(set) var channel: ReplicaStatusRow?
     /// The LSN through which the database has applied the log.
     private(set) var applied: LSN = .zero
-    private(set) var resultSettings: ResultAffectingVariables?
+    private(set) var resultSettings: ComparedSettings?
     private(set) var foreignTables: [NonInnoDBTable] = []
     /// How long a global lock has blocked clients' writes on the primary, in seconds.
     private(set) var lockedSeconds = 0
@@ -109,7 +109,7 @@ final class DatabaseMonitor: UsesLocalDatabase {
 
     private func poll(includingTables: Bool, includingLocks: Bool) async throws {
         let (isOpen, resultSettings) = try await runner.run { session throws(SQLError) in
-            (try DatabaseProbe.isBinlogOpen(session), try ResultAffectingVariables.read(session))
+            (try DatabaseProbe.isBinlogOpen(session), try ComparedSettings.read(session))
         }
         guard isOpen else { return inspector.binlogClosed() }
         self.resultSettings = resultSettings

@@ -28,7 +28,7 @@ extension CrashUnsafeChange {
     /// Whether the events start with an account change that the agent logged as a statement on `mysql` grant tables.
     private static func concernsAccounts(_ events: ByteBuffer) -> Bool {
         var rest = events
-        guard let event = rest.readEvent(), event.header.type == .query, let text = QueryEvent(event.bytes)?.text
+        guard let event = rest.readEvent(), event.header.type.isQuery, let text = QueryEvent(event.bytes)?.text
         else { return false }
         if text.hasPrefix("FLUSH PRIVILEGES") { return true }
         guard let verb = ["DELETE FROM mysql.", "INSERT INTO mysql."].first(where: text.hasPrefix) else { return false }
@@ -43,7 +43,7 @@ extension CrashUnsafeChange {
     private static func firstQuery(in events: ByteBuffer, prefix: String = "") -> QueryEvent? {
         var rest = events
         while let event = rest.readEvent() {
-            guard event.header.type == .query, let query = QueryEvent(event.bytes) else { continue }
+            guard event.header.type.isQuery, let query = QueryEvent(event.bytes) else { continue }
             if query.textBytes.starts(with: prefix.utf8) { return query }
         }
         return nil

@@ -6,8 +6,7 @@ import NIOCore
 public struct CreateTableSelect {
     private let gtid: GTID
     private let statement: BinlogEvent
-    /// The statement's event body up to its text.
-    private let context: ByteBufferView
+    private let query: QueryEvent
     /// The statement's text from the table's name on.
     private let definition: ByteBufferView
     /// The events after the statement.
@@ -17,24 +16,19 @@ public struct CreateTableSelect {
 
     private static let replacing: String = "CREATE OR REPLACE TABLE "
     private static let prefixes: [String] = ["CREATE TABLE IF NOT EXISTS ", "CREATE TABLE ", replacing]
-    private static let textBytesMax: Int = 16 << 20
 
     /// Parses a transaction, or its first fragment. Only the statement tells, because a Galera node logs another node's
     /// `CREATE TABLE … SELECT` without the DDL flag.
     public init?(_ events: ByteBuffer) {
         var rest: ByteBuffer = events
-        guard let first = rest.readEvent(), let event = rest.readEvent(),
-            event.header.type == .query || event.header.type == .queryCompressed,
+        guard let first = rest.readEvent(), let event = rest.readEvent(), event.header.type.isQuery,
             let head = GTIDEvent(first.bytes), !head.flags.contains(.standalone), let query = QueryEvent(event.bytes),
-            let text = event.header.type == .query
-                ? query.textBytes
-                : RowChange.inflate(ByteBuffer(query.textBytes), bytesMax: Self.textBytesMax)?.readableBytesView,
-            let prefix = Self.prefixes.first(where: { text.starts(with: $0.utf8) })
+            let prefix = Self.prefixes.first(where: { query.textBytes.starts(with: $0.utf8) })
         else { return nil }
         gtid = head.gtid
         statement = event
-        context = event.body.readableBytesView.dropLast(query.textBytes.count)
-        definition = text.dropFirst(prefix.utf8.count)
+        self.query = query
+        definition = query.textBytes.dropFirst(prefix.utf8.count)
         rows = rest
         let next: BinlogEventType? = rest.readEvent()?.header.type
         hasRows = rest.readableBytes > 0 || next != .xid && next != .query
@@ -55,12 +49,7 @@ public struct CreateTableSelect {
     /// If the channel's node rolls the transaction back, as at a shutdown, it keeps the empty table. It would be evicted when
     /// it gets a plain `CREATE TABLE` from the node that has taken over.
     func writeRepeatable(to events: inout ByteBuffer) {
-        var header: BinlogEventHeader = statement.header
-        header.type = .query
-        var body: ByteBuffer = ByteBuffer(context)
-        body.writeString(Self.replacing)
-        body.writeBytes(definition)
-        events.writeEvent(header, body: body)
+        query.write(withText: Array(Self.replacing.utf8) + definition, to: &events)
         events.writeImmutableBuffer(rows)
     }
 

@@ -1,11 +1,12 @@
 import ClusterCore
 import MariaDBClient
 import NIOCore
+import ServerSettings
 
 /// Removes from a transaction the events that a follower must not apply:
 ///
-/// - Changes to server-local tables, such as optimizer statistics. Followers have different rows there, so the first
-///   `DELETE` would stop replication (error 1032).
+/// - Changes to server-local tables, such as optimizer statistics or `wsrep_allowlist`. Followers have different
+///   rows there, so the first `DELETE` would stop replication (error 1032).
 /// - Table maps without rows. If a statement is rolled back after using a sequence, the server logs such maps with a
 ///   later transaction, when the tables may be gone.
 /// - `FLUSH GLOBAL STATUS`, which older releases do not support.
@@ -13,11 +14,9 @@ import NIOCore
 ///   earlier transactions, and would report them in `gtid_slave_pos` too soon.
 public enum FollowerBinlogFilter {
     private static let schema = "mysql"
-    private static let names: Set<String> = [
-        "column_stats", "general_log", "gtid_slave_pos", "index_stats", "innodb_index_stats", "innodb_table_stats",
-        "plugin",
-        "slow_log", "table_stats",
-    ]
+    private static let names: Set<String> = SettingCatalog.localSystemTables
+    /// The local tables for which not even `TRUNCATE` or `ALTER TABLE` is applied.
+    private static let stateTables: Set<String> = names.filter { $0 == "gtid_slave_pos" || $0.hasPrefix("wsrep_") }
     /// A no-op statement that a follower still writes to its binary log, so that the log has every GTID.
     public static let placeholder: SQL = "CREATE DATABASE IF NOT EXISTS `mysql`"
 
@@ -47,8 +46,8 @@ public enum FollowerBinlogFilter {
             guard let next = rest.readEvent() else { return nil }
             let (header, event) = (next.header, next.bytes)
             last = header
-            if header.type == .query,
-                QueryEvent.concerns(schema: schema, table: "gtid_slave_pos", event)
+            if header.type.isQuery,
+                QueryEvent.concerns(schema: schema, tables: stateTables, event)
                     || MaintenanceStatement.resetsStatus(in: event)
             {
                 return empty(like: events, endingAt: header)
@@ -68,7 +67,7 @@ public enum FollowerBinlogFilter {
             } else {
                 endStatement()
                 if header.type == .annotateRows { statement = kept.writerIndex }
-                if header.type == .query {
+                if header.type.isQuery {
                     let text = QueryEvent(event)?.text
                     isRolledBack = text == "ROLLBACK"
                     if !isRolledBack, text != "COMMIT", !isSavepoint(text) { statements += 1 }

@@ -25,10 +25,8 @@ public enum FollowerDDLRewriter {
         guard let event = BinlogDDLStatement.event(in: events), let query = QueryEvent(event.bytes), query.error == 0,
             let text = adaptedText(of: query)
         else { return nil }
-        var body = ByteBuffer(event.body.readableBytesView.dropLast(query.textBytes.count))
-        body.writeBytes(text)
         var output = ByteBuffer(events.readableBytesView.dropLast(event.bytes.readableBytes))
-        output.writeEvent(event.header, body: body)
+        query.write(withText: text, to: &output)
         return output
     }
 

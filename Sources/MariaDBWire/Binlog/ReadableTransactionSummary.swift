@@ -2,32 +2,76 @@ import ClusterCore
 import NIOCore
 
 /// Describes a transaction in readable lines, for an operator who searches the log.
-public enum ReadableTransactionSummary {
-    /// The text of its statements; for changed rows, the kind of change and the table: `DELETE shop.orders`.
-    ///
-    /// - Parameter events: A whole transaction, or the beginning of a large one.
-    public static func lines(of events: ByteBuffer) -> [String] {
-        var lines: [String] = []
-        var tables: [UInt64: String] = [:]
-        var rest = events
-        while let event = rest.readEvent() {
-            let table = TableMapEvent.id(in: event.bytes).flatMap { tables[$0] } ?? ""
-            var line: String?
-            switch event.header.type {
-            case .query: line = QueryEvent(event.bytes).map(\.text).flatMap { isBoundary($0) ? nil : $0 }
-            case .tableMap:
-                if let map = TableMapEvent(event.bytes) { tables[map.id] = "\(map.table.schema).\(map.table.name)" }
-            case .writeRowsV1, .writeRows: line = "INSERT " + table
-            case .updateRowsV1, .updateRows: line = "UPDATE " + table
-            case .deleteRowsV1, .deleteRows: line = "DELETE " + table
-            default: break
-            }
-            if let line, lines.last != line { lines.append(line) }
+///
+/// It takes the transaction whole or in fragments, and holds no rows in memory.
+public struct ReadableTransactionSummary {
+    public enum Line: Equatable {
+        /// A statement's text; for changed rows, the kind of change and the table: `DELETE shop.orders`.
+        case change(String)
+        /// Something that may change data, but cannot be shown.
+        case unreadable(String)
+    }
+
+    private var pending: ByteBuffer = ByteBuffer()
+    /// How many bytes of the current rows event are still to come.
+    private var bytesToSkip: Int = 0
+    private var tables: [UInt64: TableName] = [:]
+    private var tableIDs: TableIDTracker = TableIDTracker()
+    private var last: Line?
+
+    /// This much of a rows event has its operation and its table, also if it is the first of several fragments.
+    private static let rowsHeadBytes: Int = 64
+
+    public init() {}
+
+    /// Takes the transaction's next bytes, and returns the lines that they complete.
+    public mutating func lines(of bytes: ByteBuffer) -> [Line] {
+        pending.discardReadBytes()
+        pending.writeImmutableBuffer(bytes)
+        var lines: [Line] = []
+        while let (type, event) = nextEvent() {
+            guard let line = line(for: type, event), line != last else { continue }
+            lines.append(line)
+            last = line
         }
         return lines
     }
 
-    private static func isBoundary(_ text: String) -> Bool { ["BEGIN", "COMMIT", "ROLLBACK"].contains(text) }
+    /// The next whole event, or the beginning of one whose rest does not matter.
+    private mutating func nextEvent() -> (BinlogEventType, ByteBuffer)? {
+        let skipped: Int = min(bytesToSkip, pending.readableBytes)
+        pending.moveReaderIndex(forwardBy: skipped)
+        bytesToSkip -= skipped
+        guard let header = BinlogEventHeader(pending, at: pending.readerIndex) else { return nil }
+        let length: Int = max(Int(header.length), BinlogEventHeader.bytes)
+        let hasText: Bool = header.type.isQuery || header.type == .executeLoadQuery || header.type == .tableMap
+        guard let event = pending.readSlice(length: hasText ? length : min(length, Self.rowsHeadBytes)) else {
+            return nil
+        }
+        bytesToSkip = length - event.readableBytes
+        return (header.type, event)
+    }
+
+    private mutating func line(for type: BinlogEventType, _ event: ByteBuffer) -> Line? {
+        switch type {
+        case .gtid, .xid, .xaPrepare, .annotateRows, .intvar, .rand, .userVariable, .beginLoadQuery, .appendBlock,
+            .deleteFile:
+            return nil
+        case .query, .queryCompressed, .executeLoadQuery:
+            guard let text = QueryEvent(event)?.text else { return .unreadable("a damaged or oversized statement") }
+            return ["BEGIN", "COMMIT", "ROLLBACK"].contains(text) ? nil : .change(text)
+        case .tableMap:
+            if let map = TableMapEvent(event) { tables[map.id] = map.table }
+            return nil
+        case let type where type.hasRows || type == .partialRows:
+            guard let table = tableIDs.next(type, event).flatMap({ tables[$0] }),
+                let operation = type.rowOperation ?? tableIDs.fragmentedOperation
+            else { return .unreadable("rows of an unknown table") }
+            return .change("\(operation.rawValue) \(table.schema).\(table.name)")
+        case .incident: return .unreadable("an incident, for which the server has logged no changes")
+        default: return .unreadable(type.description)
+        }
+    }
 }
 
 /// A transaction of statements, without rows. The leader logs such a one for a session with `binlog_format =

@@ -121,7 +121,7 @@ struct RowOnlyTransaction {
     private mutating func append(_ event: BinlogEvent) -> Bool {
         switch event.header.type {
         case .annotateRows: break
-        case .query:
+        case .query, .queryCompressed:
             // A savepoint has no effect unless ROLLBACK TO is logged too, and that is rejected here.
             return tables.isEmpty && QueryEvent(event.bytes)?.text.hasPrefix("SAVEPOINT ") == true
         case .tableMap:

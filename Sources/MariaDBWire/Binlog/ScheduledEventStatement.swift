@@ -13,23 +13,15 @@ public enum ScheduledEventStatement: Equatable, Sendable {
     case drop(TableName)
     case dropSchema(String)
 
-    /// A compressed statement that is longer than this is ignored.
-    private static let textBytesMax: Int = 16 << 20
-
     /// Parses a whole transaction. Nil unless it is a statement that succeeded, and can concern a scheduled event.
     public init?(_ events: ByteBuffer) {
         guard GTIDEvent(events)?.flags.contains(.standalone) == true else { return nil }
         var rest: ByteBuffer = events
         // The user variables of a schedule are logged before the statement.
         while let event = rest.readEvent() {
-            guard event.header.type == .query || event.header.type == .queryCompressed else { continue }
+            guard event.header.type.isQuery else { continue }
             guard let query = QueryEvent(event.bytes), query.error == 0 else { return nil }
-            var text: ByteBuffer? = ByteBuffer(query.textBytes)
-            if event.header.type == .queryCompressed {
-                text = text.flatMap { RowChange.inflate($0, bytesMax: Self.textBytesMax) }
-            }
-            guard let text else { return nil }
-            self.init(Array(text.readableBytesView), in: query.schema, sqlMode: query.sqlMode)
+            self.init(Array(query.textBytes), in: query.schema, sqlMode: query.sqlMode)
             return
         }
         return nil

@@ -39,6 +39,11 @@ public struct ServerVersion: Sendable, Hashable, Comparable, CustomStringConvert
             self.minor = minor
         }
 
+        /// The series on which WolfScale's tests run.
+        public static let tested: [Series] = [Series(10, 11), Series(11, 8)]
+        /// The series that WolfScale is written for.
+        public static let accepted: [Series] = (tested + [Series(10, 6), Series(11, 4), Series(12, 3)]).sorted()
+
         public var description: String { "\(major).\(minor)" }
         public static func < (a: Series, b: Series) -> Bool { (a.major, a.minor) < (b.major, b.minor) }
     }

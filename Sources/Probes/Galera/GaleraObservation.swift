@@ -55,7 +55,7 @@ public struct GaleraObservation: Sendable, Hashable {
     public var binlog = BinlogStatus.open
     /// `binlog_expire_logs_seconds`; 0 if binlogs never expire.
     public var binlogRetentionSeconds: UInt64 = 0
-    public var resultSettings: ResultAffectingVariables?
+    public var resultSettings: ComparedSettings?
     /// `wsrep_cluster_name`
     public var clusterName: String = ""
     public var native: NativeReplication = NativeReplication()

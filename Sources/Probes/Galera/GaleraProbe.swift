@@ -68,7 +68,7 @@ public enum GaleraProbe {
             binlog: try DatabaseProbe.isBinlogOpen(session)
                 ? .open : variables.flag("has_binlog") ? .failed : .disabled,
             binlogRetentionSeconds: variables.number("binlog_retention"),
-            resultSettings: try ResultAffectingVariables.read(session), clusterName: variables.text("cluster_name"),
+            resultSettings: try ComparedSettings.read(session), clusterName: variables.text("cluster_name"),
             native: try NativeReplication.read(
                 session, serverID: variables.number("server_id"), lastWrite: counter, aliases: aliases(variables),
                 channels: channels))

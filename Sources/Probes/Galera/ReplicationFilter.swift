@@ -1,4 +1,5 @@
 import MariaDBClient
+import ServerSettings
 
 /// A setting of a Galera node that keeps changes out of its binlog, or lets its appliers skip them.
 public struct ReplicationFilter: Sendable, Hashable {
@@ -10,13 +11,9 @@ public struct ReplicationFilter: Sendable, Hashable {
     var isChannelFilter = false
 
     /// The server variables that can drop changes, each with its safe value.
-    private static let variables: KeyValuePairs<String, String> = [
-        "replicate_do_db": "", "replicate_ignore_db": "", "replicate_do_table": "", "replicate_ignore_table": "",
-        "replicate_wild_do_table": "", "replicate_wild_ignore_table": "", "replicate_rewrite_db": "",
-        "replicate_events_marked_for_skip": "REPLICATE", "slave_skip_errors": "OFF", "slave_exec_mode": "STRICT",
-        "sql_slave_skip_counter": "0", "binlog_do_db": "", "binlog_ignore_db": "", "wsrep_gtid_mode": "ON",
-    ]
-    private static let needRestart: Set<String> = ["binlog_do_db", "binlog_ignore_db", "slave_skip_errors"]
+    private static let variables: [(key: String, value: String)] = SettingCatalog.requirements(of: .variable)
+        .filter { $0.requirement.enforcement == .filter || $0.name == "wsrep_gtid_mode" }
+        .map { ($0.name, $0.requirement.recommended) }
 
     /// - Parameter channel: The row of `SHOW ALL SLAVES STATUS` for the bridge's channel, which can have filters of its own.
     public static func read(_ session: SQLSession, channel: [String: String]? = nil) throws(SQLError) -> [Self] {
@@ -46,7 +43,9 @@ public struct ReplicationFilter: Sendable, Hashable {
     /// How to remove the filter from the node, as a clause for a message.
     public var remedy: String {
         if isChannelFilter { return "remove wolfscale.\(name) from the option file, and restart the node" }
-        if Self.needRestart.contains(name) { return "remove \(name) from the option file, and restart the node" }
+        if SettingCatalog.family(of: name, .variable)?.requirement?.isDynamic == false {
+            return "remove \(name) from the option file, and restart the node"
+        }
         let value = safeValue.isEmpty ? "''" : safeValue
         return "run SET GLOBAL \(name) = \(value), and correct the option file"
     }

@@ -114,6 +114,8 @@ public struct SiteSummary: Sendable, Hashable, Codable {
     public var copyObstacle: String?
     /// Whether the site's agent can resynchronise another site; nil from an earlier release.
     public var sendsDifferences: Bool?
+    /// The values of ``ComparedSettings``. Only a site that asks to join has them.
+    public var settings: [String: String]?
 
     public init(_ topology: SiteTopology, contents: SiteContents, nodes: [GaleraObservation]) {
         self.topology = topology

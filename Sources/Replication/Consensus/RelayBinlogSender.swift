@@ -40,6 +40,7 @@ final class RelayBinlogSender {
     private var batcher: RowTransactionMerger?
     /// Adds a Galera site's position to each transaction; nil adds nothing.
     private var positions: PositionRowInserter?
+    private var sequences: PartialSequenceRowRewriter = PartialSequenceRowRewriter()
     /// An applier that is behind has earlier batches to work on, so the next one may grow meanwhile.
     private var isApplierBehind: Bool = false
     private var sentAtLastProbe: GTIDPosition = GTIDPosition()
@@ -274,12 +275,14 @@ final class RelayBinlogSender {
     private func send(_ entry: RaftLogEntry) {
         guard let gtid = entry.gtid, !skip.covers(gtid) else { return }
         if entry.kind == .transaction {
-            let events = skipped.adapted(entry.body) ?? FollowerDDLRewriter.adapted(entry.body) ?? entry.body
+            let adapted = skipped.adapted(entry.body) ?? FollowerDDLRewriter.adapted(entry.body) ?? entry.body
+            let events: ByteBuffer = sequences.rewrite(adapted) ?? adapted
             if batcher == nil { sendTransaction(events) } else { batcher?.append(events, to: sendTransaction) }
         } else {
             batcher?.flush(to: sendTransaction)
-            let head: ByteBuffer? = entry.part == .first ? positions?.adding(to: entry.body, isWhole: false) : nil
-            session.send(events: head ?? entry.body)
+            let events: ByteBuffer = sequences.rewrite(entry.body) ?? entry.body
+            let head: ByteBuffer? = entry.part == .first ? positions?.adding(to: events, isWhole: false) : nil
+            session.send(events: head ?? events)
         }
         if let ddlBarrier, entry.kind == .transaction || entry.part == .first, BinlogDDLStatement.isDDL(entry.body) {
             ddlBarrier.didSend(ddl: gtid, BinlogDDLStatement(entry.body))

@@ -102,10 +102,17 @@ import Testing
         #expect(!plan(member(1, "11.8.9"), member(2, "11.8.9", tables: "11.8.2")).needsRestart("db2"))
     }
 
+    @Test func anUpgradeThatTheManualDescribesOnlyWarnsIfItWasNotRun() {
+        let plan = plan(member(1), member(2, installed: "12.3.3"), member(3))
+        #expect(plan.next?.id == "db2" && plan.next?.problem == nil && plan.next?.steps == [.restart])
+        #expect(plan.warnings.map { $0.contains("12.3 was not tested") } == [true])
+    }
+
     // MARK: What stands in the way
 
     @Test(arguments: [
-        ("12.3.1", "not tested"), ("10.6.25", "cannot read the files of MariaDB 10.11"), ("10.11.18", "and older than"),
+        ("12.1.2", "does not support"), ("10.6.25", "cannot read the files of MariaDB 10.11"),
+        ("10.11.18", "and older than"),
     ])
     func aReleaseThatMustNotStartIsNamed(installed: String, reason: String) {
         let plan = plan(member(1), member(2, installed: installed), member(3))

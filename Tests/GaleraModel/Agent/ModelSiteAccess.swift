@@ -6,6 +6,7 @@ import MariaDBWire
 import NIOCore
 import Orphans
 import Platform
+import Probes
 import Reconciler
 import Replication
 import WANLink
@@ -20,6 +21,7 @@ struct ModelSiteConnector: SiteConnector {
         site.settingsChecks += 1
         return []
     }
+    func readSettings(at address: PeerAddress) -> NodeSettings? { nil }
 }
 
 /// Connects the model's replica channels to an agent's production `BinlogRelay`.

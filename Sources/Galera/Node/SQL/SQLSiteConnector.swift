@@ -1,7 +1,9 @@
 import ClusterCore
 import Config
 import Logging
+import MariaDBClient
 import Platform
+import Probes
 import WANLink
 
 /// Connects to real Galera nodes with the agent's account.
@@ -35,5 +37,13 @@ package struct SQLSiteConnector: SiteConnector {
         let checks = GaleraSettingChecks(
             configuration, ofRunningAgentAt: addresses, correcting: cluster, logger: logger)
         return try await threads.runIfActive { checks.run().filter { $0.result != .ok } }
+    }
+
+    package func readSettings(at address: PeerAddress) async throws(SQLError) -> NodeSettings? {
+        let runner: SQLRunner = SQLRunner(
+            login.configuration(at: address, initStatements: GaleraProbe.initStatements), deadline: .seconds(10),
+            name: "settings")
+        defer { runner.close() }
+        return try await runner.run { session throws(SQLError) in try NodeSettings(session) }
     }
 }

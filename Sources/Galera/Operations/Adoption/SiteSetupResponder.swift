@@ -18,16 +18,22 @@ struct SiteSetupResponder {
     /// be a former primary site that has to be fenced.
     func objection(to applicant: PeerRequest.JoinRequest) async -> PeerAnswer? {
         let cluster = site.cluster
-        guard cluster.isLeader, let summary = applicant.summary, summary.isWritable, summary.isInUse,
+        guard cluster.isLeader, let summary = applicant.summary,
             cluster.membership[id: applicant.id] == nil, applicant.galera?.stateID != site.galeraIdentity?.stateID
         else { return nil }
         do {
+            var mismatch: String?
+            if let settings = summary.settings, let own = try await site.settings.readCompared() {
+                mismatch = SiteSafetyRules.obstacle(toAdmitting: ComparedSettings(settings), to: own)
+            }
+            guard mismatch != nil || summary.isWritable && summary.isInUse else { return nil }
             guard
                 try await cluster.position(through: cluster.committed).excluding(site.ownDomain)[
                     summary.topology.domain] == nil
             else {
                 return nil
             }
+            if let mismatch { return .refused(reason: mismatch) }
             let reason = SiteSafetyRules.obstacle(
                 toAdmitting: summary, to: try await site.summary(waitsForMembers: false), of: site.identity.nodeID)
             return reason.map { .refused(reason: $0) }

@@ -197,7 +197,7 @@ struct SiteDataReloadTarget {
             let seen = try await endpoint.observe(inSync: true)
             var target = GTIDPosition(seen.slavePosition.gtids.filter { !domains.contains($0.domain) })
             // Include the domains of external sources: they show the primary site that the copy has those transactions.
-            for gtid in position.gtids where !RequiredGaleraSetting.isLocalDomain(gtid.domain, ofAny: domains) {
+            for gtid in position.gtids where !NodeLocalDomain.isLocal(gtid.domain, ofAny: domains) {
                 target.advance(to: gtid)
             }
             // A server rejects a `gtid_slave_pos` that is behind its own binlog.

@@ -133,7 +133,7 @@ extension GaleraObservation {
     /// What the node has logged since a restart, without its local transactions.
     func logged(since restart: BinlogRestart) -> [GTID] {
         Set(binlogState.gtids).subtracting(restart.state.gtids).filter {
-            !RequiredGaleraSetting.isLocalDomain($0.domain, ofAny: [domain])
+            !NodeLocalDomain.isLocal($0.domain, ofAny: [domain])
         }
     }
 }

@@ -32,7 +32,7 @@ struct ForeignGTIDDomainTracker {
         let foreign = (positions.first?.gtids ?? []).map(\.domain).filter { domain in
             if clusters.contains(domain) { return false }
             if nodes.contains(where: { $0.slavePosition[domain] != nil }) { return true }
-            return !local.contains(domain) && !RequiredGaleraSetting.isLocalDomain(domain, ofAny: clusters)
+            return !local.contains(domain) && !NodeLocalDomain.isLocal(domain, ofAny: clusters)
         }
         return GTIDPosition(
             foreign.compactMap { domain in

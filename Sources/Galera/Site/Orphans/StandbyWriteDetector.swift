@@ -163,7 +163,8 @@ final class StandbyWriteDetector: GaleraSiteComponent {
                 return .data
             }
             let found: [AccessStatement] = transaction.statements.compactMap(AccessStatement.init)
-            guard transaction.problem == nil, transaction.changes.isEmpty, found.count == transaction.statements.count,
+            guard transaction.problem == nil, transaction.changes.allSatisfy(\.isOfLocalSystemTable),
+                found.count == transaction.statements.count,
                 statements.count < statementsMax
             else { return .data }
             statements += found

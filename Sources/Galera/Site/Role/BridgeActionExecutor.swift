@@ -56,7 +56,7 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
         site.start()
         site.lease.start()
         site.reconciler.start()
-        site.checkSettingsIfDue()
+        site.settings.reconcile()
     }
 
     func reconcile() {

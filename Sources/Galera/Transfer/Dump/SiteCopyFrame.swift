@@ -24,6 +24,8 @@ struct SiteCopyHeader: Codable, Equatable, Sendable {
     var bytes: UInt64
     /// The source's grant tables; nil from an earlier release, which sends accounts only as statements.
     var grantTables: GrantTables?
+    /// Nil if the source has none, or is of an earlier release.
+    var timeZones: TimeZoneTables?
 }
 
 extension SiteCopyFrame {

@@ -15,6 +15,7 @@ final class SiteCopyReader: @unchecked Sendable {
     let definitions: SiteDefinitions
     /// Messages about what cannot be read or reproduced.
     let notes: [String]
+    private let timeZones: TimeZoneTables?
     private let volatile: VolatileTables
 
     /// Opens the snapshot.
@@ -27,6 +28,8 @@ final class SiteCopyReader: @unchecked Sendable {
         // With fewer privileges, the server silently hides triggers and events.
         try AccountPrivileges.require(.send, session)
         let limits: [String] = try SiteCopyLimits.ofTables(session)
+        // The snapshot does not cover these tables. Rows that were read after it could come again from the log.
+        timeZones = try TimeZoneTables(readFrom: session)
         (snapshot, snapshotGuard, position, definitions) = try Self.begin(session)
         notes = definitions.notes + limits
     }
@@ -42,7 +45,8 @@ final class SiteCopyReader: @unchecked Sendable {
 
     var header: SiteCopyHeader {
         SiteCopyHeader(
-            position: GTIDState(position.gtids), bytes: definitions.bytes, grantTables: definitions.grantTables)
+            position: GTIDState(position.gtids), bytes: definitions.bytes, grantTables: definitions.grantTables,
+            timeZones: timeZones)
     }
 
     /// Reads the whole site, and passes each frame to `send`, which may block.

@@ -115,6 +115,8 @@ final class SiteCopyWriter: Sendable {
                 keeping: findServiceAccounts(), from: header.grantTables, administrator)
             state.withLock { $0.filter = filter }
         }
+        // Events name their time zones.
+        if let zones = header.timeZones { try nodes.forEach { try zones.write(to: $0) } }
         state.withLock { $0.header = header }
     }
 

@@ -4,6 +4,7 @@ import MariaDBClient
 import Platform
 import Probes
 import Replication
+import ServerSettings
 
 /// What is read from a Galera node before it is copied for a backup or a seed.
 struct CopiedNodeSurvey: Sendable {
@@ -38,7 +39,7 @@ struct CopiedNodeSurvey: Sendable {
             : [
                 """
                 tables outside InnoDB are not replicated, so it has only the rows that \(server.address) had: \
-                \(names). To fix that, \(GaleraSettingChecks.conversionAdvice)
+                \(names). To fix that, \(SettingCatalog.conversionAdvice)
                 """
             ]
     }

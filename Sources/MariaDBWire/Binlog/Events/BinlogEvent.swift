@@ -117,10 +117,13 @@ public struct BinlogEventType: RawRepresentable, Hashable, Sendable, CustomStrin
     public static let stop = BinlogEventType(rawValue: 3)
     public static let rotate = BinlogEventType(rawValue: 4)
     public static let intvar = BinlogEventType(rawValue: 5)
+    public static let appendBlock = BinlogEventType(rawValue: 9)
+    public static let deleteFile = BinlogEventType(rawValue: 11)
     public static let rand = BinlogEventType(rawValue: 13)
     public static let userVariable = BinlogEventType(rawValue: 14)
     public static let formatDescription = BinlogEventType(rawValue: 15)
     public static let xid = BinlogEventType(rawValue: 16)
+    public static let beginLoadQuery = BinlogEventType(rawValue: 17)
     public static let executeLoadQuery = BinlogEventType(rawValue: 18)
     public static let tableMap = BinlogEventType(rawValue: 19)
     public static let writeRowsV1 = BinlogEventType(rawValue: 23)
@@ -142,6 +145,9 @@ public struct BinlogEventType: RawRepresentable, Hashable, Sendable, CustomStrin
     public static let partialRows = BinlogEventType(rawValue: 172)
 
     public var description: String { "binlog event type \(rawValue)" }
+
+    /// Whether this is a QUERY event, which `log_bin_compress` may have compressed.
+    public var isQuery: Bool { self == .query || self == .queryCompressed }
 
     /// Ends a standalone group (GTID plus one statement), as a replica's I/O thread decides it (sql/slave.cc,
     /// queue_event).

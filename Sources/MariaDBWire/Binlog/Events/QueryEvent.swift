@@ -2,7 +2,7 @@ import ClusterCore
 import NIOCore
 import Statements
 
-/// A QUERY event: a statement that is logged as SQL text.
+/// A statement that is logged as SQL text: a QUERY event, its compressed form, or the event that runs `LOAD DATA`.
 struct QueryEvent {
     /// The default schema in which the statement ran.
     var schema: String
@@ -10,8 +10,14 @@ struct QueryEvent {
     var error: UInt16
     /// The statement's `sql_mode`, as MariaDB's bit mask.
     var sqlMode: UInt64
-    /// The SQL text in its original character set, indexed like the event's buffer.
+    /// The SQL text in its original character set. It is never compressed.
     var textBytes: ByteBufferView
+    private let header: BinlogEventHeader
+    /// The event's body up to its text.
+    private let context: ByteBufferView
+
+    /// EXECUTE_LOAD_QUERY also has a file id, the place of the file's name, and how duplicates are handled.
+    private static let loadFieldsBytes: Int = 13
 
     var text: String { String(decoding: textBytes, as: UTF8.self) }
     var words: SQLWordReader { SQLWordReader(textBytes, sqlMode: sqlMode) }
@@ -29,24 +35,45 @@ struct QueryEvent {
     /// status variables length; then the variables, the schema, a NUL, and the SQL text up to the checksum.
     init?(_ event: ByteBuffer) {
         var body = event
-        guard body.readSlice(length: BinlogEventHeader.bytes) != nil,
+        guard let header = BinlogEventHeader(event, at: event.readerIndex),
+            body.readSlice(length: BinlogEventHeader.bytes) != nil,
             let (_, _, schemaLength, error, variables) = body.readMultipleIntegers(
                 endianness: .little, as: (UInt32, UInt32, UInt8, UInt16, UInt16).self),
+            body.readSlice(length: header.type == .executeLoadQuery ? Self.loadFieldsBytes : 0) != nil,
             let status = body.readSlice(length: Int(variables)),
             let schema = body.readString(length: Int(schemaLength)),
             body.readInteger(as: UInt8.self) != nil, body.readableBytes > BinlogEventHeader.checksumBytes
         else { return nil }
         self.schema = schema
         self.error = error
+        self.header = header
         sqlMode = Self.sqlMode(in: status)
+        context = event.readableBytesView.dropFirst(BinlogEventHeader.bytes).dropLast(body.readableBytes)
         textBytes = body.readableBytesView.dropLast(BinlogEventHeader.checksumBytes)
+        guard header.type == .queryCompressed else { return }
+        guard let plain = RowChange.inflate(ByteBuffer(textBytes), bytesMax: .max) else { return nil }
+        textBytes = plain.readableBytesView
     }
 
-    /// Encodes the body of a QUERY event without thread id, duration, error code and status variables.
-    static func body(_ text: String, in schema: String) -> ByteBuffer {
+    /// Appends this event as an uncompressed QUERY event with another text.
+    func write(withText text: some Sequence<UInt8>, to events: inout ByteBuffer) {
+        var header: BinlogEventHeader = header
+        header.type = .query
+        var body: ByteBuffer = ByteBuffer(context)
+        body.writeBytes(text)
+        events.writeEvent(header, body: body)
+    }
+
+    /// Encodes the body of a QUERY event without thread id, duration and error code.
+    ///
+    /// - Parameter hasNames: Whether the text has names that may need UTF-8. Otherwise it must be ASCII.
+    static func body(_ text: String, in schema: String, hasNames: Bool = false) -> ByteBuffer {
+        // Q_CHARSET (code 4), with utf8mb4_general_ci (45) for the client, the connection and the server.
+        let status: [UInt8] = hasNames ? [4, 45, 0, 45, 0, 45, 0] : []
         var body: ByteBuffer = ByteBuffer()
         body.writeMultipleIntegers(
-            UInt32(0), UInt32(0), UInt8(schema.utf8.count), UInt16(0), UInt16(0), endianness: .little)
+            UInt32(0), UInt32(0), UInt8(schema.utf8.count), UInt16(0), UInt16(status.count), endianness: .little)
+        body.writeBytes(status)
         body.writeNullTerminatedString(schema)
         body.writeString(text)
         return body
@@ -67,14 +94,14 @@ struct QueryEvent {
     private static let fillers: Set<Substring> = ["table", "if", "exists", "not", "or", "replace", "online", "ignore"]
     private static let shortStatementBytesMax = 512
 
-    /// Whether the statement defines, alters or drops this table and no other.
-    static func concerns(schema: String, table: String, _ event: ByteBuffer) -> Bool {
+    /// Whether the statement defines, alters, empties or drops one of these tables of `schema`, and no other.
+    static func concerns(schema: String, tables: Set<String>, _ event: ByteBuffer) -> Bool {
         guard event.readableBytes < shortStatementBytesMax, let query = QueryEvent(event) else { return false }
         let words = query.text.lowercased().filter { $0 != "`" }.split(whereSeparator: \.isWhitespace)
         guard let verb = words.first, definitions.contains(verb),
             let name = words.dropFirst().first(where: { !fillers.contains($0) })
         else { return false }
-        return name == "\(schema).\(table)" || (query.schema == schema && name == table)
+        return tables.contains { name == "\(schema).\($0)" || (query.schema == schema && name == $0) }
     }
 }
 
@@ -98,7 +125,7 @@ public struct BinlogDDLStatement: Sendable {
     static func event(in events: ByteBuffer) -> BinlogEvent? {
         var rest = events
         guard let first = rest.readEvent(), GTIDEvent(first.bytes)?.flags.contains([.standalone, .ddl]) == true,
-            let query = rest.readEvent(), query.header.type == .query, rest.readableBytes == 0
+            let query = rest.readEvent(), query.header.type.isQuery, rest.readableBytes == 0
         else { return nil }
         return query
     }

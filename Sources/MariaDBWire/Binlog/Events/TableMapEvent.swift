@@ -26,15 +26,33 @@ struct TableMapEvent {
     }
 }
 
+/// What a rows event does with its rows.
+enum RowOperation: String {
+    case insert = "INSERT"
+    case update = "UPDATE"
+    case delete = "DELETE"
+}
+
 extension BinlogEventType {
     /// Whether this is a rows event, including MariaDB's compressed types 166 to 171.
-    var hasRows: Bool { (23...25).contains(rawValue) || (30...32).contains(rawValue) || (166...171).contains(rawValue) }
+    var hasRows: Bool { rowOperation != nil }
+
+    /// Nil unless this is a rows event. Both versions of those, compressed or not, number the operations alike.
+    var rowOperation: RowOperation? {
+        switch rawValue {
+        case 23, 30, 166, 169: .insert
+        case 24, 31, 167, 170: .update
+        case 25, 32, 168, 171: .delete
+        default: nil
+        }
+    }
 }
 
 /// Finds the table id of each event of a transaction in turn, including fragmented rows events.
 struct TableIDTracker {
     /// The table id of the fragmented rows event that is being read.
     private var fragmentedTableID: UInt64?
+    private(set) var fragmentedOperation: RowOperation?
 
     /// The event's table id; nil unless it is a TABLE_MAP or rows event.
     mutating func next(_ type: BinlogEventType, _ event: ByteBuffer) -> UInt64? {
@@ -49,6 +67,7 @@ struct TableIDTracker {
             rest.readSlice(length: flags & 1 == 0 ? 0 : 8) != nil
         {
             fragmentedTableID = TableMapEvent.id(in: rest)
+            fragmentedOperation = BinlogEventHeader(rest, at: rest.readerIndex)?.type.rowOperation
         }
         return fragmentedTableID
     }

@@ -47,7 +47,7 @@ public struct BinlogChangeScanner: Sendable {
     private mutating func items(in event: BinlogEvent) -> [Item] {
         switch event.header.type {
         case .gtid: (gtid, tables) = (GTIDEvent(event.bytes)?.gtid, [:])
-        case .annotateRows, .intvar, .rand, .userVariable, .xid, .xaPrepare: break
+        case .annotateRows, .intvar, .rand, .userVariable, .xid, .xaPrepare, .beginLoadQuery, .appendBlock: break
         case .tableMap:
             guard let map = TableMapEvent(event.bytes) else { return [.undecodable(nil)] }
             tables[map.id] = try? BinlogTableDefinition(event.bytes, body: event.body)
@@ -58,7 +58,8 @@ public struct BinlogChangeScanner: Sendable {
             let changes: [RowChange]? = try? RowChange.decode(
                 type, body: event.body, table: table, inflatedBytesMax: eventBytesMax)
             return changes?.map(Item.row) ?? [.undecodable(table.name)]
-        case .query: return [QueryEvent(event.bytes).map { .statement($0.text) } ?? .undecodable(nil)]
+        case .query, .queryCompressed, .executeLoadQuery:
+            return [QueryEvent(event.bytes).map { .statement($0.text) } ?? .undecodable(nil)]
         default: return [.undecodable(nil)]
         }
         return []

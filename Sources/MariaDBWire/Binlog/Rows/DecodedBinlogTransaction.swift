@@ -64,7 +64,7 @@ public struct DecodedBinlogTransaction: Sendable {
         case .annotateRows, .intvar, .rand, .userVariable: break
         case .xid: hasEnded = true
         case .xaPrepare: throw BinlogDecodingError("it is an XA transaction")
-        case .query: try readStatement(event)
+        case .query, .queryCompressed: try readStatement(event)
         case .tableMap:
             let table = try BinlogTableDefinition(event, body: body)
             tables[table.id] = table

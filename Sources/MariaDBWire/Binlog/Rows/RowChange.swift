@@ -1,6 +1,7 @@
 import CZlib
 import ClusterCore
 import NIOCore
+import ServerSettings
 
 /// A table as a TABLE_MAP event describes it.
 public final class BinlogTableDefinition: Sendable {
@@ -64,6 +65,10 @@ public struct RowChange: Sendable {
     /// The row after the change; nil for a delete.
     public var after: [BinlogColumnValue]? { afterImage.map(values) }
     public var isInsert: Bool { beforeImage == nil }
+    /// Whether the row describes one server or one site, so that no other needs the change.
+    public var isOfLocalSystemTable: Bool {
+        table.name.schema == "mysql" && SettingCatalog.localSystemTables.contains(table.name.name)
+    }
     /// Whether each image has all of these columns.
     public func hasValues(for columns: [Int]) -> Bool {
         [beforeImage, afterImage].compactMap(\.self).allSatisfy { image in
@@ -95,7 +100,7 @@ public struct RowChange: Sendable {
     ) throws(BinlogDecodingError) -> [RowChange] {
         let damaged = BinlogDecodingError("rows of \(table.name.schema).\(table.name.name) are damaged")
         let number = Int(type.rawValue)
-        let operation = (number - (number >= 166 ? 166 : number >= 30 ? 30 : 23)) % 3
+        let operation: RowOperation? = type.rowOperation
         var rows = body
         guard rows.readSlice(length: 6) != nil, let flags = rows.readInteger(endianness: .little, as: UInt16.self)
         else { throw damaged }
@@ -106,7 +111,7 @@ public struct RowChange: Sendable {
         }
         guard rows.readLengthEncodedInteger() == UInt64(table.columns.count) else { throw damaged }
         var layouts: [[Int]] = []
-        for _ in 0..<(operation == 1 ? 2 : 1) {
+        for _ in 0..<(operation == .update ? 2 : 1) {
             guard let bitmap = rows.readBytes(length: (table.columns.count + 7) / 8) else { throw damaged }
             layouts.append(table.columns.indices.filter { bitmap[$0 / 8] >> ($0 % 8) & 1 == 1 })
         }
@@ -127,8 +132,8 @@ public struct RowChange: Sendable {
             }
             changes.append(
                 RowChange(
-                    table: table, beforeImage: operation == 0 ? nil : images.first,
-                    afterImage: operation == 2 ? nil : images.last, flags: flags))
+                    table: table, beforeImage: operation == .insert ? nil : images.first,
+                    afterImage: operation == .delete ? nil : images.last, flags: flags))
         }
         return changes
     }

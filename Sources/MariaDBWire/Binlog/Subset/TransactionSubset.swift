@@ -70,8 +70,8 @@ public struct TransactionSubset {
                 isNeeded = isNeeded || isKept
                 guard !isChecked else { break }
                 body.setInteger(flags | RowChange.noForeignKeyChecks, at: Self.rowsFlagsOffset, endianness: .little)
-            case .query where Self.controlsTransaction(event): break
             case .query, .queryCompressed:
+                if Self.controlsTransaction(event) { break }
                 let statement: StatementScope = StatementScope(event)
                 guard keepsStatement(statement) else { continue }
                 isNeeded = true
@@ -101,7 +101,7 @@ public struct TransactionSubset {
 
 extension StatementScope {
     fileprivate init(_ event: BinlogEvent) {
-        let query: QueryEvent? = event.header.type == .query ? QueryEvent(event.bytes) : nil
+        let query: QueryEvent? = event.header.type.isQuery ? QueryEvent(event.bytes) : nil
         self = query.map { StatementScope($0.text, in: $0.schema, sqlMode: $0.sqlMode) } ?? .unknown
     }
 }

@@ -1,0 +1,70 @@
+import MariaDBClient
+import ServerSettings
+
+/// Everything that ``SettingCatalog`` classifies and that a node shows by SQL.
+public struct NodeSettings: Sendable, Hashable {
+    /// All global variables.
+    public var variables: [String: String]
+    public var providerOptions: [String: String] = [:]
+    /// The names of the tables in the `mysql` schema.
+    public var systemTables: [String] = []
+    /// The variables that the catalog lacks, and that somebody has changed from their defaults.
+    public var unknownChanged: [String] = []
+    public var compared: ComparedSettings = ComparedSettings([:])
+
+    public init(variables: [String: String]) { self.variables = variables }
+
+    public var isOrdinaryServer: Bool { ["", "none"].contains(variables["wsrep_provider"]?.lowercased()) }
+
+    /// Whether an agent has served this node.
+    public var isInBridge: Bool { !Set(systemTables).isDisjoint(with: ["wolfscale_primary", "wolfscale_position"]) }
+
+    /// Blocks. What the account may not read, or what a node that is not ready refuses, is left out.
+    public init(_ session: SQLSession) throws(SQLError) {
+        let rows: [[String?]] = try session.query("SHOW GLOBAL VARIABLES").rows
+        variables = Dictionary(rows.map { ($0[0]?.lowercased() ?? "", $0[1] ?? "") }) { $1 }
+        providerOptions = try Self.providerOptions(session)
+        systemTables = try session.queryIfAllowed("SHOW TABLES FROM mysql")?.rows.compactMap { $0[0] } ?? []
+        unknownChanged = try Self.changed(
+            among: variables.keys.filter { SettingCatalog.family(of: $0, .variable) == nil }, session)
+        var values: [String: String] = try Self.inventory(session)
+        for name in SettingCatalog.comparedVariables where !isOrdinaryServer || !name.hasPrefix("wsrep_") {
+            values[name] = values[name] ?? variables[name]
+        }
+        compared = try ComparedSettings.read(session)?.adding(ComparedSettings(values)) ?? ComparedSettings(values)
+    }
+
+    public static func providerOptions(_ session: SQLSession) throws(SQLError) -> [String: String] {
+        // The variable's value in SHOW VARIABLES may be cut off.
+        let options: String = try session.query("SELECT @@global.wsrep_provider_options").scalar ?? ""
+        return Dictionary(options.matches(of: /([\w.]+) = ([^;]*)/).map { (String($0.1), String($0.2)) }) { $1 }
+    }
+
+    private static func changed(among names: [String], _ session: SQLSession) throws(SQLError) -> [String] {
+        if names.isEmpty { return [] }
+        let query: SQL = """
+            SELECT LOWER(VARIABLE_NAME) FROM information_schema.SYSTEM_VARIABLES \
+            WHERE VARIABLE_NAME IN (\(names.map(SQL.init(value:)).joined(separator: ", "))) \
+            AND GLOBAL_VALUE_ORIGIN IN ('CONFIG', 'COMMAND-LINE', 'SQL') AND NOT GLOBAL_VALUE <=> DEFAULT_VALUE ORDER BY 1
+            """
+        return try session.queryIfAllowed(query)?.rows.compactMap { $0[0] } ?? []
+    }
+
+    /// What is installed on the node, as values to compare.
+    private static func inventory(_ session: SQLSession) throws(SQLError) -> [String: String] {
+        let plugins: SQL = """
+            SELECT DISTINCT PLUGIN_LIBRARY FROM information_schema.PLUGINS WHERE PLUGIN_STATUS = 'ACTIVE' \
+            AND (PLUGIN_TYPE IN ('AUTHENTICATION', 'STORAGE ENGINE', 'DATA TYPE', 'FTPARSER') \
+            OR PLUGIN_NAME LIKE 'provider%') ORDER BY 1
+            """
+        let queries: [String: SQL] = [
+            "plugin_load_add": plugins, "mysql.func": "SELECT name FROM mysql.func ORDER BY 1",
+            "mysql.time_zone_name": "SELECT CONCAT(COUNT(*), ' zones') FROM mysql.time_zone_name",
+        ]
+        var values: [String: String] = [:]
+        for (name, query) in queries {
+            values[name] = try session.queryIfAllowed(query)?.rows.compactMap { $0[0] }.joined(separator: ";")
+        }
+        return values
+    }
+}
