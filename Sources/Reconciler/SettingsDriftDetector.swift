@@ -1,3 +1,4 @@
+import APIModel
 import ClusterCore
 import Platform
 import Probes
@@ -51,7 +52,7 @@ package final class SettingsDriftDetector: NodeComponent {
     }
 
     /// The leader warns of every member that differs, and a follower of itself.
-    package var warnings: [String] {
+    package var warnings: [Problem] {
         guard let own = backend.resultSettings else { return [] }
         guard backend.state == .primary else {
             return leaders?.values.map { Self.warnings(identity.nodeID, own.differences(from: $0)) } ?? []
@@ -62,11 +63,14 @@ package final class SettingsDriftDetector: NodeComponent {
         }
     }
 
-    private static func warnings(_ id: String, _ differences: [ComparedSettings.Difference]) -> [String] {
+    /// A difference that changes no results has the code of standing advice, so the cluster stays healthy.
+    private static func warnings(_ id: String, _ differences: [ComparedSettings.Difference]) -> [Problem] {
         differences.map {
-            "the database of \(id) has other settings than the leader's: \($0.description). "
-                + ($0.changesResults ? "Its reads go to the leader. " : "")
-                + "Use the same settings on all servers, or else \($0.family.note)"
+            Problem(
+                $0.changesResults ? .settingsDiffer : .nodeSetting,
+                reason: "the database of \(id) has other settings than the leader's: \($0.description). "
+                    + ($0.changesResults ? "Its reads go to the leader. " : "")
+                    + "Use the same settings on all servers, or else \($0.family.note)")
         }
     }
 }

@@ -165,7 +165,10 @@ extension SettingCatalog {
             "skip_grant_tables",
             note: "read_only stops no client, and no account can be changed"),
         SettingFamily(
-            .unsupported(SettingRequirement(accepted: .values(["OFF"]), feature: "replication", enforcement: .refused)),
+            .unsupported(
+                SettingRequirement(
+                    accepted: .values(["OFF"]), feature: "replication", enforcement: .refused,
+                    remedy: "SET GLOBAL tx_read_only=OFF, and remove transaction_read_only from the option file")),
             "read-only servers",
             "tx_read_only",
             note: """

@@ -66,7 +66,7 @@ final class ProblemCollector: NodeComponent {
                 .repairsPaused, "repairs are paused until \(cluster.pause.until); `wolfscale resume` ends that")
         }
         problems += applyDelay.warnings + links.warnings + hooks.warnings
-        problems.add(.settingsDiffer, settings.warnings)
+        problems += settings.warnings
         for one in comparison?.status.differences ?? [] {
             problems.add(
                 .rowsDiffer, "\(one.place) has other rows in \(one.table) than the leader; see `wolfscale verify`")

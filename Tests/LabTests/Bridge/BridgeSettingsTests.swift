@@ -120,6 +120,6 @@ struct BridgeSettingsTests {
                 && lab.agentA.warnings().contains("innodb_strict_mode is 'OFF' instead of 'ON'")
         }
         #expect(try run(lab.agentB, "validate").contains("wsrep_osu_method is RSU"))
-        #expect(try lab.agentB.status().database.state == "replica")
+        try Lab.eventually("the bridge is healthy nevertheless") { try run(lab.agentA, "status").hasPrefix("Healthy") }
     }
 }

@@ -51,7 +51,7 @@ struct QueryEvent {
         context = event.readableBytesView.dropFirst(BinlogEventHeader.bytes).dropLast(body.readableBytes)
         textBytes = body.readableBytesView.dropLast(BinlogEventHeader.checksumBytes)
         guard header.type == .queryCompressed else { return }
-        guard let plain = RowChange.inflate(ByteBuffer(textBytes), bytesMax: .max) else { return nil }
+        guard let plain = BinlogCompression.inflate(ByteBuffer(textBytes)) else { return nil }
         textBytes = plain.readableBytesView
     }
 

@@ -1,4 +1,3 @@
-import CZlib
 import ClusterCore
 import NIOCore
 import ServerSettings
@@ -116,7 +115,7 @@ public struct RowChange: Sendable {
             layouts.append(table.columns.indices.filter { bitmap[$0 / 8] >> ($0 % 8) & 1 == 1 })
         }
         guard layouts.contains(where: { !$0.isEmpty }),
-            let plain = number >= 166 ? inflate(rows, bytesMax: inflatedBytesMax) : rows
+            let plain = number >= 166 ? BinlogCompression.inflate(rows, bytesMax: inflatedBytesMax) : rows
         else {
             throw damaged
         }
@@ -136,20 +135,6 @@ public struct RowChange: Sendable {
                     afterImage: operation == .delete ? nil : images.last, flags: flags))
         }
         return changes
-    }
-
-    /// `log_bin_compress`: a byte with the size of the length, the length, and a zlib stream.
-    static func inflate(_ compressed: ByteBuffer, bytesMax: Int) -> ByteBuffer? {
-        var rest = compressed
-        guard let head = rest.readInteger(as: UInt8.self), (0x81...0x84).contains(head),
-            let length = rest.readBytes(length: Int(head & 7))?.reduce(0, { $0 << 8 | Int($1) }),
-            let source = rest.readBytes(length: rest.readableBytes),
-            // Deflate expands by a factor of 1,032 at most.
-            length <= min(bytesMax, BinlogTransactionSplitter.transactionBytesMax, source.count * 1_032)
-        else { return nil }
-        var (rows, count) = ([UInt8](repeating: 0, count: length), UInt(length))
-        guard uncompress(&rows, &count, source, UInt(source.count)) == Z_OK, count == length else { return nil }
-        return ByteBuffer(bytes: rows)
     }
 
     // MARK: Encoding
