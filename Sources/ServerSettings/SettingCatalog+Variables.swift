@@ -20,8 +20,9 @@ extension SettingCatalog {
         SettingFamily(
             .equal(.warns), "definitions of tables",
             """
-            default_storage_engine enforce_storage_engine innodb_default_row_format innodb_force_primary_key
-            innodb_page_size innodb_read_only_compressed innodb_strict_mode mhnsw_default_distance mhnsw_default_m
+            default_storage_engine enforce_storage_engine innodb_compression_default innodb_default_row_format
+            innodb_force_primary_key innodb_page_size innodb_read_only_compressed innodb_strict_mode
+            mhnsw_default_distance mhnsw_default_m
             """,
             note: """
                 DDL that succeeds at the primary site can fail at a standby site, or create another table there
@@ -135,8 +136,8 @@ extension SettingCatalog {
         SettingFamily(
             .supported, "storage",
             """
-            innodb_checksum_algorithm innodb_compression_algorithm innodb_compression_default innodb_encrypt_log
-            innodb_encrypt_tables innodb_file_per_table innodb_undo_tablespaces aria_encrypt_tables
+            innodb_checksum_algorithm innodb_compression_algorithm innodb_encrypt_log innodb_encrypt_tables
+            innodb_file_per_table innodb_undo_tablespaces aria_encrypt_tables
             """,
             note: "to restore a physical backup, the agent needs the same key and compression plugins"),
         SettingFamily(

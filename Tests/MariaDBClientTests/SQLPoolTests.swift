@@ -36,6 +36,21 @@ import Testing
         #expect(ids.count == 3)
     }
 
+    @Test func anIdleSessionLogsOutWhenItsRunnerIsClosed() async throws {
+        try await MariaDBServer.withServer(id: 1, options: ["--skip-ssl"]) { server in
+            for _ in 0..<20 {
+                let runner = SQLRunner(server.login(), deadline: Self.patience)
+                try await runner.query("DO 1")
+                runner.close()
+            }
+            let aborted = try await withSession(server.login()) { session throws(SQLError) in
+                while try session.query("SHOW PROCESSLIST").rows.count > 1 { try session.query("DO SLEEP(0.01)") }
+                return try session.query("SHOW GLOBAL STATUS LIKE 'Aborted_clients'").rows.first?[1]
+            }
+            #expect(aborted == "0")
+        }
+    }
+
     @Test("A caller leaves at its deadline; the session stays out until the server answers, then goes back")
     func deadline() async throws {
         let configuration = try await SharedServer.schema("pool_deadline")

@@ -123,10 +123,13 @@ package struct SQLLogin: Sendable {
     /// `proxy.database_tls` for libmariadb, and for the binlog capture.
     private var tls: (sql: SQLConfiguration.TLS, capture: TLSContext)?
 
+    /// The `sql_mode` of the agent's sessions. The server's own may be another dialect, or pad and convert values.
+    static let usualSQLMode: SQL = "sql_mode = 'STRICT_TRANS_TABLES,NO_AUTO_CREATE_USER,NO_ENGINE_SUBSTITUTION'"
+
     /// A server's global limits would cut off or refuse the agent's own queries.
     static let withoutQueryLimits: SQL = """
         SET SESSION sql_select_limit = 18446744073709551615, sql_big_selects = 1, sql_safe_updates = 0, \
-        max_statement_time = 0, sql_quote_show_create = 1
+        max_statement_time = 0, sql_quote_show_create = 1, \(usualSQLMode)
         """
 
     /// The server ends a transaction or a result that the agent has stopped attending to, and so releases its locks.

@@ -44,8 +44,9 @@ public final class SQLPool: Sendable {
     ) async throws(SQLError) -> Value {
         let call = PendingSQLCall<Value>()
         try threads.submit(
-            SQLWorkerPool.WorkItem { [keepsTransactions] session in
+            SQLWorkerPool.WorkItem { [keepsTransactions] session, release in
                 let (result, keeps) = SQLPool.perform(body, session, keepsTransactions)
+                release()
                 call.finish(result)
                 return keeps
             } begin: {
@@ -61,7 +62,7 @@ public final class SQLPool: Sendable {
         _ body: @escaping @Sendable (Result<SQLSession, SQLError>) -> Void
     ) throws(SQLError) {
         try threads.submit(
-            SQLWorkerPool.WorkItem { session in
+            SQLWorkerPool.WorkItem { session, _ in
                 body(session)
                 guard case .success(let open) = session else { return false }
                 return !open.isLost && SQLPool.rollBackIfOpen(open)
@@ -72,7 +73,7 @@ public final class SQLPool: Sendable {
     /// releases a commit that waits for the quorum. The killed session must not be reused.
     /// - Parameter connection: The session's ``SQLSession/threadID``.
     public func killQuery(_ connection: UInt) {
-        let work = SQLWorkerPool.WorkItem { session in
+        let work = SQLWorkerPool.WorkItem { session, _ in
             guard case .success(let open) = session else { return false }
             do throws(SQLError) { try open.query("KILL QUERY \(connection)") } catch {
                 // A failed KILL is harmless: the query has already finished, or will hit its time limit.

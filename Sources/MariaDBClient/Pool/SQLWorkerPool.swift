@@ -6,7 +6,8 @@ import Foundation
 final class SQLWorkerPool: @unchecked Sendable {
     struct WorkItem {
         /// Receives a session, or the error that prevented one. Returns whether the session may be reused.
-        let run: @Sendable (Result<SQLSession, SQLError>) -> Bool
+        /// Work that calls `release` before it delivers its result is not interrupted by a caller that closes the pool.
+        let run: @Sendable (Result<SQLSession, SQLError>, _ release: () -> Void) -> Bool
         /// Called before a session is opened. Returning false skips the work.
         var begin: @Sendable () -> Bool = { true }
     }
@@ -24,6 +25,8 @@ final class SQLWorkerPool: @unchecked Sendable {
     private var idle = 0
     /// The open sessions, keyed by thread number.
     private var sessions: [Int: SQLSession] = [:]
+    /// The numbers of the threads whose sessions are in use.
+    private var working: Set<Int> = []
 
     init(_ configuration: SQLConfiguration, threadsMax: Int, queueMax: Int, name: String) {
         self.configuration = configuration
@@ -53,11 +56,11 @@ final class SQLWorkerPool: @unchecked Sendable {
         if let refusal { throw refusal }
     }
 
-    /// Closes every session after its present work; with `interrupting` the connections are cut at once.
+    /// Closes every session after its present work; with `interrupting`, those in use are cut at once.
     func reset(interrupting: Bool) {
         condition.withLock {
             generation += 1
-            if interrupting { for session in sessions.values { session.interrupt() } }
+            if interrupting { interruptWork() }
             condition.broadcast()
         }
     }
@@ -68,16 +71,20 @@ final class SQLWorkerPool: @unchecked Sendable {
             isClosed = true
             if interrupting {
                 generation += 1
-                for session in sessions.values { session.interrupt() }
+                interruptWork()
             }
             condition.broadcast()
             defer { queue = [] }
             return queue
         }
         for work in abandoned where work.begin() {
-            _ = work.run(.failure(SQLError(kind: .closed, message: "\(name) is closed")))
+            _ = work.run(.failure(SQLError(kind: .closed, message: "\(name) is closed")), {})
         }
     }
+
+    /// The caller must hold the lock. An idle session logs out instead: a server logs each connection that is cut, and its
+    /// thread pool can then drop another client's TLS connection.
+    private func interruptWork() { for number in working { sessions[number]?.interrupt() } }
 
     /// The caller must hold the lock.
     private func startThread() {
@@ -91,7 +98,7 @@ final class SQLWorkerPool: @unchecked Sendable {
     private func work(as number: Int) {
         var session: SQLSession?
         var sessionGeneration = 0
-        while let (work, generation) = next(closing: session, of: sessionGeneration) {
+        while let (work, generation) = next(for: number, closing: session, of: sessionGeneration) {
             guard work.begin() else { continue }
             if let open = session, generation != sessionGeneration || !open.isUsable {
                 drop(open, of: number)
@@ -100,7 +107,7 @@ final class SQLWorkerPool: @unchecked Sendable {
             let usable: Result<SQLSession, SQLError> = session.map { .success($0) } ?? open(for: number, generation)
             if case .success(let open) = usable { session = open }
             sessionGeneration = generation
-            if !work.run(usable), let open = session {
+            if !work.run(usable, { condition.withLock { _ = working.remove(number) } }), let open = session {
                 drop(open, of: number)
                 session = nil
             }
@@ -109,15 +116,18 @@ final class SQLWorkerPool: @unchecked Sendable {
     }
 
     /// Blocks until there is work; nil if the thread must exit. Closes an idle session that a reset has outdated.
-    private func next(closing session: SQLSession?, of sessionGeneration: Int) -> (WorkItem, Int)? {
+    private func next(for number: Int, closing session: SQLSession?, of sessionGeneration: Int) -> (WorkItem, Int)? {
         condition.withLock {
+            working.remove(number)
             idle += 1
             defer { idle -= 1 }
             while queue.isEmpty, !isClosed {
                 if generation != sessionGeneration { session?.close() }
                 condition.wait()
             }
-            return queue.isEmpty ? nil : (queue.removeFirst(), generation)
+            if queue.isEmpty { return nil }
+            working.insert(number)
+            return (queue.removeFirst(), generation)
         }
     }
 

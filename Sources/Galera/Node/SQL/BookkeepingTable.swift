@@ -12,11 +12,12 @@ struct BookkeepingTable: Sendable {
 
     private static let missingInEngine: Int = 1932
 
-    /// A table of the names of accounts or tables.
+    /// A table of the names of accounts or tables. Its key is short enough for any `innodb_page_size`.
     static func ofNames(_ name: SQL) -> BookkeepingTable {
         BookkeepingTable(
             name: name,
-            definition: "(name VARCHAR(400) COLLATE utf8mb4_bin PRIMARY KEY) ENGINE=InnoDB ROW_FORMAT=DYNAMIC")
+            definition:
+                "(name VARCHAR(400) COLLATE utf8mb4_bin, PRIMARY KEY (name(191))) ENGINE=InnoDB ROW_FORMAT=DYNAMIC")
     }
 
     /// Creates the table on all nodes that lack it.

@@ -181,7 +181,7 @@ final class SQLFenceKeeper {
         throws(SQLError)
     {
         try session.query("SET SESSION sql_mode = 0")
-        defer { _ = try? session.query("SET SESSION sql_mode = DEFAULT") }
+        defer { _ = try? session.query("SET SESSION \(SQLLogin.usualSQLMode)") }
         func run(_ release: SQL) throws(SQLError) {
             try session.query(
                 """

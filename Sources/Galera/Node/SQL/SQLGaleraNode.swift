@@ -52,9 +52,6 @@ package final class SQLGaleraNode: SiteNode {
         var login: SQLConfiguration = site.login.configuration(at: address)
         login.fullServerHandler = reserve.handler
         fences = SQLFenceKeeper(login, at: address, clock: site.clock, logger: site.logger)
-        // The reserve's compound statement would not parse with sql_mode = ORACLE.
-        login.initStatements.append(
-            "SET SESSION sql_mode = IF(@@sql_mode LIKE '%ORACLE%', 'STRICT_TRANS_TABLES', @@sql_mode)")
         // A position row counts only once it is committed, whatever the server's default is.
         login.initStatements.append("SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ")
         // With a lower limit, the results of SHOW statements would need files in `tmpdir`, which may be full.
@@ -244,7 +241,7 @@ package final class SQLGaleraNode: SiteNode {
     /// the agent is killed. The open sessions of an ordinary server would keep logging under the old id, so they are ended.
     package func setServerID(_ id: UInt32) async throws(SQLError) {
         try await control.run(deadline: Self.fenceDeadline) { session throws(SQLError) in
-            try session.between("SET SESSION sql_mode = 0", and: "SET SESSION sql_mode = DEFAULT") {
+            try session.between("SET SESSION sql_mode = 0", and: "SET SESSION \(SQLLogin.usualSQLMode)") {
                 () throws(SQLError) in
                 try session.query(
                     """
