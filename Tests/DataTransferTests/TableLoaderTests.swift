@@ -60,6 +60,42 @@ import Testing
         }
     }
 
+    @Test func documentIDsMayArriveInAnyOrderAndAFailureNamesItsTable() async throws {
+        try await MariaDBServer.withServer(id: 1) { server in
+            try await server.sql("CREATE DATABASE d")
+            let loader: TableLoader = try TableLoader(server.login())
+            defer { loader.close() }
+            let clauses: String = """
+                (`id` int NOT NULL, `FTS_DOC_ID` bigint unsigned NOT NULL, `note` mediumtext, PRIMARY KEY (`id`), \
+                KEY `k` (`note`(5)), FULLTEXT KEY `f` (`note`), FULLTEXT KEY `g` (`note`)) ENGINE=InnoDB
+                """
+            let tables: [String] = ["small", "large"]
+            try loader.create(
+                [Self.table("plain")]
+                    + tables.map {
+                        NonTableSchemaObject(
+                            name: "table d.\($0)", statement: "CREATE TABLE `\($0)` \(clauses)", settings: ["USE d"])
+                    })
+            let shown: String = "SHOW CREATE TABLE small; SHOW CREATE TABLE large"
+            let before: [[String]] = try await server.sql(shown, database: "d")
+            for (table, text) in zip(tables, ["", String(repeating: "x ", count: 1 << 19)]) {
+                try loader.write(Array("INSERT INTO `d`.`\(table)` VALUES (1, 900000, '\(text)'), (2, 5, 'wolf')".utf8))
+            }
+            try loader.finish()
+            #expect(try await server.sql(shown, database: "d") == before)
+            for table in tables {
+                #expect(try await server.value("SELECT id FROM d.\(table) WHERE MATCH (note) AGAINST ('wolf')") == "2")
+            }
+
+            let failure: SQLError? = await error {
+                try loader.write(Array("INSERT INTO `d`.`plain` VALUES (77, 1, ''), (77, 1, '')".utf8))
+                try loader.finish()
+            }
+            #expect(failure?.errno == 1062 && failure?.description.contains("in the table d.plain") == true)
+            #expect(failure?.description.contains("77") == false)
+        }
+    }
+
     private static func table(_ name: String) -> NonTableSchemaObject {
         NonTableSchemaObject(
             name: "table d.\(name)",

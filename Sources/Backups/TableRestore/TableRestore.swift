@@ -36,7 +36,7 @@ package final class TableRestore: Sendable {
 
     package struct Result: Codable, Sendable {
         package var tables: [TableResult] = []
-        /// Messages about objects that could not be restored.
+        /// Messages about objects that could not be restored, or only under another name.
         package var notes: [String] = []
     }
 
@@ -146,14 +146,17 @@ package final class TableRestore: Sendable {
         let session = try connect()
         defer { session.close() }
         var result = Result()
+        var names: RestoredNames = RestoredNames(in: session)
         do {
             try createSchemas(items, backup, session)
             for item in items where item.isSequence {
                 let name = request.newName(of: item.tableName)
-                try create(.sequence(name), by: try backup.definition(of: item, as: name), session)
-                try session.query("DO SETVAL(\(name.quoted), \(try backup.nextValue(of: item)), 0)")
+                try Self.explainingFailure(of: item) {
+                    try create(.sequence(name), by: try backup.definition(of: item, as: name), session)
+                    try session.query("DO SETVAL(\(name.quoted), \(try backup.nextValue(of: item)), 0)")
+                }
             }
-            result.tables = try copyRows(of: items.filter(\.hasRows), backup, session, source, progress)
+            result.tables = try copyRows(of: items.filter(\.hasRows), backup, &names, session, source, progress)
         } catch {
             undo()
             guard (error as? SQLError)?.isOutcomeUnknown == true else { throw error }
@@ -167,9 +170,52 @@ package final class TableRestore: Sendable {
         }
         let skipped = { (name: String, reason: String) in result.notes.append("not restored: \(name): \(reason)") }
         do throws(SQLError) {
-            try session.create(backup.programs(skipped)) { skipped($0, $1.message) }
+            try session.create(names.makeUnique(backup.programs(skipped))) { skipped($0, $1.message) }
         } catch { result.notes.append("triggers and views are not restored: \(error)") }
+        result.notes += names.notes + ((try? missingParents(of: items, session)) ?? [])
         return result
+    }
+
+    /// Messages about foreign keys to tables that were dropped or renamed after the restored moment.
+    private func missingParents(of items: [TableCatalogEntry], _ session: SQLSession) throws(SQLError) -> [String] {
+        var notes: [String] = []
+        for table in items.filter(\.hasRows).map({ request.newName(of: $0.tableName) }) {
+            for parent in try Self.parents(of: table, session) where try !Self.exists(parent, session) {
+                notes.append(
+                    "warning: \(table) has a foreign key to \(parent), which does not exist, so it accepts no new rows "
+                        + "that refer to it. Restore that table too")
+            }
+        }
+        return notes
+    }
+
+    private static func parents(of table: TableName, _ session: SQLSession) throws(SQLError) -> [TableName] {
+        try session.execute(
+            """
+            SELECT DISTINCT UNIQUE_CONSTRAINT_SCHEMA, REFERENCED_TABLE_NAME \
+            FROM information_schema.REFERENTIAL_CONSTRAINTS WHERE CONSTRAINT_SCHEMA = ? AND TABLE_NAME = ?
+            """, [.string(table.schema), .string(table.name)]
+        ).rows.map { TableName(schema: $0[0] ?? "", name: $0[1] ?? "") }
+    }
+
+    /// Adds the object's name and a remedy to a server's refusal, which names the unfinished table at best.
+    private static func explainingFailure(of item: TableCatalogEntry, _ body: () throws -> Void) throws {
+        do { try body() } catch let error as SQLError where error.kind == .server {
+            throw DataTransferError("cannot restore \(item.tableName): \(error). \(remedy(for: error))")
+        }
+    }
+
+    static func remedy(for error: SQLError) -> String {
+        let again: String = "and run `wolfscale restore` again"
+        switch error.errno {
+        case 1021, 1114: return "Free some disk space on the database's hosts, \(again)"
+        case 1047, 1205, 1213, 1290: return "Wait until `wolfscale status` reports Healthy, \(again)"
+        case 1286: return "Install that storage engine on the database's hosts, \(again)"
+        case 1932: return "The backup lacks its data, or this host lacks its key; `wolfscale backup check` shows which"
+        default:
+            return "To copy its rows by hand, start a server on the backup: `wolfscale restore --inspect --data-dir "
+                + "DIRECTORY`, with the same --to or --to-gtid"
+        }
     }
 
     private func createSchemas(
@@ -195,7 +241,8 @@ package final class TableRestore: Sendable {
     }
 
     private func copyRows(
-        of items: [TableCatalogEntry], _ backup: TableRestoreDDLBuilder, _ session: SQLSession,
+        of items: [TableCatalogEntry], _ backup: TableRestoreDDLBuilder, _ free: inout RestoredNames,
+        _ session: SQLSession,
         _ source: SQLConfiguration,
         _ progress: (String) -> Void
     ) throws -> [TableResult] {
@@ -216,19 +263,29 @@ package final class TableRestore: Sendable {
             let new = request.newName(of: item.tableName)
             let unfinished: TableName = account.unfinishedTable(names.count, in: new.schema)
             names.append((unfinished, new))
-            let definition: String = try backup.definition(of: item, as: unfinished)
-            try create(.table(unfinished), by: PortableDDL.make(definition, for: session).text, session)
-            let inOrder: Bool = !definition.contains("\n  PRIMARY KEY (") || item.engine != "InnoDB"
-            let count: UInt64 = try TableRowDumper.read(item, reader, into: unfinished) { statement in
-                try writers.write(statement, to: unfinished, inOrder: inOrder)
-                sent += UInt64(statement.count)
-                guard ContinuousClock.now - reportedAt > .seconds(5) else { return }
-                reportedAt = .now
-                progress(
-                    "writing \(item.tableName) into the cluster: \(sent >> 20) MB"
-                        + (sent < total ? " of about \(total >> 20)" : ""))
+            var count: UInt64 = 0
+            try Self.explainingFailure(of: item) {
+                let shown: String = try backup.definition(of: item, as: unfinished)
+                let parsed: CreateTableStatement? = CreateTableStatement(shown, of: unfinished)
+                let definition: String = try parsed.map { try free.makeUnique($0, of: new) } ?? shown
+                try create(.table(unfinished), by: PortableDDL.make(definition, for: session).text, session)
+                let fullText: (drop: String, additions: [String])? = parsed?.fullTextSuspension
+                if let fullText { try session.query(PortableDDL.make(fullText.drop, for: session)) }
+                let inOrder: Bool = !definition.contains("\n  PRIMARY KEY (") || item.engine != "InnoDB"
+                count = try TableRowDumper.read(item, reader, into: unfinished) { statement in
+                    try writers.write(statement, to: unfinished, inOrder: inOrder)
+                    sent += UInt64(statement.count)
+                    guard ContinuousClock.now - reportedAt > .seconds(5) else { return }
+                    reportedAt = .now
+                    progress(
+                        "writing \(item.tableName) into the cluster: \(sent >> 20) MB"
+                            + (sent < total ? " of about \(total >> 20)" : ""))
+                }
+                try writers.finish()
+                for addition in fullText?.additions ?? [] {
+                    try session.query(PortableDDL.make(addition, for: session))
+                }
             }
-            try writers.finish()
             tables.append(
                 TableResult(table: "\(item.tableName)", restoredAs: "\(new)", rows: count, engine: item.engine))
         }
@@ -245,13 +302,7 @@ package final class TableRestore: Sendable {
         let own: Set<TableName> = Set(names.map(\.final) + names.map(\.unfinished))
         var children: [Renaming] = []
         for name in names where isGalera {
-            let parents: [TableName] = try session.execute(
-                """
-                SELECT UNIQUE_CONSTRAINT_SCHEMA, REFERENCED_TABLE_NAME FROM information_schema.REFERENTIAL_CONSTRAINTS \
-                WHERE CONSTRAINT_SCHEMA = ? AND TABLE_NAME = ?
-                """, [.string(name.unfinished.schema), .string(name.unfinished.name)]
-            ).rows.map { TableName(schema: $0[0] ?? "", name: $0[1] ?? "") }
-            if !own.isSuperset(of: parents) { children.append(name) }
+            if !own.isSuperset(of: try Self.parents(of: name.unfinished, session)) { children.append(name) }
         }
         let renames: [SQL] = names.filter { name in !children.contains { $0 == name } }
             .map { "\($0.unfinished.quoted) TO \($0.final.quoted)" }

@@ -23,7 +23,7 @@ package struct CreateTableStatement: Sendable {
     }
 
     package let table: TableName
-    let text: String
+    package let text: String
     private(set) var clauses: [Clause] = []
     /// What follows the clauses: the engine, other options and the partitions.
     private(set) var options: String = ""
@@ -32,8 +32,15 @@ package struct CreateTableStatement: Sendable {
 
     /// Nil for a sequence, and for any object that is no table.
     package init?(_ creation: NonTableSchemaObject) {
-        guard let table = creation.qualifiedName, creation.statement.hasPrefix("CREATE TABLE ") else { return nil }
-        (self.table, text, implicitIndexes) = (table, creation.statement, creation.implicitIndexes ?? [])
+        guard let table = creation.qualifiedName else { return nil }
+        self.init(creation.statement, of: table, implicitIndexes: creation.implicitIndexes ?? [])
+    }
+
+    package init?(_ statement: String, of table: TableName, implicitIndexes: [String] = []) {
+        guard statement.hasPrefix("CREATE TABLE ") else { return nil }
+        self.table = table
+        self.implicitIndexes = implicitIndexes
+        text = statement
         let bytes: [UInt8] = Array(text.utf8)
         var scanner: SQLScanner = SQLScanner(bytes, dialect: [])
         var (depth, start): (Int, Int) = (0, 0)
@@ -96,7 +103,36 @@ package struct CreateTableStatement: Sendable {
     /// numbers them in that order.
     package var storesRowsAsWritten: Bool { !isInnoDB || primaryKey == nil }
 
+    // MARK: Foreign keys
+
+    package var hasForeignKeys: Bool { !foreignKeys.isEmpty }
+
+    package func renamingForeignKeys(_ newName: (String) -> String) -> String {
+        "CREATE TABLE "
+            + definition(
+                clauses.map { clause in
+                    guard clause.kind == .foreignKey,
+                        let rest = clause.text.after(prefix: "CONSTRAINT \(SQL(identifier: clause.name))")
+                    else { return clause.text }
+                    return "CONSTRAINT \(SQL(identifier: newName(clause.name)))" + rest
+                })
+    }
+
     // MARK: Building indexes after the rows
+
+    /// The statements that take the full-text indexes off the empty table, and add them after its rows; nil unless the
+    /// table has its own `FTS_DOC_ID` column. While it has such an index, InnoDB accepts only ascending values there.
+    package var fullTextSuspension: (drop: String, additions: [String])? {
+        let indexes: [Clause] = clauses.filter { $0.kind == .fullTextKey }
+        guard isInnoDB, !indexes.isEmpty, clauses.contains(where: { $0.kind == .column && $0.name == "FTS_DOC_ID" })
+        else { return nil }
+        let alter: String = "ALTER TABLE \(table.quoted) "
+        // InnoDB builds one full-text index at a time. For more, it would copy the rows, in the wrong order again.
+        return (
+            alter + indexes.map { "DROP INDEX \(SQL(identifier: $0.name))" }.joined(separator: ", "),
+            indexes.map { alter + "ADD " + $0.text }
+        )
+    }
 
     /// The positions of the indexes that can be added after the rows, with the same definition as the result.
     ///

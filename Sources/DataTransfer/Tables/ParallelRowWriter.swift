@@ -33,6 +33,7 @@ package final class ParallelRowWriter: @unchecked Sendable {
     private var running: [Work] = []
     private var nextNumber: Int = 0
     private var failure: (any Error)?
+    private var failedWork: Work?
     private var isOver = false
 
     private static let count = 4
@@ -83,6 +84,9 @@ package final class ParallelRowWriter: @unchecked Sendable {
         try check()
     }
 
+    /// The table whose work has failed first. The error may surface in a call for a later table.
+    var failedTable: TableName? { condition.withLock { failedWork?.table } }
+
     /// Aborts all writes. May be called from any thread.
     package func close() {
         condition.withLock { isOver = true }
@@ -100,7 +104,10 @@ package final class ParallelRowWriter: @unchecked Sendable {
             let result: Result<Void, any Error> = Result { try work.run(session) }
             condition.withLock {
                 running.removeAll { $0.number == work.number }
-                if case .failure(let error) = result { failure = failure ?? error }
+                if case .failure(let error) = result, failure == nil {
+                    failure = error
+                    failedWork = work
+                }
             }
             condition.broadcast()
         }

@@ -73,6 +73,10 @@ package final class TableLoader: @unchecked Sendable {
 
     /// Queues a statement of ``TableRowDumper``. Those for one table must follow each other.
     package func write(_ statement: [UInt8]) throws {
+        do { try queue(statement) } catch { throw namingTable(in: error) }
+    }
+
+    private func queue(_ statement: [UInt8]) throws {
         let table: TableName? = RowStatement.table(of: statement)
         if table != current?.definition.table {
             try endTable()
@@ -85,8 +89,19 @@ package final class TableLoader: @unchecked Sendable {
 
     /// Waits until all rows so far are committed, and their indexes are built.
     package func finish() throws {
-        try endTable()
-        try rows.finish()
+        do {
+            try endTable()
+            try rows.finish()
+        } catch { throw namingTable(in: error) }
+    }
+
+    /// Most errors of an INSERT do not name its table. Callers still decide by the error's number.
+    private func namingTable(in error: any Error) -> any Error {
+        guard var refusal = error as? SQLError, refusal.kind == .server, let table = rows.failedTable else {
+            return error
+        }
+        refusal.message = "in the table \(table): \(refusal.redactedMessage)"
+        return refusal
     }
 
     /// Aborts all writes.
@@ -99,17 +114,24 @@ package final class TableLoader: @unchecked Sendable {
         let deferred: [Int]? =
             isLarge ? definition.deferrableIndexes(referenced: referenced[definition.table] ?? []) : nil
         current = (definition, deferred)
-        guard let deferred, !deferred.isEmpty else { return }
-        try queueDDL(on: definition) { [self] in
-            try execute([[definition.replacement(without: deferred)]], for: nil, $0)
+        let replacement: String? = deferred.flatMap { $0.isEmpty ? nil : definition.replacement(without: $0) }
+        let statements: [String] = [replacement, definition.fullTextSuspension?.drop].compactMap(\.self)
+        if statements.isEmpty { return }
+        try queueDDL(on: definition) { session in
+            for statement in statements { try Self.execute(statement, session) }
         }
     }
 
     private func endTable() throws {
-        guard case (let definition, let deferred?)? = current.take() else { return }
+        guard let (definition, deferred) = current.take() else { return }
+        let fullText: [String] = definition.fullTextSuspension?.additions ?? []
+        if deferred == nil, fullText.isEmpty { return }
         try queueDDL(on: definition) { [self] session in
-            if !deferred.isEmpty { try execute(definition.completions(adding: deferred), for: definition, session) }
-            try didLoad?(definition.table, session)
+            if let deferred, !deferred.isEmpty {
+                try execute(definition.completions(adding: deferred), for: definition, session)
+            }
+            for statement in fullText { try Self.execute(statement, session) }
+            if deferred != nil { try didLoad?(definition.table, session) }
         }
     }
 
