@@ -369,7 +369,8 @@ let package = Package(
         .testTarget(
             name: "GaleraTests",
             dependencies: [
-                "APIModel", "ClusterCore", "Config", "ControlPlaneSupport", "DataTransfer", "Galera", "GaleraModel",
+                "APIModel", "ClusterCore", "Config", "ControlPlaneSupport", "Cryptography", "DataTransfer", "Galera",
+                "GaleraModel",
                 "Jobs", "LabSupport", "MariaDBClient", "MariaDBWire", "Orphans", "Platform", "Probes", "Reconciler",
                 "ReplicatedLog", "Replication", "RowCheck", "Verification", "WANLink",
             ], swiftSettings: strict),
@@ -377,7 +378,7 @@ let package = Package(
             name: "BackupsTests",
             dependencies: [
                 "APIModel", "Backups", "ClusterCore", "Config", "ControlPlaneSupport", "Cryptography", "DataTransfer",
-                "Jobs", "LabSupport", "MariaDBClient", "MariaDBServer", "MariaDBWire", "Platform", "Probes",
+                "Galera", "Jobs", "LabSupport", "MariaDBClient", "MariaDBServer", "MariaDBWire", "Platform", "Probes",
                 "Reconciler", "ReplicatedLog", "Replication", "Restore", "WANLink",
             ],
             swiftSettings: strict),

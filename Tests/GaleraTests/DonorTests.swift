@@ -1,6 +1,7 @@
 import ClusterCore
 import Config
 import ControlPlaneSupport
+import Cryptography
 import DataTransfer
 import Foundation
 import GaleraModel
@@ -14,6 +15,17 @@ import Testing
 @testable import Galera
 
 @Suite struct DonorTests {
+    @Test func aDonorIsGivenOnlyANameThatItAccepts() throws {
+        func name(_ common: String?, _ hosts: String...) -> String {
+            DonorCertificateName(commonName: common, alternativeNames: hosts.map { .dns($0) }).text
+        }
+        #expect(name("db1.example.com", "other") == "db1.example.com")
+        #expect(name("*.db.example.com") == "wolfscale.db.example.com")
+        #expect(name("Galera Node", "*.example.com", "db1") == "db1")
+        #expect(name(nil, "*.example.com") == "wolfscale.example.com")
+        #expect(name("Galera Node").isEmpty && name("a:b@c").isEmpty)
+    }
+
     @Test func theCopyIsAcceptedOnlyFromTheDonor() throws {
         let listener = try StateTransferListener(host: "127.0.0.1", Configuration().galera)
         for sender in ["127.0.0.2", "127.0.0.3"] {

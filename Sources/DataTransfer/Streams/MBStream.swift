@@ -53,6 +53,10 @@ package struct MBStreamInfoReader {
     package private(set) var files: [String: String] = [:]
     /// The tables and views whose definitions the stream has, as the paths of their `.frm` files without that suffix.
     package private(set) var tables: Set<String> = []
+    /// Whether the stream has files that `--compress` has packed.
+    package private(set) var isCompressed: Bool = false
+    /// Whether the stream has only the changes since another backup.
+    package private(set) var isIncremental: Bool = false
     private var open: [String: [UInt8]] = [:]
     /// The beginning of a chunk that cannot be handled yet.
     private var pending: [UInt8] = []
@@ -75,6 +79,8 @@ package struct MBStreamInfoReader {
         input.writeBytes(piece[exchange(&remainingBytes, with: 0)...])
         while remainingBytes == 0, let chunk = MBStreamChunk(startOf: input) {
             if chunk.kind == .endOfFile, chunk.path.hasSuffix(".frm") { tables.insert(String(chunk.path.dropLast(4))) }
+            if chunk.path.hasSuffix(".qp") { isCompressed = true }
+            if chunk.path.hasSuffix(".delta") { isIncremental = true }
             let name: String? = Self.prefixes.first(where: chunk.path.hasPrefix).flatMap { prefix in
                 chunk.path.utf8.contains(UInt8(ascii: "/")) ? nil : String(chunk.path.dropFirst(prefix.count))
             }

@@ -13,19 +13,22 @@ struct DonorProfile {
     let method: String
     private let rejectsQueries: Bool
     private let isOrdinaryServer: Bool
+    private let ariaBlockBytes: String
     private let providerOptions: [String: String]
 
     static let mariabackup: String = "mariabackup"
+    private static let usualAriaBlockBytes: String = "8192"
 
     init(_ session: SQLSession) throws(SQLError) {
         let values: [String: String] = try DatabaseProbe.variables(
             session,
             [
                 "wsrep_node_name", "wsrep_cluster_name", "wsrep_sst_method", "wsrep_sst_donor_rejects_queries",
-                "wsrep_provider_options",
+                "wsrep_provider_options", "aria_block_size",
             ])
         (nodeName, clusterName) = (values["wsrep_node_name"] ?? "", values["wsrep_cluster_name"] ?? "")
         (method, rejectsQueries) = (values["wsrep_sst_method"] ?? "", values["wsrep_sst_donor_rejects_queries"] == "ON")
+        ariaBlockBytes = values["aria_block_size"] ?? Self.usualAriaBlockBytes
         isOrdinaryServer = try session.isOrdinaryServer
         stateID = try session.query("SHOW GLOBAL STATUS LIKE 'wsrep_cluster_state_uuid'").rows.first?[1] ?? ""
         // The variable's value in SHOW VARIABLES may be cut off.
@@ -59,6 +62,10 @@ struct DonorProfile {
                 \(nodeName) has wsrep_sst_method = \(method), so it may lack mariadb-backup, socat or \
                 wsrep_sst_auth; set those up, and wsrep_sst_method = mariabackup
                 """
+        }
+        if ariaBlockBytes != Self.usualAriaBlockBytes {
+            return "\(nodeName) has aria_block_size = \(ariaBlockBytes), and mariadb-backup can read only "
+                + "\(Self.usualAriaBlockBytes). Use copies and backups by SQL"
         }
         if rejectsQueries {
             return

@@ -48,6 +48,7 @@ import Testing
             for (options, message) in [
                 ("[sst]\ninno-backup-opts=--no-lock\n", "without backup locks"),
                 ("[mariabackup]\ntables-exclude=shop.events\n", "left tables out of the copy, such as shop.events."),
+                ("[sst]\ninno-backup-opts=--compress\n", "compresses each file"),
             ] {
                 try (usual + options).write(toFile: path, atomically: true, encoding: .utf8)
                 try LabTests.requireRefusal(lab.agentB, try Self.seedCommand(lab), saying: [message])

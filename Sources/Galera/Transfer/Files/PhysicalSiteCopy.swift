@@ -51,11 +51,11 @@ final class PhysicalSiteCopy: Sendable {
             host: PeerAddress(configuration.relay.bindAddress)?.host ?? ownHost, configuration.galera)
         let request: StateTransferRequest = StateTransferRequest(
             donor: donor, donorHost: host, listener: PeerAddress(host: ownHost, port: listener.port),
-            listenerName: listener.name, secret: (0..<16).map { _ in UInt8.random(in: 0 ... .max) }.hex)
+            listenerName: listener.name.text, secret: (0..<16).map { _ in UInt8.random(in: 0 ... .max) }.hex)
         lockGuard = try BackupLockGuard(at: login)
         do {
             try request.send(configuration)
-            donorHost = try Self.awaitSecret(of: request, at: listener, clock)
+            donorHost = try Self.awaitSecret(of: request, at: listener, configuration.galera, clock)
             try conduct.requireDonor()
         } catch {
             listener.interrupt()
@@ -100,6 +100,7 @@ final class PhysicalSiteCopy: Sendable {
             }
             if piece.isEmpty { break }
             info.scan(piece)
+            try conduct.requireFullPlainCopy(info)
             try send(PhysicalCopyCodec.encode(.data(piece), prefersSpeed: prefersSpeed()))
         }
         guard info.isComplete else { throw failure("ended the copy early\(lostBy)") }
@@ -120,14 +121,15 @@ final class PhysicalSiteCopy: Sendable {
     }
 
     private static func awaitSecret(
-        of request: StateTransferRequest, at listener: StateTransferListener, _ clock: any NodeClock
+        of request: StateTransferRequest, at listener: StateTransferListener, _ settings: Configuration.Galera,
+        _ clock: any NodeClock
     ) throws
         -> String
     {
         let deadline: ClusterCore.Instant = clock.now + secretTimeout
         var reason: String =
-            "It must reach \(request.listener), and have mariadb-backup and socat. If it verifies certificates in state "
-            + "transfers, set galera.tls_certificate"
+            "It must reach \(request.listener), and have mariadb-backup and socat. "
+            + listener.name.advice(for: settings)
         while let connection = try listener.accept(until: deadline, on: clock) {
             do {
                 let stream: DonorStreamReader = try DonorStreamReader(connection.reader)

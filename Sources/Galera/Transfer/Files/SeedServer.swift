@@ -30,6 +30,8 @@ final class SeedServer: GaleraSiteComponent {
     /// Discards the copy when its command has been offline for ``outageMax``.
     private var expiry: ScheduledTimer?
 
+    private static let remedy: String =
+        "See /usr/share/doc/wolfscale/docs/bridge/copies.md#what-a-physical-copy-needs, and run `wolfscale bridge seed` again"
     private static let outageMax: Duration = .seconds(3_600)
     /// How long the donor is kept waiting while the spool is full. It may be holding up writes.
     private nonisolated static let stallMax: Duration = .seconds(300)
@@ -88,7 +90,7 @@ final class SeedServer: GaleraSiteComponent {
             }
         } catch {
             let message: String = "cannot seed \(address): \(error)".addingRemedy(
-                "Fix the cause, and run `wolfscale bridge seed` again on that host")
+                Self.remedy)
             logger.warning("\(message)")
             reply = .refused(reason: "\(error)")
         }
@@ -158,7 +160,7 @@ final class SeedServer: GaleraSiteComponent {
             last = try await claim(endingAt: end, of: origin, after: known).frame()
         } catch {
             let message: String = "cannot copy \(name) for a seed: \(error)".addingRemedy(
-                "Fix the cause, and run `wolfscale bridge seed` again on the new node")
+                Self.remedy)
             logger.warning("\(message)")
             last =
                 isCopied

@@ -57,8 +57,10 @@ final class StateTransferListener: Sendable {
         state.withLock { $0.connection?.close() }
     }
 
-    /// The name in the listener's certificate.
-    var name: String { certificate.current.chain.first?.commonName ?? "" }
+    var name: DonorCertificateName {
+        let own: Certificate? = certificate.current.chain.first
+        return DonorCertificateName(commonName: own?.commonName, alternativeNames: own?.alternativeNames ?? [])
+    }
 
     /// Closes the previous connection, and waits for the next one; nil at the deadline.
     ///
