@@ -30,6 +30,8 @@ public struct BackupStatus: Sendable, Hashable, Codable {
     @ExplicitJSONNull public var warnings: [String]?
     /// What the newest full backup lacks or cannot reproduce; nil if there is nothing.
     public var notes: [String]?
+    /// Why ``member`` cannot restore all of the newest backup with its programs and configuration; nil if it can.
+    public var restoreObstacle: String?
 
     enum CodingKeys: String, CodingKey {
         case member, waiting, failure, key, warnings, notes
@@ -40,6 +42,7 @@ public struct BackupStatus: Sendable, Hashable, Codable {
         case restorableUntil = "restorable_until"
         case provenAt = "proven_at"
         case proofFailure = "proof_failure"
+        case restoreObstacle = "restore_obstacle"
         case copyingMB = "copying_mb"
     }
 

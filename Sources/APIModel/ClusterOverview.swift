@@ -71,7 +71,7 @@ public struct ClusterOverview: Sendable, Hashable, Codable {
         cause = RootCauseFinder(cluster: cluster, details: details, primary: answers.primary?.id).cause
     }
 
-    private static func restorable(_ backup: BackupStatus?, hasDestination: Bool) -> String {
+    static func restorable(_ backup: BackupStatus?, hasDestination: Bool) -> String {
         guard let backup else {
             return hasDestination
                 ? "Unknown, until a member reports on the backups. `wolfscale backup list` shows those that exist."
@@ -85,7 +85,14 @@ public struct ClusterOverview: Sendable, Hashable, Codable {
                 ? "Nothing new, until the next full backup is complete. `wolfscale backup list` shows any earlier ones."
                 : "Nothing new yet. A full backup is complete, and waits for the log to be archived."
         }
-        return "Up to \(until)." + (backup.failure == nil ? "" : " Backups are failing.")
+        let failing: String = backup.failure == nil ? "" : " Backups are failing."
+        if let obstacle = backup.restoreObstacle {
+            return "Not at \(backup.member): \(obstacle). The backups are stored up to \(until)." + failing
+        }
+        guard backup.proofFailure == nil else {
+            return "In doubt, because the last trial restore failed. The backups are stored up to \(until)." + failing
+        }
+        return "Up to \(until)." + failing
     }
 }
 

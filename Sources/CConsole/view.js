@@ -265,6 +265,7 @@ function backupText(backup) {
   if (backup.copying_mb != null) return `${backup.member} is making one, ${bytes(backup.copying_mb * 1048576)} so far`;
   if (!backup.restorable_since) return `None yet; ${backup.member} makes them`;
   const [since, until] = [backup.restorable_since, backup.restorable_until].map(time => moment(new Date(time)));
+  if (backup.restore_obstacle) return `Stored from ${since} until ${until}, but ${backup.member} cannot restore it: ${backup.restore_obstacle}`;
   const tried = backup.proof_failure ? ` The last trial failed: ${backup.proof_failure}`
     : backup.proven_at ? ` Last restored for a trial: ${moment(new Date(backup.proven_at))}.` : '';
   return `Any moment from ${since} until ${until} can be restored.${tried}`;

@@ -43,6 +43,8 @@ package protocol StreamedBackupSource: AnyObject, Sendable {
     var unloggedWrites: String { get }
     /// Begins a consistent copy that has at least the log through `lsn`.
     func openStream(containing lsn: LSN) async throws -> BackupStream
+    /// Why this host cannot restore all of a backup with these ``BackupStream/settings``, and what to do; nil if it can.
+    func restoreObstacle(settings: [String: String], isPhysical: Bool) async throws -> String?
 }
 
 /// A copy of a whole database that has begun.

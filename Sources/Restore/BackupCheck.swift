@@ -24,7 +24,7 @@ extension ScratchRestoreServer {
         in catalog: BackupCatalog, of configuration: Configuration, _ progress: @escaping (String) -> Void
     ) async throws -> BackupCheckResult {
         let begun = Date()
-        try proveStoredBackups(in: catalog, progress)
+        try proveStoredBackups(in: catalog, on: RestoreHost(options: configuration.database.serverOptions), progress)
         var (point, sample) = (try BackupRestorePlan.find(.latest, in: catalog), LiveTableChecksums?.none)
         do {
             if let taken = try await LiveTableChecksums.take(configuration) {
@@ -36,6 +36,9 @@ extension ScratchRestoreServer {
         let inventory = try catalog.inventory()
         if let (id, reason) = inventory.unusable.first(where: { $0.key > point.copy.id }) {
             throw CLIError("the backup \(id) cannot be restored: \(reason). Make a new one: wolfscale backup now")
+        }
+        if let obstacle = point.copy.restoreObstacles(given: configuration).first {
+            throw CLIError("this host cannot restore the backup \(point.copy.id): \(obstacle)")
         }
         let session = try await restore(point, from: catalog, of: configuration, progress)
         defer { session.close() }

@@ -48,6 +48,11 @@ package struct ClusterRestore {
                 "\(paths.dataDirectory) already has a database, and restore never overwrites one. Add --data-dir with an empty directory"
             )
         }
+        let host: RestoreHost? =
+            point.copy.site == nil ? nil : RestoreHost(options: configuration.database.serverOptions)
+        for warning in try host?.require(point.copy.siteSettings, isPhysical: !point.copy.isLogical) ?? [] {
+            FileHandle.standardError.writeLine("warning: \(warning)")
+        }
         let directory: AgentDataDirectory
         do { directory = try AgentDataDirectory.open(paths.dataDirectory) } catch { throw CLIError("\(error)") }
         do {
@@ -56,7 +61,7 @@ package struct ClusterRestore {
             try DurableFile.makeDirectory(log)
             let filter: RestoreFilter = try RestoreFilter(scope, point, catalog)
             for warning in filter.warnings { FileHandle.standardError.writeLine("warning: \(warning)") }
-            try unpack(point.copy, filter, paths)
+            try unpack(point.copy, filter, paths, host)
             try makeLog(point, filter, in: log)
             if runsEvents, let disabled = catalog.disabledEvents(at: point, logger) {
                 try PersistedDatabaseState.begin(in: NodeStateStore.open(in: directory), disabledEvents: disabled)
@@ -75,7 +80,9 @@ package struct ClusterRestore {
         withExtendedLifetime(directory) {}
     }
 
-    private func unpack(_ copy: BaseBackupMetadata, _ filter: RestoreFilter, _ paths: MariaDBPaths) throws {
+    private func unpack(
+        _ copy: BaseBackupMetadata, _ filter: RestoreFilter, _ paths: MariaDBPaths, _ host: RestoreHost?
+    ) throws {
         let space = try DiskSpace(of: paths.dataDirectory).availableBytes
         guard filter.isPartial || copy.dataBytes < space - space / 9 else {
             throw CLIError(
@@ -96,8 +103,8 @@ package struct ClusterRestore {
                 logger.error("not restored: \(note). If you need it, create it by hand after the restore")
             }
         } else {
-            if copy.site != nil { _ = try TemporaryServer.program(for: copy.version, isPhysical: true) }
-            let receiver: PhysicalCopyReceiver = try .forRestore(into: paths.copy, log: paths.run + "/restore.log")
+            let receiver: PhysicalCopyReceiver = try .forRestore(
+                into: paths.copy, log: paths.run + "/restore.log", on: host)
             _ = try receiver.begin(from: source)
             try receiver.receive(from: source) { meter.update($0) }
         }
@@ -139,11 +146,12 @@ package struct ClusterRestore {
 
 extension PhysicalCopyReceiver {
     /// A receiver for a command. It accepts a copy that lacks a table's data, as better than nothing.
-    static func forRestore(into directory: String, log: String) throws -> PhysicalCopyReceiver {
+    static func forRestore(into directory: String, log: String, on host: RestoreHost?) throws -> PhysicalCopyReceiver {
         var receiver: PhysicalCopyReceiver = PhysicalCopyReceiver(
             directory: directory, backupProgram: try MariaDBExecutable.require("mariadb-backup"),
             unpackProgram: try MariaDBExecutable.require("mbstream"), log: log)
         receiver.needsAllData = false
+        receiver.localOptions = { host?.copyOptions(overriding: $0) ?? [] }
         return receiver
     }
 }

@@ -38,7 +38,11 @@ package struct GaleraRestore {
         let target = try target()
         do { return try target.load(from: session.configuration, disabledEvents: disabled) { meter.update($0) } } catch
         {
-            throw CLIError("the Galera cluster has only a part of the data: \(error). Run the command again")
+            throw CLIError(
+                """
+                the Galera cluster has only a part of the data: \(error). Run the command again. If the cluster refuses \
+                the same object again, see /usr/share/doc/wolfscale/docs/run/backup.md#if-a-restore-fails
+                """)
         }
     }
 }

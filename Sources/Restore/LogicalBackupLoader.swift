@@ -22,7 +22,7 @@ struct LogicalBackupLoader {
     func run(_ subset: LogicalBackup.Subset?, from source: any BlockingByteReader, progress: (UInt64) -> Void) throws
         -> [String]
     {
-        let program = try TemporaryServer.program(for: copy.version, isPhysical: false)
+        let program = try MariaDBExecutable.require("mariadbd")
         let options = MariaDBOptionFileBuilder(
             configuration, number: NodeNumber(1), user: geteuid() == 0 ? "root" : nil)
         let paths = options.paths
@@ -49,6 +49,20 @@ extension BaseBackupMetadata {
     package func serverOptions(adding configured: [String]) -> [String] {
         guard site != nil else { return configured }
         // Each site writes in its own GTID domain, and parallel appliers keep no order between domains.
-        return siteSettings.serverOptions + configured + ["slave_parallel_threads=0"]
+        return siteSettings.serverOptions + siteSettings.pluginOptions(on: RestoreHost(options: configured))
+            + configured + ["slave_parallel_threads=0"]
+    }
+
+    /// What a server with these `options` needs besides, to get the keys of this backup once it is unpacked. The
+    /// record lacks the key file's password, and that of an earlier release says nothing about keys.
+    package func keyOptions(besides options: [String], unpackedIn directory: String) -> [String] {
+        site == nil ? [] : KeyManagementPlugin(recordedIn: directory)?.serverOptions(besides: options) ?? []
+    }
+
+    /// Why this host cannot restore all of a Galera site's backup, and what to do. Blocks.
+    package func restoreObstacles(given configuration: Configuration) -> [String] {
+        guard site != nil else { return [] }
+        return RestoreHost(options: configuration.database.serverOptions)
+            .obstacles(to: siteSettings, isPhysical: !isLogical).map(\.message)
     }
 }

@@ -11,10 +11,14 @@ import ReplicatedLog
 /// Compares physical backups of a Galera node with the log, at the position that they claim. (decision 60) All calls block.
 extension ScratchRestoreServer {
     /// Does the work of a ``PositionProofProcess``.
-    package func proveNewBackup(from source: BlockingFileDescriptor, to output: BlockingFileDescriptor) throws {
+    package func proveNewBackup(
+        from source: BlockingFileDescriptor, to output: BlockingFileDescriptor, serverOptions: [String]
+    ) throws {
         let verdict: PositionProofProcess.Verdict
         do {
-            let reason: String? = try contradiction(inCopyFrom: source) { try CopyClaim.read(from: source) }
+            let reason: String? = try contradiction(inCopyFrom: source, RestoreHost(options: serverOptions)) {
+                try CopyClaim.read(from: source)
+            }
             verdict = reason.map { .contradicted(reason: $0) } ?? .proven
         } catch { verdict = .unproven(reason: "\(error)") }
         try output.write(try JSONLine.encode(verdict))
@@ -24,7 +28,7 @@ extension ScratchRestoreServer {
     ///
     /// - Parameter isWanted: Selects among those backups.
     func proveStoredBackups(
-        in catalog: BackupCatalog, _ progress: (String) -> Void,
+        in catalog: BackupCatalog, on host: RestoreHost, _ progress: (String) -> Void,
         where isWanted: (BaseBackupMetadata) -> Bool = { _ in true }
     ) throws {
         let inventory: BackupInventory = try catalog.inventory()
@@ -32,7 +36,7 @@ extension ScratchRestoreServer {
         for copy in try catalog.unprovenCopies(in: inventory).filter(isWanted) {
             progress("comparing the copy \(copy.id) with the log")
             do {
-                if let reason = try contradiction(in: copy, of: catalog, inventory) {
+                if let reason = try contradiction(in: copy, of: catalog, inventory, host) {
                     failures.append("the backup \(copy.id) does not stand at its position: \(reason)")
                 } else {
                     try catalog.recordProvenPosition(of: copy, in: inventory)
@@ -50,7 +54,9 @@ extension ScratchRestoreServer {
             """)
     }
 
-    private func contradiction(in copy: BaseBackupMetadata, of catalog: BackupCatalog, _ inventory: BackupInventory)
+    private func contradiction(
+        in copy: BaseBackupMetadata, of catalog: BackupCatalog, _ inventory: BackupInventory, _ host: RestoreHost
+    )
         throws -> String?
     {
         let space: UInt64 = try DiskSpace(of: folder).availableBytes
@@ -61,17 +67,20 @@ extension ScratchRestoreServer {
             around: copy, in: inventory)
         let claim: CopyClaim = try CopyClaim(
             bridge: catalog.clusterID ?? "", nextEntry: log.next, previousEntry: log.previous)
-        return try contradiction(inCopyFrom: catalog.data(of: copy)) { claim }
+        return try contradiction(inCopyFrom: catalog.data(of: copy), host) { claim }
     }
 
     /// - Parameter claim: Called when the stream has ended.
-    private func contradiction(inCopyFrom source: any BlockingByteReader, claim: () throws -> CopyClaim) throws
+    private func contradiction(
+        inCopyFrom source: any BlockingByteReader, _ host: RestoreHost, claim: () throws -> CopyClaim
+    ) throws
         -> String?
     {
         let directory: String = folder + "/position"
         defer { try? DurableFile.remove(directory) }
-        let receiver: PhysicalCopyReceiver = try .forRestore(into: directory, log: folder + "/prepare.log")
-        let program: String = try TemporaryServer.program(for: receiver.begin(from: source).version, isPhysical: true)
+        let receiver: PhysicalCopyReceiver = try .forRestore(into: directory, log: folder + "/prepare.log", on: host)
+        let program: String = try TemporaryServer.program(
+            for: receiver.begin(from: source).version, isPhysical: true, on: host)
         try receiver.receive(from: source) { _ in }
         let expected: CopyClaim = try claim()
         return try TemporaryServer.run(program, onCopy: directory, log: folder + "/server.log") { session in

@@ -72,12 +72,15 @@ extension ScratchRestoreServer {
         of live: Configuration,
         _ progress: @escaping (String) -> Void
     ) async throws -> SQLSession {
-        let values = try Configuration.scratchValues(
-            folder, point.copy.serverOptions(adding: live.database.serverOptions), like: live)
+        let options: [String] = point.copy.serverOptions(adding: live.database.serverOptions)
+        var values: [String: SettingValue] = try Configuration.scratchValues(folder, options, like: live)
         let logger = Logger(label: "wolfscale")
         progress("unpacking the copy \(point.copy.id)")
         try ClusterRestore(catalog: catalog, configuration: Configuration(values), logger: logger, progress: progress)
             .run(to: point, scope: scope)
+        let keys: [String] = point.copy.keyOptions(
+            besides: options, unpackedIn: MariaDBPaths(dataDirectory: folder).data)
+        if !keys.isEmpty { values = try Configuration.scratchValues(folder, options + keys, like: live) }
         try ConfigurationTemplate.render(values).write(
             toFile: folder + "/wolfscale.toml", atomically: true, encoding: .utf8)
         let agent = try start()
@@ -113,8 +116,9 @@ extension ScratchRestoreServer {
             .map(\.1)
         if failures.count >= Self.startFailuresMax, let reason = failures.last {
             throw CLIError(
-                "the restored server does not start: \(reason). Check database.server_options and this host's free memory "
-                    + "and disk space, and run the command again")
+                "the restored server does not start: \(reason). If the data needs an encryption plugin or another "
+                    + "server option, add it to database.server_options. Also check this host's free memory and disk space"
+            )
         }
     }
 }

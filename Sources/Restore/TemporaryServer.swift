@@ -79,24 +79,9 @@ enum TemporaryServer {
         }
     }
 
-    /// The path of `mariadbd`. Throws unless it can load a Galera node's backup.
-    ///
-    /// - Parameters:
-    ///   - version: The node's release.
-    ///   - isPhysical: Whether the backup consists of files, which only their own release series can prepare.
-    static func program(for version: String, isPhysical: Bool) throws(CLIError) -> String {
-        let program: String? = MariaDBExecutable.find("mariadbd")
-        if let program, let installed = MariaDBExecutable.version(of: program)?.series,
-            case let needed = ServerVersion(version)?.series ?? installed,
-            isPhysical ? installed == needed : installed >= needed
-        {
-            return program
-        }
-        throw CLIError(
-            isPhysical
-                ? "a physical copy needs the packages mariadb-server and mariadb-backup on this host, in the release series "
-                    + "of its Galera node (\(version)). Only a copy by SQL can change the series"
-                : "a restore runs a temporary MariaDB server on this host. Install the package mariadb-server in the Galera "
-                    + "nodes' release (\(version)) or a later one; its service can stay disabled")
+    /// The path of `mariadbd`. Throws unless it can load the copy of a Galera node with this release.
+    static func program(for version: String, isPhysical: Bool, on host: RestoreHost) throws -> String {
+        if let obstacle = host.programObstacle(version: version, isPhysical: isPhysical) { throw CLIError(obstacle) }
+        return try MariaDBExecutable.require("mariadbd")
     }
 }

@@ -144,7 +144,7 @@ enum OpenAPISchemas {
             "logged_at":{"type":["string","null"]},"restorable_since":{"type":["string","null"]},"restorable_until":{"type":["string","null"]},
             "proven_at":{"type":["string","null"]},"proof_failure":{"type":["string","null"]},"copying_mb":{"type":["integer","null"]},
             "waiting":{"type":["string","null"]},"failure":{"type":["string","null"]},"key":{"type":["string","null"]},
-            "warnings":{"type":["array","null"],"items":{"type":"string"}}}},
+            "warnings":{"type":["array","null"],"items":{"type":"string"}},"restore_obstacle":{"type":"string"}}},
         "RestoreAccountRequest": {"type":"object","required":["password_hash"],"properties":{"password_hash":{"type":"string"},
             "schemas":{"type":"array","items":{"type":"string"},"description":"The schemas that the account may change."},
             "lease_seconds":{"type":"integer","minimum":1,"maximum":3600}}},

@@ -154,6 +154,9 @@ package final class BackupService: NodeComponent {
             // An unreadable record only makes the next trial restore due, and must not stop the backups.
             return (catalog, inventory, intervals, try? catalog.lastTrial(), try catalog.unprovenCopies(in: inventory))
         }
+        if case .streamed(let source) = database.backupMethod, let copy = inventory.usable.last, let site = copy.site {
+            try await baseBackup.assessRestore(of: source, settings: site.settings, isPhysical: !copy.isLogical)
+        }
         archiver.resume(inventory, orAfter: baseBackup.start)
         let era = archiver.era
         status.key = opened.currentKey?.description

@@ -24,6 +24,7 @@ final class BaseBackupJob: NodeComponent {
     private nonisolated let storedBytes = Atomic<UInt64>(0)
     private var retry: BackupStoreRetry?
     private var pruneFailure: String?
+    private var restoreObstacle: String?
 
     private nonisolated static let spoolChunkBytes: Int = 1 << 20
     private static let backoff = Backoff(from: .seconds(60), upTo: .seconds(3_600))
@@ -40,6 +41,8 @@ final class BaseBackupJob: NodeComponent {
 
     func fill(_ status: inout BackupStatus) {
         if let pruneFailure { status.warnings?.append(pruneFailure) }
+        status.restoreObstacle = restoreObstacle
+        if let restoreObstacle { status.warnings?.append(warning(about: restoreObstacle)) }
         if job.isRunning { status.copyingMB = storedBytes.load(ordering: .relaxed) >> 20 }
         status.waiting = retry?.problem
     }
@@ -47,7 +50,19 @@ final class BaseBackupJob: NodeComponent {
     /// Cancels the backup in progress and clears the failures, when this member no longer takes the backups.
     func abandon() {
         pruneFailure = nil
+        restoreObstacle = nil
         job.abandon()
+    }
+
+    /// Finds out whether this host could restore a site's backup. One that it cannot restore is still better than none.
+    func assessRestore(of source: any StreamedBackupSource, settings: [String: String], isPhysical: Bool) async throws {
+        let obstacle: String? = try await source.restoreObstacle(settings: settings, isPhysical: isPhysical)
+        if let obstacle, obstacle != restoreObstacle { logger.warning("\(warning(about: obstacle))") }
+        restoreObstacle = obstacle
+    }
+
+    private func warning(about obstacle: String) -> String {
+        "\(identity.nodeID) cannot restore its backups: \(obstacle). Then run `wolfscale backup now`"
     }
 
     /// - Parameter limit: How long a backup that is spooled to the local disk waits for an unreachable destination.
@@ -144,6 +159,7 @@ final class BaseBackupJob: NodeComponent {
         let (unloggedWrites, directory) = (source.unloggedWrites, configuration.node.dataDirectory)
         let stream: BackupStream = try await source.openStream(containing: lsn)
         defer { stream.close() }
+        try await assessRestore(of: source, settings: stream.settings, isPhysical: stream.isPhysical)
         var verdict: PositionProofProcess.Verdict?
         var process: PositionProofProcess?
         do {

@@ -44,7 +44,8 @@ package final class PositionProofProcess: Sendable {
         defer { other.close() }
         do {
             child = try ChildProcess.spawn(
-                [AgentVersion.executable, "backup", Self.commandName, directory], log: log, input: other, output: other)
+                [AgentVersion.executable, "backup", Self.commandName, directory]
+                    + (configuration.file.map { ["--config", $0] } ?? []), log: log, input: other, output: other)
         } catch {
             own.close()
             throw error

@@ -33,6 +33,9 @@ struct BackupCommand: AsyncParsableCommand {
             if json { return try status.printAsJSON() }
             if status.member != asked { print("\(status.member) has made it instead, because \(asked) could not") }
             for note in status.notes ?? [] { print("about this backup: \(note)") }
+            if let obstacle = status.restoreObstacle {
+                print("warning: \(status.member) cannot restore it: \(obstacle)")
+            }
             print("\(status.lastCopy ?? "the backup") is complete")
         }
 
@@ -94,13 +97,18 @@ struct BackupCommand: AsyncParsableCommand {
         @Flag(help: "Print one JSON object per line.") var json = false
 
         func run() throws {
-            let catalog = try options.load().openBackups(versionsUntil: versions.cutoff())
+            let configuration: Configuration = try options.load()
+            let catalog = try configuration.openBackups(versionsUntil: versions.cutoff())
             let inventory = try catalog.inventory()
             let (copies, windows) = (
                 inventory.copies, RecoveryWindow.all(try RestorableInterval.all(inventory, in: catalog))
             )
             let unproven: [BaseBackupMetadata] = try catalog.unprovenCopies(in: inventory)
             defer {
+                for obstacle in inventory.usable.last?.restoreObstacles(given: configuration) ?? [] {
+                    let text: String = "warning: this host cannot restore the newest backup: \(obstacle)"
+                    json ? printError(text) : print(text)
+                }
                 if let text = BaseBackupMetadata.warning(forUnproven: unproven).map({ "warning: " + $0 }) {
                     json ? printError(text) : print(text)
                 }
@@ -226,14 +234,18 @@ struct BackupCommand: AsyncParsableCommand {
             abstract: "Compare the physical backup on standard input with the log.", shouldDisplay: false)
 
         @Argument(help: "Where the backup is unpacked.") var directory: String
+        @OptionGroup var options: ConfigFileOption
 
         func run() throws {
             // A write to an unpacker that has failed must end in a verdict.
             signal(SIGPIPE, SIG_IGN)
             let server: ScratchRestoreServer = try ScratchRestoreServer(in: directory)
             defer { server.remove() }
+            // Only the copy of an encrypted node can need the configuration, which says where the keys are.
+            let configuration: Configuration? = options.config == nil ? nil : try? options.load()
             try server.proveNewBackup(
-                from: BlockingFileDescriptor(STDIN_FILENO), to: BlockingFileDescriptor(STDOUT_FILENO))
+                from: BlockingFileDescriptor(STDIN_FILENO), to: BlockingFileDescriptor(STDOUT_FILENO),
+                serverOptions: configuration?.database.serverOptions ?? [])
         }
     }
 }

@@ -22,6 +22,11 @@ struct BridgeSeedCommand: AsyncParsableCommand {
     @Option(help: ArgumentHelp("The node's empty data directory.", valueName: "directory"))
     var datadir: PathArgument
     @Option(
+        help: ArgumentHelp(
+            "The node's option file, which says where its redo log and other files go; MariaDB's standard ones if not given.",
+            valueName: "file"))
+    var defaultsFile: PathArgument?
+    @Option(
         help: """
             A token from `wolfscale cert token`; WOLFSCALE_JOIN_TOKEN if not given. Without one, the certificate in this \
             host's configuration is used.
@@ -69,14 +74,19 @@ struct BridgeSeedCommand: AsyncParsableCommand {
         StderrLogHandler.bootstrap(level: .warning, format: .text)
         // A program that fails must not end this one through its pipe.
         signal(SIGPIPE, SIG_IGN)
-        let directory: SeedDirectory = try SeedDirectory(datadir.path)
-        var position: GTIDPosition?
+        let directory: SeedDirectory = try SeedDirectory(datadir.path, defaultsFile: defaultsFile?.path)
+        var result: SiteSeed.Outcome?
         do {
-            if directory.isComplete { try directory.publish() } else { position = try await fill(directory) }
+            if directory.isComplete { try directory.publish() } else { result = try await fill(directory) }
         } catch let error as CLIError { throw error } catch {
             throw CLIError(
                 "\(directory.path) is not seeded: \(error)".addingRemedy(
-                    "Fix the cause, and run this command again"))
+                    "See /usr/share/doc/wolfscale/docs/bridge/copies.md#if-a-seed-fails"))
+        }
+        let position: GTIDPosition? = result?.position
+        for advice in result?.advice ?? [] {
+            let text: String = "before you start the node: \(advice)"
+            json ? printError(text) : print(text)
         }
         if json { return try ["datadir": directory.path, "position": position?.description].printAsJSON() }
         print(
@@ -86,7 +96,7 @@ struct BridgeSeedCommand: AsyncParsableCommand {
             """)
     }
 
-    private func fill(_ directory: SeedDirectory) async throws -> GTIDPosition {
+    private func fill(_ directory: SeedDirectory) async throws -> SiteSeed.Outcome {
         let say: @Sendable (String) -> Void = { [json] text in if !json { printUnbuffered(text) } }
         let seed: SiteSeed = SiteSeed(into: directory, progress: say)
         guard let address = agent.flatMap({ PeerAddress($0) }) else {

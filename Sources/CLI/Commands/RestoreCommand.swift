@@ -49,6 +49,8 @@ struct RestoreCommand: AsyncParsableCommand {
     @Flag(help: "Start a server on the restored data now, on this machine only, without a configuration.") var inspect =
         false
 
+    static let remedy: String = "See /usr/share/doc/wolfscale/docs/run/backup.md#if-a-restore-fails"
+
     func run() async throws {
         var target = try RestoreTargetPoint(to: to, gtid: toGtid)
         if allowIncomplete, target == .latest { target = .latestAvailable }
@@ -92,10 +94,13 @@ struct RestoreCommand: AsyncParsableCommand {
                 if !isSilent { printUnbuffered($0) }
             }
             .run(to: point, scope: scope, runsEvents: !inspect)
+            configuration.database.serverOptions += point.copy.keyOptions(
+                besides: configuration.database.serverOptions,
+                unpackedIn: MariaDBPaths(dataDirectory: configuration.node.dataDirectory).data)
         } catch let error as CLIError { throw error } catch {
             throw CLIError(
                 "nothing was restored: \(error)".addingRemedy(
-                    "Fix the cause, and run this command again"))
+                    Self.remedy))
         }
         if isSilent {
             return try ["data_dir": configuration.node.dataDirectory, "copy": point.copy.id, "lsn": "\(point.end)"]
@@ -137,7 +142,7 @@ struct RestoreCommand: AsyncParsableCommand {
         } catch let error as CLIError { throw error } catch {
             throw CLIError(
                 "nothing was restored: \(error)".addingRemedy(
-                    "Fix the cause, and run this command again"))
+                    Self.remedy))
         }
     }
 

@@ -130,8 +130,8 @@ enum NodeStatusFormatter {
         }
         if backup.failure != nil { parts.append("failing at \(backup.member); see the warning") }
         if let since = backup.restorableSince, let until = backup.restorableUntil {
-            parts.append(
-                "any moment from \(since) until \(until) \(backup.failure == nil ? "can be restored" : "was stored")")
+            let isSound: Bool = backup.failure == nil && backup.restoreObstacle == nil && backup.proofFailure == nil
+            parts.append("any moment from \(since) until \(until) \(isSound ? "can be restored" : "was stored")")
         } else if backup.copyingMB == nil {
             parts.append("none yet; \(backup.member) makes them")
         }

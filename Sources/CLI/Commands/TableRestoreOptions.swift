@@ -82,7 +82,7 @@ struct TableRestoreOptions: ParsableArguments {
             }
             for note in result.notes { say(note) }
         } catch let error as CLIError { throw error } catch {
-            throw CLIError("nothing was restored: \(error)".addingRemedy("Fix the cause, and run this command again"))
+            throw CLIError("nothing was restored: \(error)".addingRemedy(RestoreCommand.remedy))
         }
     }
 

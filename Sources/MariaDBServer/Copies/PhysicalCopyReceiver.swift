@@ -18,6 +18,8 @@ package struct PhysicalCopyReceiver: Sendable {
     package var needsAllData = true
     /// How much is unpacked between syncs. Flushing gigabytes at once would stall the replicated log on the same disk.
     package var unsyncedBytesMax: UInt64 = 8 << 20
+    /// Returns lines that override the donor's options in `backup-my.cnf`, such as the path of its key file.
+    package var localOptions: @Sendable (_ recorded: String) -> [String] = { _ in [] }
 
     /// The name of the file that marks a copy as complete, and records its position.
     private static let markName = "wolfscale-copy"
@@ -81,6 +83,10 @@ package struct PhysicalCopyReceiver: Sendable {
         }
         // `mariadb-backup` has recorded the page size and the encryption plugin in `backup-my.cnf`.
         let own = directory + "/backup-my.cnf"
+        if let recorded = FileManager.default.text(atPath: own), case let lines = localOptions(recorded), !lines.isEmpty
+        {
+            try DurableFile.write(([recorded, "[mysqld]"] + lines + [""]).joined(separator: "\n"), to: own)
+        }
         let defaults = FileManager.default.fileExists(atPath: own) ? "--defaults-file=" + own : "--no-defaults"
         try run([backupProgram, defaults, "--prepare", "--use-memory=128M", "--target-dir=" + directory])
         // The copy of a Galera node includes its last binlog file, which would not fit a new server's.

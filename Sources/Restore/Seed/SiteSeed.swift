@@ -13,10 +13,17 @@ import Probes
 
 /// Fills the data directory of a site's first Galera node with files. (docs/decisions/0060)
 ///
-/// Each method returns the GTID position of the data. It leaves that in a ``SeedRecord``, from which the site's agent
+/// Each method leaves the GTID position of the data in a ``SeedRecord``, from which the site's agent
 /// continues once the cluster runs.
 package struct SiteSeed {
+    package struct Outcome {
+        package let position: GTIDPosition
+        /// What the administrator must do before the node starts.
+        package let advice: [String]
+    }
+
     private let directory: SeedDirectory
+    private let host: RestoreHost
     private let progress: (String) -> Void
 
     /// Files that describe the server from which the data has come.
@@ -25,11 +32,13 @@ package struct SiteSeed {
     }
 
     package init(into directory: SeedDirectory, progress: @escaping (String) -> Void) {
-        (self.directory, self.progress) = (directory, progress)
+        self.directory = directory
+        self.progress = progress
+        host = RestoreHost(options: directory.node.lines, setIn: "the node's option file")
     }
 
     /// Receives a state transfer from a node of the primary site. Blocks.
-    package func copyPrimarySite(over link: SeedLink) throws -> GTIDPosition {
+    package func copyPrimarySite(over link: SeedLink) throws -> Outcome {
         var receiver: PhysicalCopyReceiver = try makeReceiver()
         // No replicated log shares this disk, so one sync at the end is enough.
         receiver.unsyncedBytesMax = .max
@@ -37,7 +46,8 @@ package struct SiteSeed {
         let download: SeedDownload = try SeedDownload(over: link, report: progress)
         defer { download.close() }
         let header: PhysicalCopyHeader = try receiver.begin(from: download)
-        let program: String = try TemporaryServer.program(for: header.version, isPhysical: true)
+        for warning in try host.require(download.answer.settings, isPhysical: true) { progress("warning: \(warning)") }
+        let program: String = try TemporaryServer.program(for: header.version, isPhysical: true, on: host)
         try directory.requireRoom(for: header.dataBytes)
         progress("receiving about \(header.dataBytes >> 20) MB")
         var meter: RestoreProgressMeter = RestoreProgressMeter(totalBytes: header.dataBytes, report: progress)
@@ -65,7 +75,7 @@ package struct SiteSeed {
     }
 
     /// Copies an administrator's own `mariadb-backup`, and asks the primary site's agent for its position. Blocks.
-    package func copyBackup(in source: String, locatedOver link: SeedLink) throws -> GTIDPosition {
+    package func copyBackup(in source: String, locatedOver link: SeedLink) throws -> Outcome {
         let original: BackupInfoFiles = BackupInfoFiles(in: source)
         guard original.isFullBackup, let version = original.serverVersion, let binlog = original.binlogPosition else {
             throw CLIError(
@@ -75,7 +85,7 @@ package struct SiteSeed {
                 """
             )
         }
-        let program: String = try TemporaryServer.program(for: version, isPhysical: true)
+        let program: String = try TemporaryServer.program(for: version, isPhysical: true, on: host)
         try directory.requireRoom(for: DirectorySize.bytes(of: source))
         if let file = BackupFolderDamage.truncatedFile(in: source) {
             throw CLIError("\(source)/\(file) is truncated or unreadable. Copy the backup again")
@@ -117,15 +127,23 @@ package struct SiteSeed {
 
     /// Restores one of the bridge's stored backups, and the log after it.
     package func restore(_ point: BackupRestorePlan, from catalog: BackupCatalog, with configuration: Configuration)
-        async throws -> GTIDPosition
+        async throws -> Outcome
     {
         guard point.copy.site != nil, let bridge = catalog.clusterID else {
             throw CLIError("these are not the backups of a Galera cluster; use `wolfscale restore`")
         }
-        let program: String = try TemporaryServer.program(for: point.copy.version, isPhysical: !point.copy.isLogical)
+        let program: String = try TemporaryServer.program(
+            for: point.copy.version, isPhysical: !point.copy.isLogical, on: host)
+        // The node's option file may say where this host has the keys.
+        var configuration: Configuration = configuration
+        if KeyManagementPlugin.options(among: configuration.database.serverOptions).isEmpty {
+            configuration.database.serverOptions += KeyManagementPlugin.options(among: host.options)
+        }
         let scratch: ScratchRestoreServer = try ScratchRestoreServer(in: directory.work)
         defer { scratch.remove() }
-        try scratch.proveStoredBackups(in: catalog, progress) { $0.id == point.copy.id }
+        try scratch.proveStoredBackups(
+            in: catalog, on: RestoreHost(options: configuration.database.serverOptions), progress
+        ) { $0.id == point.copy.id }
         try await scratch.restore(point, from: catalog, of: configuration, progress).close()
         try scratch.stop()
         try DurableFile.move(MariaDBPaths(dataDirectory: scratch.folder).data, to: directory.draft)
@@ -156,7 +174,7 @@ package struct SiteSeed {
     }
 
     private func makeReceiver() throws -> PhysicalCopyReceiver {
-        try .forRestore(into: directory.draft, log: directory.work + "/prepare.log")
+        try .forRestore(into: directory.draft, log: directory.work + "/prepare.log", on: host)
     }
 
     private static func replicatedPosition(_ session: SQLSession) throws(SQLError) -> GTIDPosition {
@@ -167,7 +185,7 @@ package struct SiteSeed {
     private func finish(
         _ program: String, _ settings: SiteServerSettings, makeRecord: (SQLSession) throws -> SeedRecord
     )
-        throws -> GTIDPosition
+        throws -> Outcome
     {
         let record: SeedRecord = try withServer(program, settings) { session in
             let record: SeedRecord = try makeRecord(session)
@@ -193,7 +211,7 @@ package struct SiteSeed {
             try DurableFile.remove("\(directory.draft)/\(name)")
         }
         try directory.publish()
-        return record.position.position
+        return Outcome(position: record.position.position, advice: directory.node.advice(for: settings))
     }
 
     private func withServer<Value>(

@@ -112,6 +112,62 @@ import Testing
         }
     }
 
+    @Test(.needs(.program("garbd")))
+    func anEncryptedNodeWithAWildcardCertificateIsSeededAndRestored() throws {
+        let files: TestCertificates = try TestCertificates()
+        defer { files.remove() }
+        try files.issue("DNS:*.db.example.com", name: "*.db.example.com")
+        let keys: String = files.folder + "/keys"
+        try "1;\(String(repeating: "ab", count: 32))\n".write(toFile: keys, atomically: true, encoding: .utf8)
+        let store: String = files.folder + "/backups"
+        try FileManager.default.createDirectory(atPath: store, withIntermediateDirectories: true)
+        let lab: BridgeLab = try BridgeLab(
+            name: "encrypted-seed", nodes: 1,
+            settings: [
+                "galera": ["tls_certificate = \"\(files.certificate)\"", "tls_private_key = \"\(files.key)\""],
+                "backup": ["destination = \"\(store)\"", "log_interval_seconds = 1", "method = \"physical\""],
+            ],
+            serverOptions: [
+                "plugin_load_add=file_key_management", "file_key_management_filename=\(keys)",
+                "innodb_encrypt_tables=ON", "innodb_encrypt_log=ON", "[sst]", "ssl-mode=VERIFY_IDENTITY",
+                "tcert=\(files.certificate)", "tkey=\(files.key)", "tca=\(files.ca)",
+            ], timeouts: GaleraCluster.patient)
+        try BridgeTests.run(lab) {
+            try lab.a.start()
+            try lab.a.nodes[0].execute("CREATE TABLE shop.t (id INT PRIMARY KEY)", "INSERT INTO shop.t VALUES (7)")
+            try lab.agentA.start(.bootstrap)
+            try Lab.eventually("the first backup is complete") { try lab.agentA.status().backup?.lastCopy != nil }
+            try lab.agentA.run("restore", "--table", "shop.t", "--as", "shop.old")
+            #expect(try lab.a.nodes[0].execute("SELECT id FROM shop.old").scalar == "7")
+
+            // The new node has its keys at another path than the donor, and its logs on another disk.
+            let node: GaleraNode = lab.b.nodes[0]
+            let logs: String = node.folder + "/logs"
+            try FileManager.default.createDirectory(atPath: logs, withIntermediateDirectories: true)
+            try FileManager.default.moveItem(atPath: keys, toPath: keys + ".moved")
+            let moved: String = "file_key_management_filename=\(keys).moved"
+            let places: [String] = ["innodb_log_group_home_dir", "innodb_data_home_dir", "aria_log_dir_path"]
+            let path: String = node.folder + "/my.cnf"
+            let lines: [String] = [try String(contentsOfFile: path, encoding: .utf8), "[mariadbd]", moved]
+            try (lines + places.map { "\($0)=\(logs)" } + [""]).joined(separator: "\n")
+                .write(toFile: path, atomically: true, encoding: .utf8)
+            try LabTests.requireRefusal(lab.agentA, ["backup", "check"], saying: ["file_key_management_filename"])
+            try Lab.run(
+                Lab.agent, ["backup", "check", "--config", lab.agentA.configuration],
+                environment: ["WOLFSCALE_DATABASE_SERVER_OPTIONS": moved], within: .seconds(120))
+            try lab.seed(lab.b, ["--from-backup", "--config", lab.agentA.configuration, "--defaults-file", path])
+            try lab.startSeeded(lab.b)
+            #expect(try node.execute("SELECT id FROM shop.t").scalar == "7")
+
+            lab.agentA.endAgent()
+            try lab.agentA.start(.again)
+            try Lab.eventually("status names the missing key") {
+                try String(decoding: lab.agentA.http("GET", "/status").body, as: UTF8.self).contains(
+                    "cannot restore its backups: data is encrypted")
+            }
+        }
+    }
+
     private static func refusesDamagedCopies(of backup: String, _ lab: BridgeLab) throws {
         let damages = [
             "sed -i 's/partial = N/partial = Y/' *_info": "of all tables",

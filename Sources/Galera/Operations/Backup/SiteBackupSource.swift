@@ -50,6 +50,13 @@ final class SiteBackupSource: BackupCapableDatabase, StreamedBackupSource, Galer
 
     func requireRestorePrivileges() async throws(AdministrationError) { try await site.require(.receive) }
 
+    func restoreObstacle(settings: [String: String], isPhysical: Bool) async throws -> String? {
+        try await BlockingThread.run("backup") { [options = configuration.database.serverOptions] in
+            RestoreHost(options: options).obstacles(to: SiteServerSettings(settings), isPhysical: isPhysical).first?
+                .message
+        }
+    }
+
     func openStream(containing lsn: LSN) async throws -> BackupStream {
         var notes: [String] = []
         let method: Configuration.GaleraBackupMethod = configuration.backup.method

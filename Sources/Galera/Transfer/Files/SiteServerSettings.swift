@@ -16,6 +16,9 @@ package struct SiteServerSettings: Sendable {
     /// The variables that describe InnoDB's files.
     private static let fileVariables: [String] = ["innodb_data_file_path", "innodb_undo_tablespaces"]
     private static let plugins: String = "plugin_load_add"
+    private static let requiredPluginsKey: String = "required_plugins"
+    private static let keyPluginKey: String = "key_plugin"
+    private static let encryptedKey: String = "encrypted"
     private static let agentAccountKey: String = "agent_account"
     private static let timeZoneKey: String = "system_time_zone_rules"
     private static let baselineKey: String = "baseline"
@@ -29,9 +32,12 @@ package struct SiteServerSettings: Sendable {
         values[Self.plugins] = try session.query(
             """
             SELECT GROUP_CONCAT(DISTINCT PLUGIN_LIBRARY SEPARATOR ';') FROM information_schema.PLUGINS \
-            WHERE PLUGIN_TYPE IN ('AUTHENTICATION', 'STORAGE ENGINE', 'DATA TYPE', 'FTPARSER')
+            WHERE PLUGIN_TYPE IN ('AUTHENTICATION', 'STORAGE ENGINE', 'DATA TYPE', 'FTPARSER') \
+            OR PLUGIN_NAME RLIKE '^provider_'
             """
         ).scalar
+        try readRequiredPlugins(session, isPhysical: isPhysical)
+        try readEncryption(session, isPhysical: isPhysical)
         // Statements in the log may use named time zones. A restore loads those if its default zone is one.
         if values["time_zone"]?.contains("/") != true,
             try session.query("SELECT 1 FROM mysql.time_zone_name LIMIT 1").scalar != nil
@@ -45,10 +51,74 @@ package struct SiteServerSettings: Sendable {
         values[Self.baselineKey] = baseline.description
     }
 
+    private mutating func readRequiredPlugins(_ session: SQLSession, isPhysical: Bool) throws(SQLError) {
+        var libraries: Set<String> = []
+        let engines: [[String?]] = try session.query(
+            """
+            SELECT PLUGIN_NAME, PLUGIN_LIBRARY FROM information_schema.PLUGINS \
+            WHERE PLUGIN_TYPE = 'STORAGE ENGINE' AND PLUGIN_LIBRARY IS NOT NULL
+            """
+        ).rows
+        if !engines.isEmpty {
+            let used: [String?] = try session.query("SELECT DISTINCT ENGINE FROM information_schema.TABLES").rows
+                .map { $0[0] }
+            libraries.formUnion(engines.filter { used.contains($0[0]) }.compactMap { $0[1] })
+        }
+        // Only files hold compressed pages. A logical copy is compressed anew.
+        if isPhysical, let algorithm = try session.query("SELECT @@global.innodb_compression_algorithm").scalar,
+            !["none", "zlib"].contains(algorithm),
+            self.libraries(under: Self.plugins).contains("provider_\(algorithm).so")
+        {
+            libraries.insert("provider_\(algorithm).so")
+        }
+        values[Self.requiredPluginsKey] = libraries.isEmpty ? nil : libraries.sorted().joined(separator: ";")
+    }
+
+    private mutating func readEncryption(_ session: SQLSession, isPhysical: Bool) throws(SQLError) {
+        values[Self.keyPluginKey] = try session.query(
+            """
+            SELECT PLUGIN_NAME FROM information_schema.PLUGINS \
+            WHERE PLUGIN_TYPE = 'ENCRYPTION' AND PLUGIN_STATUS = 'ACTIVE'
+            """
+        ).scalar
+        guard values[Self.keyPluginKey] != nil else { return }
+        values.merge(try DatabaseProbe.variables(session, KeyManagementPlugin.fileVariables)) { $1 }
+        if let password = values[KeyManagementPlugin.password], !password.isEmpty, !password.hasPrefix("FILE:") {
+            values[KeyManagementPlugin.password] = KeyManagementPlugin.withheld
+        }
+        let switches: [String] = ["innodb_encrypt_tables", "innodb_encrypt_log", "aria_encrypt_tables"]
+        let encryptedTable: SQL =
+            "SELECT 1 FROM information_schema.TABLES WHERE CREATE_OPTIONS RLIKE '(?i)encrypted.?=.?yes' LIMIT 1"
+        let encryptsFiles: Bool = try DatabaseProbe.variables(session, switches).values.contains { $0 != "OFF" }
+        var isEncrypted: Bool = isPhysical && encryptsFiles
+        if !isEncrypted { isEncrypted = try session.query(encryptedTable).scalar != nil }
+        values[Self.encryptedKey] = isEncrypted ? "ON" : nil
+    }
+
+    /// The libraries without which some tables cannot be read. The backups of earlier releases name none.
+    var requiredPlugins: [String] { libraries(under: Self.requiredPluginsKey) }
+    /// Whether some of the copy cannot be read without the node's keys.
+    package var isEncrypted: Bool { values[Self.encryptedKey] != nil }
+
+    package var keyPlugin: KeyManagementPlugin? {
+        values[Self.keyPluginKey].map { KeyManagementPlugin(name: $0, values: values) }
+    }
+
+    private func libraries(under key: String) -> [String] {
+        (values[key] ?? "").split(separator: ";").map(String.init).filter { $0.wholeMatch(of: /[\w.+-]+/) != nil }
+    }
+
+    /// The options that load those of the node's plugins that the host has, with the keys.
+    package func pluginOptions(on host: RestoreHost) -> [String] {
+        // In a list, the server would skip all libraries after one that fails.
+        libraries(under: Self.plugins).filter(host.hasPlugin).map { "\(Self.plugins)=\($0)" }
+            + (keyPlugin?.serverOptions(besides: host.options) ?? [])
+    }
+
     /// The lines of an option file. The values may come from a backup's destination, so only known names and plain
     /// values are used.
     package var serverOptions: [String] {
-        (Self.variables + Self.fileVariables + [Self.plugins]).compactMap { name in
+        (Self.variables + Self.fileVariables).compactMap { name in
             guard let value = values[name], value.wholeMatch(of: /[\w,;.:+\/-]*/) != nil,
                 !Self.fileVariables.contains(name) || !value.contains("/")
             else { return nil }
