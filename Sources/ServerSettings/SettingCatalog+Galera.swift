@@ -74,13 +74,33 @@ extension SettingCatalog {
             "no_lock",
             note: "the copy has no exact position, so it fails"),
         SettingFamily(
+            .unsupported(
+                SettingRequirement(accepted: .values([""]), feature: "physical copies", enforcement: .whenUsed)),
+            "formats",
+            "compress incremental_basedir incremental_lsn",
+            note:
+                "the agent cannot unpack such files, so the copy fails at the first one. Use compressor instead of compress"
+        ),
+        SettingFamily(
+            .unsupported(
+                SettingRequirement(accepted: .values(["mbstream"]), feature: "physical copies", enforcement: .whenUsed)),
+            "formats",
+            "streamfmt",
+            note: "the agent cannot unpack another format, so the copy fails at once"),
+        SettingFamily(
+            .unsupported(
+                SettingRequirement(accepted: .without(["1"]), feature: "physical copies", enforcement: .whenUsed)),
+            "formats",
+            "encrypt",
+            note: "the agent cannot decrypt a stream with a shared key, so the copy fails at once. TLS (2 to 4) works"),
+        SettingFamily(
             .supported, "options for mariadb-backup",
             "inno_backup_opts",
             note: "the agent checks the copy, whatever they are"),
         SettingFamily(
             .supported, "stream",
-            "compressor compress streamfmt transferfmt encrypt ssl_mode",
-            note: "the agent reports a stream that it cannot read"),
+            "compressor ssl_mode transferfmt",
+            note: "the agent unpacks zstd, gzip, lz4, xz and bzip2, if its host has the program"),
         SettingFamily(
             .irrelevant, "speed and logs",
             """

@@ -269,6 +269,14 @@ extension SettingCatalog {
         SettingFamily(
             .unsupported(
                 SettingRequirement(
+                    accepted: .values(["ON"]), feature: "comparing views", enforcement: .warned,
+                    remedy: "SET GLOBAL sql_quote_show_create=ON, and create those views again")),
+            "defaults of sessions",
+            "sql_quote_show_create",
+            note: "a view is stored with another text on the node that creates it, so `wolfscale verify` reports it"),
+        SettingFamily(
+            .unsupported(
+                SettingRequirement(
                     accepted: .values(["MARIABACKUP"]), feature: "physical copies", enforcement: .whenUsed,
                     appliesToOrdinaryServer: false)), "state transfers",
             "wsrep_sst_method",
@@ -283,5 +291,13 @@ extension SettingCatalog {
                     appliesToOrdinaryServer: false)), "state transfers",
             "wsrep_sst_donor_rejects_queries",
             note: "the donor would reject all queries during the copy"),
+        SettingFamily(
+            .unsupported(
+                SettingRequirement(
+                    accepted: .values(["8192"]), feature: "physical copies", enforcement: .whenUsed, isDynamic: false,
+                    remedy: "use copies and backups by SQL")),
+            "state transfers",
+            "aria_block_size",
+            note: "mariadb-backup cannot read other blocks"),
     ]
 }

@@ -75,7 +75,7 @@ extension SettingCatalog {
             datadir tmpdir log_bin_basename relay_log aria_log_dir_path innodb_data_file_path innodb_data_home_dir
             innodb_log_group_home_dir innodb_undo_directory
             """,
-            note: "each node may have its own layout of files"),
+            note: "each node may have its own directories. A seed reads them from the option files"),
         SettingFamily(
             .perSite, "Galera",
             "wsrep_on wsrep_provider wsrep_provider_options wsrep_sst_auth",
@@ -129,8 +129,8 @@ extension SettingCatalog {
             idle_readonly_transaction_timeout idle_transaction_timeout idle_write_transaction_timeout
             innodb_lock_wait_timeout innodb_rollback_on_timeout innodb_snapshot_isolation lc_messages
             lock_wait_timeout max_allowed_packet max_join_size max_statement_time net_read_timeout net_write_timeout
-            query_cache_size query_cache_type sql_big_selects sql_quote_show_create sql_safe_updates
-            system_versioning_alter_history unique_checks wait_timeout
+            query_cache_size query_cache_type sql_big_selects sql_safe_updates system_versioning_alter_history
+            unique_checks wait_timeout
             """,
             note: "the agent's sessions set their own values where it matters"),
         SettingFamily(

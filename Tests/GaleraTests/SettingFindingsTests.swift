@@ -40,7 +40,7 @@ import Testing
         #expect(new.obstacles.map { $0.hasPrefix("n1, n3: \(name) is \(value): ") } == [true])
         #expect(new.afterPreparation.map(\.result) == [.failed])
 
-        let served = node([name: value]) { $0.systemTables = ["wolfscale_primary"] }
+        let served = node([name: value]) { $0.isInBridge = true }
         for running in [findings(node([name: value]), isInBridge: true), findings(served)] {
             #expect(running.obstacles.isEmpty)
             for found in [running.beforePreparation, running.afterPreparation, running.whileRunning] {

@@ -15,7 +15,7 @@ struct ProductionChecks {
     init(_ configuration: Configuration) { self.configuration = configuration }
 
     func run() async -> [DiagnosticCheck] {
-        let host = memory() + disk() + backups() + restorePrograms() + authority()
+        let host = memory() + disk() + backups() + authority()
         return host + (servesGalera ? GaleraProductionChecks.run(configuration) : []) + (await cluster())
     }
 
@@ -101,19 +101,6 @@ struct ProductionChecks {
         }
         return [DiagnosticCheck("backups", .ok, "backups go to \(destination); keep a copy of their key elsewhere")]
             + bucket()
-    }
-
-    /// Trial and table restores start a scratch server on this host, which may have no MariaDB of its own.
-    func restorePrograms(find: (String) -> String? = { MariaDBExecutable.find($0) }) -> [DiagnosticCheck] {
-        guard configuration.makesBackups, !configuration.capabilities.controlsServer else { return [] }
-        let missing = ["mariadbd", "mariadb-install-db"].filter { find($0) == nil }
-        if missing.isEmpty {
-            return [DiagnosticCheck("restores", .ok, "this host has the programs for trial and table restores")]
-        }
-        let text =
-            "trial and table restores need \(missing.joined(separator: " and ")) on this host, in the release of "
-            + "the Galera nodes; \(LinuxFamily.current.installationAdvice(for: "mariadbd"))"
-        return [DiagnosticCheck("restores", .warning, text)]
     }
 
     private func bucket() -> [DiagnosticCheck] {

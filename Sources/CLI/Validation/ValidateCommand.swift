@@ -32,7 +32,8 @@ struct ValidateCommand: AsyncParsableCommand {
             checks +=
                 (proxy
                     ? HostPrerequisiteChecks(configuration).runForProxy()
-                    : HostPrerequisiteChecks(configuration).run() + GaleraSettingChecks(configuration).run())
+                    : HostPrerequisiteChecks(configuration).run() + GaleraSettingChecks(configuration).run()
+                        + RestoreReadinessCheck.run(configuration))
             if !proxy { checks += await SecretChecks(configuration: configuration).run() }
             if production, proxy {
                 checks.append(DiagnosticCheck("production", .skipped, "the production checks: run them on the members"))

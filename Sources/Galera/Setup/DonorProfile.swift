@@ -2,6 +2,7 @@ import Config
 import MariaDBClient
 import Platform
 import Probes
+import ServerSettings
 import WANLink
 
 /// The settings of a Galera node that decide whether, and how, it can donate a physical copy to the agent.
@@ -11,31 +12,29 @@ struct DonorProfile {
     let stateID: String
     /// `wsrep_sst_method`.
     let method: String
-    private let rejectsQueries: Bool
     private let isOrdinaryServer: Bool
-    private let ariaBlockBytes: String
+    private let variables: [String: String]
     private let providerOptions: [String: String]
 
     static let mariabackup: String = "mariabackup"
-    private static let usualAriaBlockBytes: String = "8192"
+    /// `mariadb-backup` needs all rows of `SHOW VARIABLES`.
+    private static let selectLimitMin: UInt64 = 1_000
+    /// The variables that rule a physical copy out. Another `wsrep_sst_method` need not.
+    private static let restricted: [RestrictedSetting] = SettingCatalog.requirements(of: .variable).filter {
+        $0.requirement.enforcement == .whenUsed && $0.name != "wsrep_sst_method"
+    }
 
     init(_ session: SQLSession) throws(SQLError) {
-        let values: [String: String] = try DatabaseProbe.variables(
+        variables = try DatabaseProbe.variables(
             session,
-            [
-                "wsrep_node_name", "wsrep_cluster_name", "wsrep_sst_method", "wsrep_sst_donor_rejects_queries",
-                "wsrep_provider_options", "aria_block_size",
-            ])
-        (nodeName, clusterName) = (values["wsrep_node_name"] ?? "", values["wsrep_cluster_name"] ?? "")
-        (method, rejectsQueries) = (values["wsrep_sst_method"] ?? "", values["wsrep_sst_donor_rejects_queries"] == "ON")
-        ariaBlockBytes = values["aria_block_size"] ?? Self.usualAriaBlockBytes
+            ["wsrep_node_name", "wsrep_cluster_name", "wsrep_sst_method", "sql_select_limit"]
+                + Self.restricted.map(\.name))
+        nodeName = variables["wsrep_node_name"] ?? ""
+        clusterName = variables["wsrep_cluster_name"] ?? ""
+        method = variables["wsrep_sst_method"] ?? ""
         isOrdinaryServer = try session.isOrdinaryServer
         stateID = try session.query("SHOW GLOBAL STATUS LIKE 'wsrep_cluster_state_uuid'").rows.first?[1] ?? ""
-        // The variable's value in SHOW VARIABLES may be cut off.
-        let options: String = try session.query("SELECT @@global.wsrep_provider_options").scalar ?? ""
-        providerOptions = Dictionary(options.matches(of: /([\w.]+) = ([^;]*)/).map { (String($0.1), String($0.2)) }) {
-            $1
-        }
+        providerOptions = try NodeSettings.providerOptions(session)
     }
 
     var usesTLS: Bool { ["YES", "TRUE", "1", "ON"].contains(providerOptions["socket.ssl"]?.uppercased()) }
@@ -63,13 +62,13 @@ struct DonorProfile {
                 wsrep_sst_auth; set those up, and wsrep_sst_method = mariabackup
                 """
         }
-        if ariaBlockBytes != Self.usualAriaBlockBytes {
-            return "\(nodeName) has aria_block_size = \(ariaBlockBytes), and mariadb-backup can read only "
-                + "\(Self.usualAriaBlockBytes). Use copies and backups by SQL"
+        for setting in Self.restricted {
+            guard let value = variables[setting.name], !setting.requirement.accepts(value) else { continue }
+            return "\(nodeName) has \(setting.name) = \(value): \(setting.reason); \(setting.remedy)"
         }
-        if rejectsQueries {
+        if let limit = variables["sql_select_limit"].flatMap({ UInt64($0) }), limit < Self.selectLimitMin {
             return
-                "\(nodeName) would reject all queries during the copy; SET GLOBAL wsrep_sst_donor_rejects_queries = OFF"
+                "\(nodeName) has sql_select_limit = \(limit), with which mariadb-backup crashes; SET GLOBAL sql_select_limit=DEFAULT"
         }
         if usesTLS, settings.tlsCertificate == nil || settings.tlsPrivateKey == nil {
             return

@@ -11,13 +11,12 @@ public struct NodeSettings: Sendable, Hashable {
     /// The variables that the catalog lacks, and that somebody has changed from their defaults.
     public var unknownChanged: [String] = []
     public var compared: ComparedSettings = ComparedSettings([:])
+    /// Whether an agent has served this node. A seed brings the agent's tables, but not their rows.
+    public var isInBridge: Bool = false
 
     public init(variables: [String: String]) { self.variables = variables }
 
     public var isOrdinaryServer: Bool { ["", "none"].contains(variables["wsrep_provider"]?.lowercased()) }
-
-    /// Whether an agent has served this node.
-    public var isInBridge: Bool { !Set(systemTables).isDisjoint(with: ["wolfscale_primary", "wolfscale_position"]) }
 
     /// Blocks. What the account may not read, or what a node that is not ready refuses, is left out.
     public init(_ session: SQLSession) throws(SQLError) {
@@ -25,6 +24,9 @@ public struct NodeSettings: Sendable, Hashable {
         variables = Dictionary(rows.map { ($0[0]?.lowercased() ?? "", $0[1] ?? "") }) { $1 }
         providerOptions = try Self.providerOptions(session)
         systemTables = try session.queryIfAllowed("SHOW TABLES FROM mysql")?.rows.compactMap { $0[0] } ?? []
+        for table in ["wolfscale_primary", "wolfscale_position"] where !isInBridge && systemTables.contains(table) {
+            isInBridge = try session.queryIfAllowed("SELECT 1 FROM mysql.\(word: table) LIMIT 1")?.scalar != nil
+        }
         unknownChanged = try Self.changed(
             among: variables.keys.filter { SettingCatalog.family(of: $0, .variable) == nil }, session)
         var values: [String: String] = try Self.inventory(session)

@@ -194,7 +194,8 @@ package struct SiteSeed {
             try session.query(
                 "UPDATE mysql.event SET status = 'SLAVESIDE_DISABLED', modified = modified WHERE status = 'ENABLED'")
             for table in [
-                "gtid_slave_pos", "wsrep_cluster", "wsrep_cluster_members", "wsrep_streaming_log", "wolfscale_site",
+                "gtid_slave_pos", "wsrep_allowlist", "wsrep_cluster", "wsrep_cluster_members", "wsrep_streaming_log",
+                "wolfscale_site",
                 "wolfscale_position", "wolfscale_primary",
             ] {
                 _ = try session.rowsIfTableExists("DELETE FROM mysql.\(identifier: table)")

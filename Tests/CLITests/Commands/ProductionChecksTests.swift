@@ -63,14 +63,6 @@ import Testing
                 "these members are not active: b;"))
     }
 
-    @Test func backupsOfABridgeNeedALocalServer() throws {
-        #expect(try checks(bridge).restorePrograms { _ in nil } == [])
-        let checks = try checks(bridge + "[backup]\ndestination = \"/mnt/backup\"\n")
-        #expect(checks.restorePrograms { $0 }.map(\.result) == [.ok])
-        let missing = try #require(checks.restorePrograms { $0 == "mariadbd" ? $0 : nil }.first)
-        #expect(missing.result == .warning && missing.message.contains("need mariadb-install-db on"))
-    }
-
     @Test(arguments: [
         "[database]\nhost = \"db1\"", "[database]\nport = 3307", "[database]\nrebuild = \"ask\"",
         "role = \"witness\"\n[cluster]\nsite_takeover = true",

@@ -24,6 +24,7 @@ import Testing
         try BridgeTests.run(lab) {
             try lab.a.start()
             try BigTable.fill(lab.a.nodes[0].client(), gigabytes: 0.01)
+            try lab.a.nodes[0].execute("INSERT INTO mysql.wsrep_allowlist VALUES ('127.0.0.1')")
             try lab.agentA.start(.bootstrap)
             try lab.waitUntil(lab.agentA, is: "primary")
             lab.b.forget(lab.b.nodes[1])
@@ -47,6 +48,7 @@ import Testing
             load.end()
 
             try lab.startSeeded(lab.b)
+            #expect(try lab.b.nodes[0].execute("SELECT ip FROM mysql.wsrep_allowlist").rows.isEmpty)
             try LabTests.requireRefusal(lab.agentB, ["start", "--bootstrap"], saying: ["must join"])
             try lab.agentB.start(.join(lab.joinAddress))
             try Self.requireFollowing(lab)

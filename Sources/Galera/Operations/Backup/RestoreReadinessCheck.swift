@@ -5,11 +5,11 @@ import Platform
 
 /// Checks that this host could restore a backup of its site, before one is made.
 package enum RestoreReadinessCheck {
-    private static let name: String = "restorable"
+    private static let name: String = "restores"
 
-    /// Empty if the agent makes no backups. Blocks.
+    /// Empty unless the agent makes backups of a site. Blocks.
     package static func run(_ configuration: Configuration) -> [DiagnosticCheck] {
-        guard configuration.makesBackups else { return [] }
+        guard configuration.makesBackups, !configuration.capabilities.controlsServer else { return [] }
         let skipped: String = "whether this host can restore the site's backups"
         do {
             guard let login = try configuration.syncedGaleraNode() else {

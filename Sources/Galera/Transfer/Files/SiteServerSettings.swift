@@ -10,7 +10,8 @@ package struct SiteServerSettings: Sendable {
 
     /// The variables that decide which definitions a server accepts, and how it reads them.
     private static let variables: [String] = [
-        "character_set_server", "collation_server", "default_storage_engine", "innodb_default_row_format",
+        "character_set_server", "collation_server", "default_storage_engine", "innodb_compression_default",
+        "innodb_default_row_format",
         "innodb_page_size", "lower_case_table_names", "old_mode", "time_zone",
     ]
     /// The variables that describe InnoDB's files.
