@@ -67,7 +67,7 @@ package final class SettingsDriftDetector: NodeComponent {
     private static func warnings(_ id: String, _ differences: [ComparedSettings.Difference]) -> [Problem] {
         differences.map {
             Problem(
-                $0.changesResults ? .settingsDiffer : .nodeSetting,
+                !$0.changesResults ? .nodeSetting : .settingsDiffer,
                 reason: "the database of \(id) has other settings than the leader's: \($0.description). "
                     + ($0.changesResults ? "Its reads go to the leader. " : "")
                     + "Use the same settings on all servers, or else \($0.family.note)")

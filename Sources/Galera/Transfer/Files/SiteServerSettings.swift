@@ -12,7 +12,7 @@ package struct SiteServerSettings: Sendable {
     private static let variables: [String] = [
         "character_set_server", "collation_server", "default_storage_engine", "innodb_compression_default",
         "innodb_default_row_format",
-        "innodb_page_size", "lower_case_table_names", "old_mode", "time_zone",
+        "innodb_page_size", "lower_case_table_names", "mysql56_temporal_format", "old_mode", "time_zone",
     ]
     /// The variables that describe InnoDB's files.
     private static let fileVariables: [String] = ["innodb_data_file_path", "innodb_undo_tablespaces"]
