@@ -76,10 +76,11 @@ public struct CopyDifferential {
         let gtid: String = try lab.agentA.archiveLog(of: source)
         try lab.waitUntilEqualPositions(from: lab.a)
 
-        let expected: String = try dump(source.administrator().configuration, to: lab.folder + "/source.sql")
-        for node in lab.b.nodes { try requireEqual(expected, node.administrator().configuration, as: node.name) }
+        let expected: SchemaDump = try SchemaDump(
+            of: histories.map(\.schema), at: source.administrator().configuration, to: lab.folder + "/source.sql")
+        for node in lab.b.nodes { try expected.requireEqual(node.administrator().configuration, as: node.name) }
         _ = try lab.agentA.inspectBackup(["--to-gtid", gtid]) {
-            try requireEqual(expected, $0.configuration, as: "the restore")
+            try expected.requireEqual($0.configuration, as: "the restore")
         }
         if !isPhysical { try restoreSingleTables(lab, through: gtid) }
         try lab.requireNoRowDifferenceReported()
@@ -139,44 +140,5 @@ public struct CopyDifferential {
             }
             guard rows[0] == rows[1] else { throw LabError("the restored \(table) has \(rows[1].count) other rows") }
         }
-    }
-
-    private func requireEqual(_ expected: String, _ server: SQLConfiguration, as name: String) throws {
-        let found: String = try dump(server, to: expected + ".other")
-        let result: (status: Int32, output: String) = try Lab.run(
-            "sh",
-            [
-                "-c",
-                #"cmp -s "$0" "$1" || { diff -a -F '^USE\|^CREATE TABLE' -U1 "$0" "$1" | cut -c1-400 | head -60; exit 1; }"#,
-                expected, found,
-            ],
-            expecting: nil)
-        guard result.status == 0 else { throw LabError("\(name) differs from the source:\n\(result.output)") }
-    }
-
-    /// Leaves out what rightly differs: counters, which depend on the cluster's size, and the state of events.
-    private func dump(_ server: SQLConfiguration, to path: String) throws -> String {
-        let address: [String] =
-            switch server.address {
-            case .unix(let socket): ["--socket=\(socket)"]
-            case .tcp(let host, let port): ["--host=\(host)", "--port=\(port)"]
-            }
-        let options: [String] = [
-            "--no-defaults", "--skip-ssl", "--user=\(server.user)", "--password=\(server.password ?? "")",
-            "--result-file=\(path)",
-            "--skip-comments", "--skip-extended-insert", "--skip-lock-tables", "--hex-blob", "--routines", "--events",
-            // An invalid view is an error, and is left out.
-            "--force", "--databases",
-        ]
-        try Lab.run("mariadb-dump", options + address + histories.map(\.schema), expecting: nil)
-        let script: String =
-            "s/ AUTO_INCREMENT=[0-9]+//; s/ PRESERVE (ENABLE|DISABLE ON SLAVE|DISABLE)/ PRESERVE/; /^-- failed on view/d"
-            // A statement that fails draws numbers only on its own node.
-            + "; /^DO SETVAL\\(`numbers`/d"
-            // A RENAME TABLE that fails is not logged, but leaves quotes in its table's triggers.
-            + "; s/( TRIGGER on_[a-z]+ BEFORE UPDATE ON )`([a-z0-9]+)`/\\1\\2/"
-        try Lab.run("sed", ["-i", "-E", script, path], environment: ["LC_ALL": "C"])
-        try Lab.run("grep", ["-aq", "^INSERT INTO", path])
-        return path
     }
 }
