@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Faults at random on a cluster under load; nothing acknowledged may be missing, nothing refused may be there.
-#   scripts/chaos.sh [bridge | drills | install | copies | alarms | backup | hostile] [--faults N] [--seed S] [--acts] [--json] [--only a,b] [--through-proxy [--pool N]] [--tls] [--no-build]
+#   scripts/chaos.sh [bridge | drills | install | copies | alarms | settings | backup | hostile] [--faults N] [--seed S] [--acts] [--json] [--only a,b] [--through-proxy [--pool N]] [--tls] [--no-build]
 #   bridge            two Galera clusters and the bridge between them; --witness adds automatic failover.
 #                     The standby site is kept behind, so that faults hit batches; --no-backlog lets it keep up
 #                     --cold adds order entry and DDL on tables larger than memory
@@ -21,6 +21,9 @@
 #   copies            no faults: copies a site at a random point of a history, and compares each node and a restore afterwards.
 #                     --seeds N runs N seeds; --mariadb-tests takes the histories from MariaDB's own test files
 #   alarms            no faults: runs such histories through a bridge, whose row check must report nothing; options as for copies
+#   settings          no faults: a bridge with unusual server settings at one site or both must work, or refuse them by name.
+#                     --only takes groups, settings, and primary, standby or both; --without takes settings.
+#                     --jobs N runs N labs at once; --list and --keep are as above
 #   backup            backups to MinIO, and restores to random moments
 #   hostile           no faults: a badly behaved application for --minutes N, against a cluster or a --bridge
 #   --power           power cuts and hung disks, on loop devices, with the server settings that the seed picks; needs root.
@@ -34,10 +37,19 @@ set -euo pipefail
 # shellcheck source=scripts/lib/test-tools.sh
 . "$root/scripts/lib/test-tools.sh"
 
+# The sweep of settings starts some hundred servers, and none of them needs a disk.
+if [[ ${1:-} = settings && -z ${WOLFSCALE_LAB_DIR:-}${WOLFSCALE_LAB_KEEP:-} && " $* " != *" --keep "* ]]; then
+    scratch=$(mktemp -d /tmp/wolfscale.XXXX)
+    trap '! mountpoint -q "$scratch" || umount --lazy "$scratch"; rm -rf "$scratch"' EXIT
+    mount -t tmpfs -o size=50%,mode=755 wolfscale-settings "$scratch" 2>/dev/null || echo "Without root, the servers use the disk." >&2
+    WOLFSCALE_LAB_DIR=$scratch "$root/scripts/chaos.sh" "$@"
+    exit
+fi
+
 arguments=()
 wants_build=yes
 what=chaos
-case "${1:-}" in bridge | drills | install | copies | alarms | backup | hostile) what=chaos-$1; shift ;; esac
+case "${1:-}" in bridge | drills | install | copies | alarms | settings | backup | hostile) what=chaos-$1; shift ;; esac
 [ "$what" != chaos-backup ] || need_minio || die "this needs MinIO: install micromamba, or set WOLFSCALE_MINIO to the program"
 series=
 run=()
@@ -66,7 +78,7 @@ while [ $# -gt 0 ]; do
     esac
     shift
 done
-[[ $what != chaos-copies && $what != *-sabotage && $what != *-freezes ]] || need_packages galera-arbitrator-4 >&2
+[[ $what != chaos-copies && $what != chaos-settings && $what != *-sabotage && $what != *-freezes ]] || need_packages galera-arbitrator-4 >&2
 [[ " ${arguments[*]} " != *" --mariadb-tests "* ]] || need_packages mariadb-test-data >&2
 if [ $wants_build = yes ]; then
     { need_build_packages; need_server_packages; need_packages iproute2 nftables e2fsprogs xfsprogs; build --product wolfscale; build --product wolfscale-lab; } >&2

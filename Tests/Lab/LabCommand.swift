@@ -13,7 +13,7 @@ struct LabCommand: ParsableCommand {
             RecordFormat.self, PowerChaos.self, StarvedHost.self, SiteBackupBenchmark.self, InstallationChaos.self,
             BridgePowerChaos.self, CopyChaos.self, HostileChaos.self, LargeCopyBenchmark.self,
             ColdReplicaBenchmark.self, DrillChaos.self, BridgeCommandChaos.self, BridgeSabotageChaos.self,
-            FalseAlarmChaos.self, BridgeFreezeChaos.self,
+            FalseAlarmChaos.self, BridgeFreezeChaos.self, SettingsChaos.self,
         ])
 }
 

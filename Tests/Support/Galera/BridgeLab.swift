@@ -67,7 +67,7 @@ public final class BridgeLab: @unchecked Sendable {
         if let witness { try configure(witness, "witness", nil, settings) }
     }
 
-    private func configure(
+    func configure(
         _ agent: LabNode, _ role: String, _ cluster: GaleraCluster?, _ settings: [String: [String]]
     ) throws {
         var node = ["site = \"\(cluster?.name ?? "w")\""]

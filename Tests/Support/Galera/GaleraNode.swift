@@ -32,6 +32,17 @@ public final class GaleraNode: Sendable {
     /// The lab's administrator.
     public let login: (user: String, password: String)
     private let process = Mutex<GuardedProcess?>(nil)
+    /// If set, the administrator's sessions use the socket and start with ``plainSession``.
+    let hasUnusualDefaults: Atomic<Bool> = Atomic(false)
+
+    /// Undoes the server's defaults that would refuse or shorten the lab's own statements.
+    private static let plainSession: [SQL] = [
+        """
+        SET SESSION sql_mode = 'STRICT_TRANS_TABLES', sql_safe_updates = 0, sql_select_limit = 1000000000, \
+        sql_big_selects = 1, max_statement_time = 0, wait_timeout = 3600
+        """,
+        "SET SESSION TRANSACTION READ WRITE",
+    ]
 
     public var data: String { folder + "/data" }
     var socket: String { folder + "/s.sock" }
@@ -182,10 +193,12 @@ public final class GaleraNode: Sendable {
     public func administrator(
         readTimeout: Duration? = .seconds(60), connectTimeout: Duration = .seconds(30)
     ) throws -> SQLSession {
-        try SQLSession(
+        let isUnusual: Bool = hasUnusualDefaults.load(ordering: .relaxed)
+        return try SQLSession(
             SQLConfiguration(
-                address: .tcp(host: place.host, port: port), user: login.user,
-                password: login.password, connectTimeout: connectTimeout, readTimeout: readTimeout))
+                address: isUnusual ? .unix(socket) : .tcp(host: place.host, port: port), user: login.user,
+                password: login.password, connectTimeout: connectTimeout, readTimeout: readTimeout,
+                initStatements: isUnusual ? Self.plainSession : []))
     }
 
     /// Runs statements in a new session of the administrator, and returns the last result.

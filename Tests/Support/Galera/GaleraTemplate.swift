@@ -20,8 +20,14 @@ public enum GaleraTemplate {
     }
 
     /// A server that has never been in a cluster. It has no database, and no account for an agent.
-    static func bare() throws -> String {
-        try cached("bare") { try install($0, for: administrator, then: "") }
+    ///
+    /// - Parameter format: Options that are fixed when a data directory is installed, as `innodb_page_size=8K`.
+    static func bare(format: [String] = []) throws -> String {
+        // A hash that is the same in every process.
+        let digest: UInt64 = format.joined().utf8.reduce(0) { $0 &* 131 &+ UInt64($1) }
+        return try cached(format.isEmpty ? "bare" : "bare-\(digest)") {
+            try install($0, for: administrator, format: format.map { "--" + $0 }, then: "")
+        }
     }
 
     private static func cached(_ name: String, make: (String) throws -> Void) throws -> String {
@@ -44,14 +50,14 @@ public enum GaleraTemplate {
         }
     }
 
-    private static func install(_ draft: String, for login: (user: String, password: String), then statement: String)
-        throws
-    {
+    private static func install(
+        _ draft: String, for login: (user: String, password: String), format: [String] = [], then statement: String
+    ) throws {
         let (user, password): (String, String) = login
         try FileManager.default.createDirectory(atPath: draft, withIntermediateDirectories: true)
         try Lab.installDatabase(
             at: draft + "/data",
-            ["--auth-root-authentication-method=normal", "--innodb-log-file-size=16M", "--skip-name-resolve"])
+            ["--auth-root-authentication-method=normal", "--innodb-log-file-size=16M", "--skip-name-resolve"] + format)
         // Accounts first, outside the cluster and its binlog.
         let accounts = """
             CREATE USER '\(user)'@'%' IDENTIFIED BY '\(password)';
@@ -61,7 +67,7 @@ public enum GaleraTemplate {
             \(statement)
             """
         try accounts.write(toFile: draft + "/accounts.sql", atomically: true, encoding: .utf8)
-        try run(draft, ["--wsrep-on=OFF", "--init-file=\(draft)/accounts.sql"], as: login) { session in
+        try run(draft, ["--wsrep-on=OFF", "--init-file=\(draft)/accounts.sql"] + format, as: login) { session in
             try session.query("SELECT 1 FROM \(LabNode.schema).nothing").scalar == nil
         }
     }
