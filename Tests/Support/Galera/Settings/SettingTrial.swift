@@ -99,7 +99,9 @@ struct SettingTrial: Sendable {
     var describesFiles: Bool { isFormat || isNeededByRestores }
 
     func isNamed(in message: String) -> Bool {
-        settings.contains { $0.isNamed(in: message) } || otherNames.contains { message.contains($0) }
+        // The advice after any failed copy mentions wsrep_sst_auth.
+        settings.contains { $0.name != "wsrep_sst_auth" && $0.isNamed(in: message) }
+            || otherNames.contains { message.contains($0) }
     }
 }
 

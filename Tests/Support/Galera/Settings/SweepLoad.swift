@@ -57,7 +57,7 @@ struct SweepLoad {
             "DELETE FROM documents WHERE id > 1 AND id < \(round)",
             "UPDATE documents SET title = 'edited \(round)' WHERE id = 1",
             "INSERT INTO articles VALUES (\(round), 'the first and the second word of round \(round)')",
-            "REPLACE INTO prices SELECT seq, \(round) FROM seq_1_to_5",
+            "REPLACE INTO prices SELECT seq, \(round) FROM seq_1_to_1100",
             "CALL raise_prices()",
             "CREATE TABLE Round\(round) (id INT PRIMARY KEY, label VARCHAR(20) DEFAULT 'none', changed TIMESTAMP)\(engine)",
             "INSERT INTO Round\(round) (id) VALUES (1), (2)",

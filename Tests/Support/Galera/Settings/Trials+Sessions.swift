@@ -41,11 +41,12 @@ extension Trials {
         [global] sql_notes=OFF
         """
 
+    /// `sql_select_limit` must not cut off SHOW VARIABLES, or `mariadb-backup` crashes, also in a cluster's own SST.
     private static let limits: String = """
         max_allowed_packet=2M
         max_statement_time=10
         max_join_size=100000 & [global] sql_big_selects=OFF
-        [global] sql_select_limit=100
+        [global] sql_select_limit=1000
         group_concat_max_len=1024
         max_sort_length=64
         max_error_count=1
