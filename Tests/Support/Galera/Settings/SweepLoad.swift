@@ -86,7 +86,8 @@ struct SweepLoad {
         round += 1
         let session: SQLSession = try node.administrator()
         defer { session.close() }
-        try session.query("SET SESSION sql_mode = @@global.sql_mode")
+        // Without quotes, a view would have another stored text on this node, which `verify` reports.
+        try session.query("SET SESSION sql_mode = @@global.sql_mode, sql_quote_show_create = 1")
         if round == 1 { try session.query("CREATE DATABASE \(Self.schema)") }
         try session.query("USE \(Self.schema)")
         for statement in try (round == 1 ? Self.definitions : []) + statements(for: session) {

@@ -107,7 +107,8 @@ final class TrialBridge {
     func matchFileOptions() throws {
         let own: [SettingTrial] = self[.b].trials
         guard own.isEmpty || self[.a].trials.isEmpty else { return }
-        try sites[.b]?.configure(own.filter { !$0.isFormat } + self[.a].trials.filter(\.describesFiles))
+        let matched: [SettingTrial] = own.filter { !$0.isFormat } + self[.a].trials.filter(\.describesFiles)
+        try sites[.b]?.configure(matched)
     }
 
     /// Seeds the stopped node, whose data directory is empty, from site A.

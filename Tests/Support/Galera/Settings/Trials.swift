@@ -57,7 +57,7 @@ enum Trials {
         """
         [sst] streamfmt=tar
         [sst] encrypt=1 & [sst] encrypt-algo=AES256 & [sst] encrypt-key-file=$KEYS/keys.password
-        [mariabackup] compress=quicklz
+        [global] sql_select_limit=100
         wsrep_sst_donor_rejects_queries=ON
         """
     ) { $0.isRefusedBySeed = true }
@@ -65,6 +65,8 @@ enum Trials {
     private static let foundInCopy: [SettingTrial] = SettingTrial.each(
         """
         [mariabackup] no-lock
+        [mariabackup] compress=quicklz
+        [mariabackup] incremental-lsn=40000 & [mariabackup] incremental-basedir=$NODE/base
         [mariabackup] databases=mysql & [mariabackup] databases-file=$KEYS/databases
         [mariabackup] tables=^mysql[.] & [mariabackup] tables-file=$KEYS/tables
         [mariabackup] tables-exclude=^shop[.]journal
@@ -72,8 +74,11 @@ enum Trials {
     ) {
         $0.isRefusedBySeed = true
         $0.showsOnlyInCopy = true
-        // The agent sees which tables are missing, but not which option has left them out.
-        if $0.name != "no_lock" { $0.otherNames = ["options that select tables or databases"] }
+        // The agent sees what the copy lacks, but not which option has left it out.
+        if $0.name.hasPrefix("tables") || $0.name == "databases" {
+            $0.otherNames = ["options that select tables or databases"]
+        }
+        if $0.name.hasPrefix("incremental") { $0.otherNames = ["incremental-* options"] }
     }
 
     /// The settings that matter to a bridge, but have no trial.
@@ -94,6 +99,7 @@ enum Trials {
             "`bridge prepare` sets them, and `chaos.sh install` varies them"
         ),
         (["innodb_read_only"], "a Galera node does not start with it"),
+        (["aria_block_size"], "it is fixed at installation, and the lab's nodes could then not join by SST"),
         (["binlog_format"], "a Galera node accepts only ROW"),
         (["wsrep_desync", "wsrep_reject_queries"], "they take one node out of service, and are no setting of a site"),
     ]
