@@ -51,6 +51,8 @@ struct SchemaDump {
             + "; s/( TRIGGER on_[a-z]+ BEFORE UPDATE ON )`([a-z0-9]+)`/\\1\\2/"
             // Without sql_quote_show_create, a statement reaches the other nodes with an unquoted definer.
             + #"; s/DEFINER=[`"]([a-z]+)[`"]@/DEFINER=\1@/"#
+            // mariadb-dump turns that variable on only when it reaches the first table.
+            + "; /^CREATE (DATABASE|SEQUENCE) /s/`//g"
         try Lab.run("sed", ["-i", "-E", script, path], environment: ["LC_ALL": "C"])
         try Lab.run("grep", ["-aq", "^INSERT INTO", path])
     }
