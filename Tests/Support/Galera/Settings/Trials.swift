@@ -79,6 +79,7 @@ enum Trials {
             $0.otherNames = ["options that select tables or databases"]
         }
         if $0.name.hasPrefix("incremental") { $0.otherNames = ["incremental-* options"] }
+        if $0.name == "compress" { $0.otherNames = ["Remove compress "] }
     }
 
     /// The settings that matter to a bridge, but have no trial.
