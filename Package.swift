@@ -202,6 +202,7 @@ let package = Package(
             dependencies: [
                 "APIModel", "AccessControl", "Backups", "ClusterCore", "Config", "DataTransfer", "Galera",
                 "MariaDBClient", "MariaDBServer", "MariaDBWire", "Platform", "Probes", "ReplicatedLog", "Replication",
+                "ServerSettings",
                 "WANLink",
             ], swiftSettings: strict),
         .target(

@@ -5,6 +5,7 @@ import Galera
 import MariaDBWire
 import Platform
 import ReplicatedLog
+import ServerSettings
 
 /// What an administrator wants of a restore, and what to leave out.
 package struct RestoreScope: Sendable {
@@ -58,8 +59,10 @@ struct RestoreFilter {
             case .schema(let schema):
                 statements.flatMap(\.subjects).filter { $0.schema.lowercased() == schema.lowercased() }
             }
+        // Statements may use a time zone that was loaded after the backup.
+        let zones: [TableName] = SettingCatalog.timeZoneTables.names.map { TableName(schema: "mysql", name: $0) }
         let found: TableDependencies = TableDependencies(
-            wanted: wanted, statements: statements, indivisible: Array(fragmented.values))
+            wanted: wanted + zones, statements: statements, indivisible: Array(fragmented.values))
         guard found.hasOnlyASCIINames || logged.isEmpty else { return }
         dependencies = found
         unneeded = Set(fragmented.filter { !found.needs($1) && ($1.statements.isEmpty || !keepsAllDefinitions) }.keys)

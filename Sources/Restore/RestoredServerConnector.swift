@@ -1,4 +1,5 @@
 import Backups
+import ClusterCore
 import Config
 import Foundation
 import Logging
@@ -114,7 +115,11 @@ extension ScratchRestoreServer {
         }
         let failures: [Substring] = end.matches(of: /(?:it does not start|cannot make the database writable): (.*)/)
             .map(\.1)
-        if failures.count >= Self.startFailuresMax, let reason = failures.last {
+        if failures.count >= Self.startFailuresMax, let line = failures.last {
+            let reason: String = String(line).cut(at: " advice=")?.before ?? String(line)
+            if reason.contains(/error 1\d{3}:/) {
+                throw CLIError("the restored server cannot apply the log: \(reason). Restore an earlier moment")
+            }
             throw CLIError(
                 "the restored server does not start: \(reason). If the data needs an encryption plugin or another "
                     + "server option, add it to database.server_options. Also check this host's free memory and disk space"

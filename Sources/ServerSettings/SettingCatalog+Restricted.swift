@@ -191,6 +191,21 @@ extension SettingCatalog {
         SettingFamily(
             .unsupported(
                 SettingRequirement(
+                    accepted: .values(["ON"]), feature: "the row check and orphans", enforcement: .refused)),
+            "row formats",
+            "mysql56_temporal_format",
+            note: "the agent cannot decode the rows of new tables with time columns"),
+        SettingFamily(
+            .unsupported(
+                SettingRequirement(
+                    accepted: .values(["OFF", "ON"]), feature: "copies and switchovers", enforcement: .refused,
+                    isDynamic: false)),
+            "scheduled events",
+            "event_scheduler",
+            note: "the agent must read the events, and turns the scheduler on and off with the site's role"),
+        SettingFamily(
+            .unsupported(
+                SettingRequirement(
                     accepted: .nonZero("16382"), feature: "copies and comparisons", enforcement: .refused)), "limits",
             "max_prepared_stmt_count",
             note: "the agent uses prepared statements"),
@@ -259,13 +274,6 @@ extension SettingCatalog {
             "applier",
             "relay_log_purge",
             note: "the relay logs of the bridge's channel fill the disk"),
-        SettingFamily(
-            .unsupported(
-                SettingRequirement(
-                    accepted: .values(["ON"]), feature: "the row check and orphans", enforcement: .warned)),
-            "row formats",
-            "mysql56_temporal_format",
-            note: "the agent cannot decode the rows of new tables with time columns"),
         SettingFamily(
             .unsupported(
                 SettingRequirement(

@@ -2,7 +2,7 @@ extension SettingCatalog {
     /// The variables that must be equal on all nodes of all sites.
     static let equalVariables: [SettingFamily] = [
         SettingFamily(
-            .equal(.refusesJoin), "names of tables",
+            .equal(.refusesJoinAndRedirectsReads), "names of tables",
             "lower_case_table_names",
             note: """
                 the sites store and look up the names of tables differently, which stops replication or the \
@@ -18,21 +18,24 @@ extension SettingCatalog {
             """,
             note: "results change after a failover"),
         SettingFamily(
-            .equal(.warns), "definitions of tables",
+            .equal(.refusesJoin), "definitions of tables",
             """
-            default_storage_engine enforce_storage_engine innodb_compression_default innodb_default_row_format
-            innodb_force_primary_key innodb_page_size innodb_read_only_compressed innodb_strict_mode
-            mhnsw_default_distance mhnsw_default_m
+            default_storage_engine enforce_storage_engine innodb_compression_default innodb_file_per_table
+            innodb_force_primary_key innodb_read_only_compressed innodb_strict_mode mhnsw_default_distance
+            mhnsw_default_m wsrep_certify_nonpk
             """,
-            note: """
-                DDL that succeeds at the primary site can fail at a standby site, or create another table there
-                """),
+            note: "a statement that succeeds at the primary site stops a standby site, or creates another table there"),
         SettingFamily(
-            .equal(.warns), "limits of transactions",
+            .equal(.refusesJoin), "password validation plugins",
+            "cracklib_password_check simple_password_check",
+            note: "a password that the primary site accepts stops a standby site"),
+        SettingFamily(
+            .equal(.warns), "limits of rows and transactions",
             """
-            max_binlog_cache_size slave_max_allowed_packet wsrep_max_ws_rows wsrep_max_ws_size wsrep_certify_nonpk
+            innodb_default_row_format innodb_page_size max_binlog_cache_size slave_max_allowed_packet
+            wsrep_max_ws_rows wsrep_max_ws_size
             """,
-            note: "a transaction that the primary site accepts can stop a standby site"),
+            note: "a large row or transaction that the primary site accepts can stop a standby site"),
         SettingFamily(
             .equal(.warns), "full-text search",
             """
@@ -82,7 +85,7 @@ extension SettingCatalog {
             note: "a site is a Galera cluster, or one server without wsrep_provider"),
         SettingFamily(
             .supported, "state that the agent controls",
-            "read_only event_scheduler sync_master_info sync_relay_log_info innodb_flush_log_at_timeout",
+            "read_only sync_master_info sync_relay_log_info innodb_flush_log_at_timeout",
             note: "the agent changes these while it runs"),
         SettingFamily(
             .supported, "durability",
@@ -137,7 +140,7 @@ extension SettingCatalog {
             .supported, "storage",
             """
             innodb_checksum_algorithm innodb_compression_algorithm innodb_encrypt_log innodb_encrypt_tables
-            innodb_file_per_table innodb_undo_tablespaces aria_encrypt_tables
+            innodb_undo_tablespaces aria_encrypt_tables
             """,
             note: "to restore a physical backup, the agent needs the same key and compression plugins"),
         SettingFamily(

@@ -33,7 +33,7 @@ public enum SettingCatalog {
 
     /// The compared variables that change the results of queries.
     public static let resultVariables: [String] =
-        variables.filter { [.redirectsReads, .refusesJoin].contains($0.comparison) }.flatMap(\.names)
+        variables.filter { $0.comparison?.changesResults == true }.flatMap(\.names)
 
     /// The tables of the `mysql` schema whose rows no other server may get.
     public static let localSystemTables: Set<String> = Set(systemTables.filter(\.isPerSite).flatMap(\.names))

@@ -27,7 +27,8 @@ public enum SettingCatalogPage {
             section(
                 "Settings that must be equal", "equal", ["otherwise", "because"],
                 "These must be the same on all nodes of all sites. `bridge check` compares the nodes of one site. The\n"
-                    + "agents compare the sites."),
+                    + "agents compare the sites. A replica channel keeps the values with which it started, so change them in the\n"
+                    + "option files, restart the nodes one at a time, and then run `wolfscale backup now`."),
             section(
                 "Settings of one site", "per_site", ["topic", "note"], "These are never shipped, copied or compared."),
             section("Supported settings", "supported", ["topic", "note"], "A bridge works with any value of these."),
@@ -78,7 +79,8 @@ public enum SettingCatalogPage {
         case .irrelevant, .supported, .perSite: return [family.topic, note]
         case .equal(.warns): return ["warning", note]
         case .equal(.redirectsReads): return ["warning, and the proxy reads only from the primary site", note]
-        case .equal(.refusesJoin): return ["the join is refused", note]
+        case .equal(.refusesJoin), .equal(.refusesJoinAndRedirectsReads):
+            return ["the join is refused; a warning on a running bridge", note]
         case .unsupported(let requirement):
             return [values(requirement.accepted), requirement.feature, outcome(requirement), note]
         }

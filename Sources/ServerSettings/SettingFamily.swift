@@ -28,8 +28,12 @@ public struct SettingFamily: Sendable {
         case warns
         /// The proxy also sends no reads to a database that differs from the primary. (I17)
         case redirectsReads
-        /// A new site is also refused.
+        /// A new site is also refused, because replication would stop or create other tables.
         case refusesJoin
+        case refusesJoinAndRedirectsReads
+
+        public var changesResults: Bool { self == .redirectsReads || self == .refusesJoinAndRedirectsReads }
+        public var isRequired: Bool { self == .refusesJoin || self == .refusesJoinAndRedirectsReads }
     }
 
     public let topic: String

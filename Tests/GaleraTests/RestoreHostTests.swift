@@ -51,7 +51,9 @@ import Testing
 
             host = RestoreHost(options: configuration.database.serverOptions + ["plugin_dir=\(folder)"])
             try DurableFile.write("", to: folder + "/present.so")
-            let overrides: [String] = host.copyOptions(overriding: "[mysqld]\nplugin_load=a=absent;p=present;present\n")
+            let recorded: String = "[mysqld]\nplugin_load=a=absent;p=present;present\n"
+            #expect(!host.copyOptions(overriding: recorded).contains { $0.contains("key_management") })
+            let overrides: [String] = host.copyOptions(overriding: recorded + "file_key_management_filename=/keys\n")
             #expect(overrides.contains(configuration.database.serverOptions[0]))
             #expect(overrides.contains("plugin_load=p=present;present"), "\(overrides)")
             let missing: [String] = try host.require(physical, isPhysical: true)

@@ -33,7 +33,7 @@ import Testing
 
     @Test(arguments: [
         ("binlog_storage_engine", "innodb"), ("slave_run_triggers_for_rbr", "ENFORCE"), ("wsrep_osu_method", "RSU"),
-        ("secure_timestamp", "YES"), ("max_prepared_stmt_count", "0"),
+        ("secure_timestamp", "YES"), ("max_prepared_stmt_count", "0"), ("event_scheduler", "DISABLED"),
     ])
     func anUnsupportedValueStopsASetupButNoRunningBridge(name: String, value: String) {
         let new = findings(node([name: value]), node(), node([name: value]))
@@ -63,6 +63,12 @@ import Testing
                 .afterPreparation.isEmpty)
     }
 
+    @Test func unusableSystemTablesAreNamed() {
+        let outdated = node { $0.systemTableFailure = "Column count of mysql.proc is wrong" }
+        #expect(findings(outdated).obstacles.map { $0.contains("mariadb-upgrade") } == [true])
+        #expect(findings(outdated, isInBridge: true).whileRunning.map(\.result) == [.warning])
+    }
+
     @Test func settingsOfGaleraDoNotConcernAnOrdinaryServer() {
         let server = node(["wsrep_provider": "none", "wsrep_gtid_mode": "OFF", "gtid_strict_mode": "ON"])
         #expect(findings(server).afterPreparation.isEmpty)
@@ -83,7 +89,7 @@ import Testing
         #expect(accepted.beforePreparation.map(\.name) == ["not_tested"] && accepted.whileRunning.isEmpty)
     }
 
-    @Test func differencesAreNamedAndOnlyThatInTableNamesRefusesAJoin() {
+    @Test func differencesAreNamedAndThoseThatStopReplicationRefuseAJoin() {
         let primary = ComparedSettings(["lower_case_table_names": "0", "innodb_strict_mode": "ON", "sql_mode": ""])
         var other = primary
         other.values["innodb_strict_mode"] = "OFF"
@@ -91,6 +97,8 @@ import Testing
         let site = findings(node { $0.compared = primary }, node { $0.compared = other })
         #expect(
             site.beforePreparation.map { $0.message.contains("innodb_strict_mode is 'OFF' instead of 'ON'") } == [true])
+        #expect(SiteSafetyRules.obstacle(toAdmitting: other, to: primary)?.contains("innodb_strict_mode") == true)
+        other = primary
         other.values["sql_mode"] = "ANSI"
         #expect(SiteSafetyRules.obstacle(toAdmitting: other, to: primary) == nil)
         other.values["lower_case_table_names"] = "1"

@@ -209,6 +209,8 @@ package final class TableRestore: Sendable {
         let again: String = "and run `wolfscale restore` again"
         switch error.errno {
         case 1021, 1114: return "Free some disk space on the database's hosts, \(again)"
+        case 1290 where error.message.contains("NO_ENGINE_SUBSTITUTION"):
+            return "enforce_storage_engine forbids the table's engine. Unset it at all sites, \(again)"
         case 1047, 1205, 1213, 1290: return "Wait until `wolfscale status` reports Healthy, \(again)"
         case 1286: return "Install that storage engine on the database's hosts, \(again)"
         case 1932: return "The backup lacks its data, or this host lacks its key; `wolfscale backup check` shows which"

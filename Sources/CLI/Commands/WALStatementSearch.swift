@@ -92,7 +92,7 @@ struct WALStatementSearch {
         if let previous { print("  the moment before it: wolfscale restore --to-gtid \(previous)") }
     }
 
-    /// Whether the search words occur in `line` in order. A table also matches without its schema.
+    /// Whether the search words occur in `line` in order. A table also matches without its schema, in either.
     func isMatch(_ line: String) -> Bool {
         let found = Self.words(line)
         return Self.occur(words, in: found) || !rowWords.isEmpty && Self.occur(rowWords, in: found)
@@ -102,7 +102,7 @@ struct WALStatementSearch {
         var wanted = words[...]
         for word in found {
             guard let next = wanted.first else { break }
-            if word == next || word.hasSuffix("." + next) { wanted.removeFirst() }
+            if word == next || word.hasSuffix("." + next) || next.hasSuffix("." + word) { wanted.removeFirst() }
         }
         return wanted.isEmpty
     }
@@ -115,8 +115,15 @@ struct WALStatementSearch {
         return table.prefix(1).isEmpty ? [] : (verb == "replace" ? [] : [verb]) + table.prefix(1)
     }
 
+    /// The words of a statement, with one spelling for `SCHEMA` and `DATABASE`, and for `TRUNCATE [TABLE]`.
     private static func words(_ text: String) -> [String] {
-        text.lowercased().filter { $0 != "`" }.split { !($0.isLetter || $0.isNumber || "._$@".contains($0)) }.map(
-            String.init)
+        let parts: [Substring] = text.lowercased().filter { $0 != "`" }.split {
+            !($0.isLetter || $0.isNumber || "._$@".contains($0))
+        }
+        var words: [String] = []
+        for part in parts where part != "table" || words.last != "truncate" {
+            words.append(part == "schema" ? "database" : String(part))
+        }
+        return words
     }
 }

@@ -64,6 +64,11 @@ package struct BridgeCheckReport: Encodable {
         let session = survey[first].session
         let plan = PreparationPlan(survey.nodes, PreparationPlan.Numbering(number: number))
         try Self.requirePrivileges(session)
+        if first.configuration.systemTableFailure != nil {
+            // The server then refuses the queries for the rest of the report.
+            let obstacles: [String] = survey.nodes.settingFindings().refusals.map(\.message)
+            throw CLIError(obstacles.joined(separator: "\n"))
+        }
         (cluster, clusterID, changesGtids) = (first.seen.clusterName, first.seen.stateID, plan.changesGTIDs)
         isOrdinaryServer = first.seen.isOrdinaryServer
         nodes = try survey.nodes.map { try Self.entry($0, plan, survey[$0].session) }

@@ -16,22 +16,25 @@ struct SettingFindings {
     }
 
     /// Why the site must not become part of a bridge. `wolfscale bridge prepare` cannot fix these.
-    var obstacles: [String] { isInBridge ? [] : unmet { $0.enforcement == .refused }.map(\.message) }
+    var obstacles: [String] { isInBridge ? [] : refusals.map(\.message) }
+
+    /// The findings that refuse a new site.
+    var refusals: [DiagnosticCheck] { unmet { $0.enforcement == .refused } + damage }
 
     /// The findings of `wolfscale bridge check`, except for the ``obstacles`` and what `bridge prepare` changes.
     var beforePreparation: [DiagnosticCheck] {
-        unmet { !$0.isPrepared && ($0.enforcement == .warned || $0.enforcement == .refused && isInBridge) }
+        (isInBridge ? refusals : []) + unmet { !$0.isPrepared && $0.enforcement == .warned }
             + differences + untested(ServerVersion.Series.tested)
     }
 
     /// The findings of `wolfscale validate`.
     var afterPreparation: [DiagnosticCheck] {
-        unmet(Self.isReported) + differences + untested(ServerVersion.Series.tested)
+        unmet(Self.isReported) + damage + differences + untested(ServerVersion.Series.tested)
     }
 
     /// The warnings of a running agent. A release that the manual accepts is no lasting warning.
     var whileRunning: [DiagnosticCheck] {
-        unmet(Self.isReported) + differences + untested(ServerVersion.Series.accepted)
+        unmet(Self.isReported) + damage + differences + untested(ServerVersion.Series.accepted)
     }
 
     /// ``ReplicationFilter`` reports the filters, and a feature reports what only it needs.
@@ -50,6 +53,16 @@ struct SettingFindings {
                     setting.requirement.checkName, fails ? .failed : .warning,
                     "\(names): \(setting.name) is \(value): \(setting.reason); \(setting.remedy)")
             }
+        }
+    }
+
+    /// A disabled scheduler gives the same error, and has a finding of its own.
+    private var damage: [DiagnosticCheck] {
+        grouped { $0.variables["event_scheduler"] == "DISABLED" ? nil : $0.systemTableFailure }.map {
+            DiagnosticCheck(
+                "system_tables", isInBridge ? .warning : .failed,
+                "\($0): the server cannot use mysql.proc or mysql.event (\($1)), so copies, backups and switchovers fail; "
+                    + "run mariadb-upgrade --force there, and restart the node")
         }
     }
 

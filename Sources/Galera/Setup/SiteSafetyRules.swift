@@ -29,10 +29,12 @@ enum SiteSafetyRules {
 
     /// Refuses a new site with which replication cannot work, because a setting differs from the primary site's.
     static func obstacle(toAdmitting site: ComparedSettings, to primary: ComparedSettings) -> String? {
-        site.differences(from: primary).first { $0.family.comparison == .refusesJoin }.map {
-            "at this site, \($0.description), which the primary site has. Otherwise \($0.family.note). Put the primary "
-                + "site's value under [mariadb] on all nodes of this site, restart them, and join again"
-        }
+        list(
+            "this site has other settings than the primary site. Put the primary site's values under [mariadb] on all "
+                + "nodes here, restart them, and join again:",
+            site.differences(from: primary).filter { $0.family.comparison?.isRequired == true }.map {
+                "\($0.description). Otherwise \($0.family.note)"
+            })
     }
 
     /// Requires proof that nothing which a reload writes at `target` can reach `source`.

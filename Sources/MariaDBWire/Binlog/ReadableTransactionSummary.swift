@@ -58,7 +58,13 @@ public struct ReadableTransactionSummary {
             .deleteFile:
             return nil
         case .query, .queryCompressed, .executeLoadQuery:
-            guard let text = QueryEvent(event)?.text else { return .unreadable("a damaged or oversized statement") }
+            guard let bytes = QueryEvent(event)?.textBytes else {
+                return .unreadable("a damaged or oversized statement")
+            }
+            // A statement is in its client's character set. After UTF-8, latin1 is the most common one.
+            let text: String =
+                String(validating: bytes, as: UTF8.self)
+                ?? String(String.UnicodeScalarView(bytes.map(Unicode.Scalar.init)))
             return ["BEGIN", "COMMIT", "ROLLBACK"].contains(text) ? nil : .change(text)
         case .tableMap:
             if let map = TableMapEvent(event) { tables[map.id] = map.table }

@@ -65,7 +65,9 @@ public struct BinlogClientError: Error, Sendable, Equatable, CustomStringConvert
             "Let the account log in with mysql_native_password, or over the socket with unix_socket"
         case .privilegeMissing: "GRANT REPLICATION SLAVE, REPLICATION MASTER ADMIN ON *.* to the account"
         case .binlogOff: "Start the server with log_bin and log_slave_updates"
-        case .checksumsOff: "SET GLOBAL binlog_checksum=CRC32, and start after the files written before that"
+        case .checksumsOff:
+            "SET GLOBAL binlog_checksum=CRC32, and then PURGE BINARY LOGS TO the file that this begins. A bridge then "
+                + "resynchronises its standby site"
         case .semiSyncRefused: "Use a MariaDB server that supports semi-sync replication (10.3 or later)"
         case .positionPurged: "Keep the server's binary logs for longer (binlog_expire_logs_seconds)"
         case .positionUnknown:

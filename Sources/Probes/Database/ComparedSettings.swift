@@ -68,7 +68,7 @@ public struct ComparedSettings: Sendable, Hashable {
         /// Such as `time_zone is 'UTC+9:00' instead of 'UTC+0:00'`.
         public let description: String
 
-        public var changesResults: Bool { family.comparison != .warns }
+        public var changesResults: Bool { family.comparison?.changesResults == true }
     }
 
     /// Settings that only one server has are ignored, and so are those that this release does not compare.

@@ -11,6 +11,8 @@ public struct NodeSettings: Sendable, Hashable {
     /// The variables that the catalog lacks, and that somebody has changed from their defaults.
     public var unknownChanged: [String] = []
     public var compared: ComparedSettings = ComparedSettings([:])
+    /// Why the server cannot use `mysql.proc` or `mysql.event`, as after an upgrade without `mariadb-upgrade`.
+    public var systemTableFailure: String?
     /// Whether an agent has served this node. A seed brings the agent's tables, but not their rows.
     public var isInBridge: Bool = false
 
@@ -30,6 +32,12 @@ public struct NodeSettings: Sendable, Hashable {
         unknownChanged = try Self.changed(
             among: variables.keys.filter { SettingCatalog.family(of: $0, .variable) == nil }, session)
         var values: [String: String] = try Self.inventory(session)
+        for plugin in ["cracklib_password_check", "simple_password_check"] {
+            let rules: [String] = variables.filter { $0.key.hasPrefix(plugin) }.map { "\($0)=\($1)" }.sorted()
+            // The path of a dictionary differs between systems.
+            values[plugin] = rules.isEmpty ? "not loaded" : rules.filter { !$0.contains("/") }.joined(separator: " ")
+        }
+        systemTableFailure = try Self.systemTableFailure(session)
         for name in SettingCatalog.comparedVariables where !isOrdinaryServer || !name.hasPrefix("wsrep_") {
             values[name] = values[name] ?? variables[name]
         }
@@ -40,6 +48,17 @@ public struct NodeSettings: Sendable, Hashable {
         // The variable's value in SHOW VARIABLES may be cut off.
         let options: String = try session.query("SELECT @@global.wsrep_provider_options").scalar ?? ""
         return Dictionary(options.matches(of: /([\w.]+) = ([^;]*)/).map { (String($0.1), String($0.2)) }) { $1 }
+    }
+
+    private static func systemTableFailure(_ session: SQLSession) throws(SQLError) -> String? {
+        let damage: Set<UInt32> = [1545, 1547, 1548, 1558, 1577, 1728, 1805]
+        for query: SQL in ["SHOW PROCEDURE STATUS WHERE Db = 'mysql'", "SHOW EVENTS FROM mysql"] {
+            do throws(SQLError) { try session.query(query) } catch {
+                guard error.kind == .server else { throw error }
+                if damage.contains(error.errno) { return error.message }
+            }
+        }
+        return nil
     }
 
     private static func changed(among names: [String], _ session: SQLSession) throws(SQLError) -> [String] {

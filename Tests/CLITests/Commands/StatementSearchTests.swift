@@ -11,6 +11,8 @@ import Testing
         ("delete from shop.orders where id = 5", "DELETE shop.orders", true),
         ("UPDATE orders SET paid = 1", "UPDATE shop.orders", true), ("delete from orders", "DELETE shop.items", false),
         ("INSERT INTO orders (id) VALUES (1)", "INSERT shop.orders", true), ("delete", "UPDATE shop.orders", false),
+        ("DROP TABLE shop.f3", "DROP TABLE `f2`,`f3`", true), ("DROP TABLE shop.f3", "DROP TABLE `old`.`f3`", false),
+        ("TRUNCATE TABLE f1", "TRUNCATE f1", true), ("DROP DATABASE dbx", "DROP SCHEMA dbx", true),
     ])
     func statementsAreFound(words: String, line: String, isFound: Bool) throws {
         #expect(try WALStatementSearch(words).isMatch(line) == isFound)

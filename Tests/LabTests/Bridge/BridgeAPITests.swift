@@ -109,6 +109,10 @@ struct BridgeAPITests {
         let problem = try JSONDecoder().decode(BridgeAPIAnswer.self, from: Data(contentsOf: URL(filePath: output)))
         #expect(problem.type == "urn:wolfscale:problem:retry" && problem.errno == 1213)
 
+        // The agent learns of the unlisted node only from the listed one.
+        try Lab.eventually("the agent has found the second node") {
+            (try lab.site(lab.agentB)["nodes"] as? [[String: Any]])?.count == 2
+        }
         try first.stop()
         let written = try lab.agentA.write("insert?durability=remote", Self.order)
         #expect(try lab.agentB.names(withID: 3, after: written.gtid) == ["winner"])

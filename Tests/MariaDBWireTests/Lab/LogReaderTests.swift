@@ -78,6 +78,11 @@ extension Lab {
             }
         }
 
+        @Test func aStatementInLatin1IsReadable() {
+            let body = ByteBuffer(bytes: [UInt8](repeating: 0, count: 14) + "DROP TABLE b".utf8 + [0xFC] + "cher".utf8)
+            #expect(lines(EventFactory.event(.query, body: body)) == [.change("DROP TABLE bücher")])
+        }
+
         @Test func whatCannotBeShownIsNamed() {
             let events = [
                 EventFactory.gtid("1-1-1"), EventFactory.event(200) { $0.writeString("new") }, EventFactory.rows(40),

@@ -57,7 +57,9 @@ package struct RestoreHost: Sendable {
         }
         // `mariadb-backup` would take quotes for a part of this value.
         let loading: [String] = present == plugins ? [] : ["plugin_load=" + present.joined(separator: ";")]
-        return own.map(\.description) + loading + KeyManagementPlugin.overrides(from: options)
+        // Without the plugin, its options would be unknown.
+        let keys: [String] = recorded.contains("_key_management") ? KeyManagementPlugin.overrides(from: options) : []
+        return own.map(\.description) + loading + keys
     }
 
     package func hasPlugin(_ library: String) -> Bool {

@@ -8,11 +8,13 @@ package struct SiteServerSettings: Sendable {
     /// As they are stored in a backup's record.
     package private(set) var values: [String: String]
 
-    /// The variables that decide which definitions a server accepts, and how it reads them.
+    /// The variables that decide which definitions a server accepts, how it reads them, and what DDL computes.
     private static let variables: [String] = [
-        "character_set_server", "collation_server", "default_storage_engine", "innodb_compression_default",
-        "innodb_default_row_format",
-        "innodb_page_size", "lower_case_table_names", "mysql56_temporal_format", "old_mode", "time_zone",
+        "block_encryption_mode", "character_set_server", "collation_server", "default_regex_flags",
+        "default_storage_engine",
+        "default_week_format", "div_precision_increment", "innodb_compression_default", "innodb_default_row_format",
+        "innodb_page_size", "lc_time_names", "lower_case_table_names", "mysql56_temporal_format", "old_mode",
+        "time_zone",
     ]
     /// The variables that describe InnoDB's files.
     private static let fileVariables: [String] = ["innodb_data_file_path", "innodb_undo_tablespaces"]
@@ -39,12 +41,6 @@ package struct SiteServerSettings: Sendable {
         ).scalar
         try readRequiredPlugins(session, isPhysical: isPhysical)
         try readEncryption(session, isPhysical: isPhysical)
-        // Statements in the log may use named time zones. A restore loads those if its default zone is one.
-        if values["time_zone"]?.contains("/") != true,
-            try session.query("SELECT 1 FROM mysql.time_zone_name LIMIT 1").scalar != nil
-        {
-            values["time_zone"] = "UTC"
-        }
         // A copy has the system tablespace in its own directory, wherever the node keeps it.
         values[Self.fileVariables[0]]?.replace(/[^;]*\//, with: "")
         values[Self.agentAccountKey] = try session.query("SELECT CURRENT_USER()").scalar

@@ -32,7 +32,7 @@ public struct SettingsSweep {
     /// Throws if the agent's table has a setting that matters, and that no trial changes.
     public func requireCoverage() throws {
         let exempt: Set<String> = Set(Trials.exemptions.flatMap(\.names))
-        let untried: [SettingCatalog.Entry] = try SettingCatalog().untried(by: Trials.all, exempt: exempt)
+        let untried: [ClassifiedSettings.Entry] = try ClassifiedSettings().untried(by: Trials.all, exempt: exempt)
         guard !untried.isEmpty else { return }
         throw LabError(
             "\(untried.count) settings have no trial; add them in Tests/Support/Galera/Settings:\n"

@@ -29,7 +29,6 @@ extension Trials {
         max_binlog_stmt_cache_size=64M
         sync_binlog=1
         innodb_flush_log_at_timeout=5
-        innodb_compression_default=ON
         """
 
     private static let channel: String = """

@@ -44,6 +44,7 @@ extension Trials {
     /// `sql_select_limit` must not cut off SHOW VARIABLES, or `mariadb-backup` crashes, also in a cluster's own SST.
     private static let limits: String = """
         max_allowed_packet=2M
+        innodb_compression_default=ON
         max_statement_time=10
         max_join_size=100000 & [global] sql_big_selects=OFF
         [global] sql_select_limit=1000

@@ -50,7 +50,6 @@ extension Trials {
         ft_max_word_len=40
         ft_boolean_syntax=' +-><()~*:""&|'
         mhnsw_default_distance=cosine & mhnsw_default_m=16
-        mysql56_temporal_format=OFF
         innodb_compression_algorithm=none
         innodb_force_primary_key=ON
         innodb_read_only_compressed=ON

@@ -50,6 +50,8 @@ enum Trials {
         [global] tx_read_only=ON
         innodb_force_recovery=1
         max_prepared_stmt_count=0
+        mysql56_temporal_format=OFF
+        event_scheduler=DISABLED
         [provider] repl.commit_order=1
         """)
 
@@ -99,6 +101,8 @@ enum Trials {
             ["server_id", "gtid_domain_id", "wsrep_gtid_domain_id", "log_slave_updates"],
             "`bridge prepare` sets them, and `chaos.sh install` varies them"
         ),
+        (["simple_password_check"], "it is a plugin, which a trial of plugin_load_add loads"),
+        (["cracklib_password_check"], "the lab lacks that plugin"),
         (["innodb_read_only"], "a Galera node does not start with it"),
         (["aria_block_size"], "it is fixed at installation, and the lab's nodes could then not join by SST"),
         (["binlog_format"], "a Galera node accepts only ROW"),

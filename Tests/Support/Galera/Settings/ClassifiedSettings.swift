@@ -1,7 +1,7 @@
 import Foundation
 
 /// The agent's classification of all settings, from `wolfscale info --server-settings`.
-struct SettingCatalog {
+struct ClassifiedSettings {
     struct Entry: Decodable {
         let kind: String
         let name: String
