@@ -106,7 +106,8 @@ struct GaleraSurvey {
         let session = self[node].session
         var summary = SiteSummary(
             nodes.topology, contents: try SiteContents.read(session, withSizes: false), nodes: nodes.map(\.seen))
-        summary.settings = node.configuration.compared.values
+        // A site that a bridge has served is not refused for its settings, as when its agent is replaced.
+        if !nodes.settingFindings().isInBridge { summary.settings = node.configuration.compared.values }
         guard watchingForWrites, summary.isWritable, !summary.contents.isEmpty else { return summary }
         // A native channel may deliver transactions in the same domain, but under another server id.
         func lastWrite() throws(SQLError) -> GTID? {

@@ -14,14 +14,19 @@ struct BridgeSettingsTests {
     }
 
     @Test func settingsAreClassifiedCheckedAndSupported() throws {
+        let destination = try Lab.makeFolder("settings-backups")
+        defer { try? FileManager.default.removeItem(atPath: destination) }
+        let backup = [
+            "destination = \"\(destination)\"", "method = \"logical\"", "log_interval_seconds = 1", "check_days = 0",
+        ]
         let lab = try BridgeLab(
-            name: "bridge-settings", nodes: 1, settings: ["wal": ["max_fragment_kb = 64"]],
-            timeouts: GaleraCluster.patient)
+            name: "bridge-settings", nodes: 1, settings: ["wal": ["max_fragment_kb = 64"], "backup": backup],
+            serverOptions: ["default_week_format=3"], timeouts: GaleraCluster.patient)
         try BridgeTests.run(lab) {
             try lab.startClusters()
             let a = lab.a.nodes[0]
             try theCatalogHasEverythingThatIsInstalled(a)
-            try loadTimeZone(into: a, in: lab.folder)
+            try loadTimeZone("Europe/Berlin", into: a, in: lab.folder)
             try a.execute("SET GLOBAL binlog_row_image = MINIMAL, log_bin_compress = ON, log_bin_compress_min_len = 10")
 
             try a.execute("SET GLOBAL slave_run_triggers_for_rbr = ENFORCE")
@@ -37,6 +42,7 @@ struct BridgeSettingsTests {
             try lab.agentB.start(.join(lab.joinAddress))
             try lab.waitUntil(lab.agentB, is: "replica")
             try theStandbyGetsWhatItNeedsAndNoMore(lab)
+            try aRestoreHasTheNodesSettingsAndZones(lab)
             try aRunningBridgeOnlyWarns(lab)
         }
     }
@@ -62,9 +68,9 @@ struct BridgeSettingsTests {
         }
     }
 
-    private func loadTimeZone(into node: GaleraNode, in folder: String) throws {
+    private func loadTimeZone(_ zone: String, into node: GaleraNode, in folder: String) throws {
         let script = folder + "/zone.sql"
-        try Lab.run("sh", ["-c", "mariadb-tzinfo-to-sql /usr/share/zoneinfo/Europe/Berlin Europe/Berlin >\(script)"])
+        try Lab.run("sh", ["-c", "mariadb-tzinfo-to-sql /usr/share/zoneinfo/\(zone) \(zone) >\(script)"])
         try node.runClient("mariadb", ["--abort-source-on-error", "mysql", "-e", "source \(script)"])
     }
 
@@ -111,6 +117,20 @@ struct BridgeSettingsTests {
         try Lab.eventually("the standby's own list is accepted") {
             lab.tail(lab.agentB, lines: 500).contains("has logged maintenance")
         }
+    }
+
+    private func aRestoreHasTheNodesSettingsAndZones(_ lab: BridgeLab) throws {
+        let a = lab.a.nodes[0]
+        try a.execute("CREATE TABLE store.days (day DATE PRIMARY KEY)", "INSERT INTO store.days VALUES ('2027-01-01')")
+        _ = try run(lab.agentA, "backup", "now")
+        try loadTimeZone("Asia/Tokyo", into: a, in: lab.folder)
+        try a.execute(
+            "SET time_zone = 'Asia/Tokyo'",
+            "ALTER TABLE store.days ADD week INT DEFAULT (WEEK(day)), ADD paid TIMESTAMP NULL DEFAULT '2020-06-01 12:00:00'"
+        )
+        let gtid = try lab.agentA.archiveLog(of: a)
+        _ = try run(lab.agentA, "restore", "--table", "store.days", "--as", "store.restored", "--to-gtid", gtid)
+        #expect(try a.execute("SELECT week FROM store.restored").scalar == "53")
     }
 
     private func aRunningBridgeOnlyWarns(_ lab: BridgeLab) throws {
