@@ -206,6 +206,16 @@ extension SettingCatalog {
         SettingFamily(
             .unsupported(
                 SettingRequirement(
+                    accepted: .values(["ON"]), feature: "replication", enforcement: .refused, firstMajorVersion: 11)),
+            "defaults of sessions",
+            "autocommit",
+            note: """
+                with it off, a standby site of MariaDB 11 or later applies nothing, and reports no error. Applications \
+                can turn it off in their own sessions
+                """),
+        SettingFamily(
+            .unsupported(
+                SettingRequirement(
                     accepted: .nonZero("16382"), feature: "copies and comparisons", enforcement: .refused)), "limits",
             "max_prepared_stmt_count",
             note: "the agent uses prepared statements"),

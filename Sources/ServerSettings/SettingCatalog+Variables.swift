@@ -128,7 +128,7 @@ extension SettingCatalog {
         SettingFamily(
             .supported, "defaults of sessions",
             """
-            autocommit check_constraint_checks completion_type explicit_defaults_for_timestamp foreign_key_checks
+            check_constraint_checks completion_type explicit_defaults_for_timestamp foreign_key_checks
             idle_readonly_transaction_timeout idle_transaction_timeout idle_write_transaction_timeout
             innodb_lock_wait_timeout innodb_rollback_on_timeout innodb_snapshot_isolation lc_messages
             lock_wait_timeout max_allowed_packet max_join_size max_statement_time net_read_timeout net_write_timeout

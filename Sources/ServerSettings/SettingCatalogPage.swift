@@ -27,8 +27,8 @@ public enum SettingCatalogPage {
             section(
                 "Settings that must be equal", "equal", ["otherwise", "because"],
                 "These must be the same on all nodes of all sites. `bridge check` compares the nodes of one site. The\n"
-                    + "agents compare the sites. A replica channel keeps the values with which it started, so change them in the\n"
-                    + "option files, restart the nodes one at a time, and then run `wolfscale backup now`."),
+                    + "agents compare the sites. A replica channel keeps the values with which it started, so\n"
+                    + "change them in the option files, restart the nodes one at a time, and make a new backup."),
             section(
                 "Settings of one site", "per_site", ["topic", "note"], "These are never shipped, copied or compared."),
             section("Supported settings", "supported", ["topic", "note"], "A bridge works with any value of these."),

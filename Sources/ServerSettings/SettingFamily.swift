@@ -98,6 +98,8 @@ public struct SettingRequirement: Sendable {
     public var appliesToOrdinaryServer: Bool = true
     /// Whether only some supported releases have the setting.
     public var isNew: Bool = false
+    /// Releases before this major version work with any value.
+    public var firstMajorVersion: Int = 0
     /// Replaces the advice to set the recommended value.
     public var remedy: String?
     /// The name of a finding in JSON output.

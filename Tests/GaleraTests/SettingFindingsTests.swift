@@ -63,6 +63,11 @@ import Testing
                 .afterPreparation.isEmpty)
     }
 
+    @Test(arguments: [("10.11.19", 0), ("11.8.9", 1)])
+    func aRuleCanDependOnTheRelease(version: String, count: Int) {
+        #expect(findings(node(["version": version, "autocommit": "OFF"])).obstacles.count == count)
+    }
+
     @Test func unusableSystemTablesAreNamed() {
         let outdated = node { $0.systemTableFailure = "Column count of mysql.proc is wrong" }
         #expect(findings(outdated).obstacles.map { $0.contains("mariadb-upgrade") } == [true])

@@ -123,7 +123,10 @@ extension NodeSettings {
     }
 
     private func value(of setting: RestrictedSetting) -> String? {
-        guard setting.requirement.appliesToOrdinaryServer || !isOrdinaryServer else { return nil }
+        let major: Int = variables["version"].flatMap { ServerVersion($0) }?.major ?? .max
+        guard setting.requirement.appliesToOrdinaryServer || !isOrdinaryServer,
+            major >= setting.requirement.firstMajorVersion
+        else { return nil }
         return setting.kind == .providerOption ? providerOptions[setting.name] : variables[setting.name]
     }
 

@@ -42,8 +42,9 @@ struct BridgeSettingsTests {
             try lab.agentB.start(.join(lab.joinAddress))
             try lab.waitUntil(lab.agentB, is: "replica")
             try theStandbyGetsWhatItNeedsAndNoMore(lab)
-            try aRestoreHasTheNodesSettingsAndZones(lab)
             try aRunningBridgeOnlyWarns(lab)
+            // This comes last, because Galera's other nodes run its DDL in their own time zone, and then differ.
+            try aRestoreHasTheNodesSettingsAndZones(lab)
         }
     }
 
@@ -141,5 +142,6 @@ struct BridgeSettingsTests {
         }
         #expect(try run(lab.agentB, "validate").contains("wsrep_osu_method is RSU"))
         try Lab.eventually("the bridge is healthy nevertheless") { try run(lab.agentA, "status").hasPrefix("Healthy") }
+        for node in lab.b.nodes { try node.execute("SET GLOBAL wsrep_osu_method = TOI, innodb_strict_mode = ON") }
     }
 }

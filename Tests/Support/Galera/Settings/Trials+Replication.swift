@@ -117,7 +117,7 @@ extension Trials {
 
     /// The SST script overrides `databases-exclude` with a value of its own, so the copy is complete.
     private static let transfer: String = """
-        [sst] compressor=zstd & [sst] decompressor="zstd -d"
+        [sst] compressor=gzip & [sst] decompressor="gzip -d"
         [sst] backup-threads=2
         [sst] inno-backup-opts=--parallel=2
         [sst] sockopt=,nodelay
