@@ -172,7 +172,10 @@ package final class TableRestore: Sendable {
         do throws(SQLError) {
             try session.create(names.makeUnique(backup.programs(skipped))) { skipped($0, $1.message) }
         } catch { result.notes.append("triggers and views are not restored: \(error)") }
-        result.notes += names.notes + ((try? missingParents(of: items, session)) ?? [])
+        result.notes += names.notes
+        do throws(SQLError) { result.notes += try missingParents(of: items, session) } catch {
+            result.notes.append("cannot check whether the parent tables of the foreign keys exist: \(error)")
+        }
         return result
     }
 
