@@ -8,10 +8,11 @@
 #   scripts/bench.sh proxy    [--json] [--seconds S] [--rounds N] [--threads 1,16,64] [--works a,b] [--idle N] [--tunnel]
 #   scripts/bench.sh bridge   [--json] [--seconds S] [--rounds N] [--threads N] [--round-trip MS] [--moves N] [--switchovers N]
 #                             [--parts backlog delay memory check primary] [--nodes N] [--rate N] [--gigabytes N]; all but primary need root
-#                             [--cold] [--workloads single_row write_only order_entry many_indexes wide_rows cascades]
+#                             [--cold] [--workloads single_row write_only order_entry many_indexes wide_rows cascades hot_rows]
 #                             --cold: tables larger than memory, for the parts backlog and reads
 #                             [--scale N]: that many times the rows
 #                             [--parallel-threads N]: the standby's slave_parallel_threads
+#                             [--ordinary]: servers without Galera; [--no-native]; [--beside PROGRAM]: an earlier agent
 #   scripts/bench.sh follower [--json] [--seconds S] [--rounds N]   a follower and a restore, with tables larger than memory
 #   scripts/bench.sh copy     [--json] [--gigabytes N] [--clients N]
 #   scripts/bench.sh site-copy [--json] [--gigabytes N] [--nodes N] [--megabits N] [--cuts N] [--row-bytes N] [--resync ROWS] [--drill ROWS]

@@ -3,8 +3,8 @@
 #   scripts/chaos.sh [bridge | drills | install | copies | alarms | settings | backup | hostile] [--faults N] [--seed S] [--acts] [--json] [--only a,b] [--through-proxy [--pool N]] [--tls] [--no-build]
 #   bridge            two Galera clusters and the bridge between them; --witness adds automatic failover.
 #                     The standby site is kept behind, so that faults hit batches; --no-backlog lets it keep up
-#                     --cold adds order entry and DDL on tables larger than memory
-#                     --parallel-threads N gives the nodes parallel appliers, which the agents then try
+#                     --cold adds order entry, cascades and DDL on tables larger than memory
+#                     --parallel-threads N replaces the number of parallel appliers that the set-up offers
 #                     --restores N also makes backups, and restores N random moments
 #                     --ordinary a or b makes that site one server without Galera, also with --power; repeatable
 #   bridge --power    power cuts of nodes, agents and sites, with the sync settings that the seed picks; needs root.

@@ -22,6 +22,7 @@ import Testing
         func value(_ name: String) -> UInt32 { values[name].flatMap { UInt32($0) } ?? 0 }
         var seen = galeraNode(binlog: position, localDomain: value("gtid_domain_id"))
         seen.domain = value("wsrep_gtid_domain_id")
+        seen.appliers.threads = Int(values["slave_parallel_threads"] ?? "") ?? 4
         seen.native = NativeReplication(serverID: value("server_id"), loggedServerID: 1)
         return SurveyedNode(name: "n\(number):3306", configuration: NodeSettings(variables: values), seen: seen)
     }
@@ -74,6 +75,28 @@ import Testing
         #expect(findings.first?.message.contains(loss) == true)
         let plan = PreparationPlan(nodes, .init())
         #expect(nodes.flatMap(plan.changes).isEmpty && !plan.optionFile.contains("sync_binlog"))
+    }
+
+    @Test func parallelAppliersAreOfferedWhereTheyAreSafe() {
+        let nodes = [1, 2].map { node($0, ["slave_parallel_threads": "0"]) }
+        let plan = PreparationPlan(nodes, .init())
+        #expect(plan.changes(on: nodes[1]).map(\.summary) == ["change slave_parallel_threads from 0 to 32"])
+        #expect(plan.optionFile.contains("slave_parallel_threads = 32\n"))
+        #expect(PreparationPlan([node(1)], .init()).optionFile.contains("slave_parallel_threads = 4\n"))
+
+        let obstacles: [(String, (inout GaleraObservation) -> Void)] = [
+            ("Upgrade to 10.11.11", { $0.appliers.obstacle = .release(fix: ServerVersion(10, 11, 11)) }),
+            ("slave_parallel_mode", { $0.appliers.obstacle = .mode }),
+            ("native channel", { $0.native.channels = [nativeChannel(from: "b", id: 20)] }),
+            ("sync_binlog = 1", { $0.describeOrdinaryServer(siteID: "s", run: "r") }),
+        ]
+        for (reason, change) in obstacles {
+            var nodes = nodes
+            change(&nodes[1].seen)
+            let plan = PreparationPlan(nodes, .init())
+            #expect(!"\(nodes.flatMap(plan.changes)) \(plan.optionFile)".contains("slave_parallel"), "\(reason)")
+            #expect(ApplierSettings.findings(nodes).first?.message.contains(reason) == true, "\(reason)")
+        }
     }
 
     @Test func onlyNewBinlogsGetARetention() {

@@ -21,8 +21,12 @@ struct BridgeBenchmark: ParsableCommand {
     var parts: [Part] = []
     @Flag(help: "Tables of eight times the buffer pool, and 1 ms for each page read. Measures backlog and reads.")
     var cold = false
-    @Option(help: "The standby site's slave_parallel_threads, which its agent tries in a long backlog.")
-    var parallelThreads = 0
+    @Option(help: "The standby site's slave_parallel_threads. The default is what the set-up offers.")
+    var parallelThreads = 32
+    @Flag(help: "Each site is one server without Galera, and the standby applies batches.") var ordinary = false
+    @Flag(inversion: .prefixedNo, help: "A third site applies the backlogs through a native channel.") var native = true
+    @Option(help: "Another agent, which applies backlogs in turn with this one, without parallel appliers.")
+    var beside: String?
     @Option(parsing: .upToNextOption, help: "The backlogs to apply.") var workloads: [ApplyWorkload] = []
     @Option(help: "Nodes of each cluster, 1 ms apart, for backlog, delay and memory.") var nodes = 2
     @Option(help: "Multiplies the rows of the sysbench tables.") var scale = 1
@@ -52,19 +56,28 @@ struct BridgeBenchmark: ParsableCommand {
         }
         let standby = try StandbyBenchmark(
             nodes: nodes, roundTrip: .milliseconds(roundTrip), seconds: seconds, isCold: cold,
-            parallelThreads: parallelThreads, scale: scale)
+            parallelThreads: parallelThreads, scale: scale, isOrdinary: ordinary)
         defer { standby.remove() }
         progress("starting two Galera clusters with 1 ms between their nodes")
         try standby.start()
         if parts.contains(.backlog), rounds > 0 {
             let usual: [ApplyWorkload] = [.singleRow, .writeOnly] + (cold ? [.orderEntry] : [])
-            try report(BacklogBenchmark.run(standby, workloads.isEmpty ? usual : workloads, rounds: rounds))
+            try report(
+                BacklogBenchmark.run(
+                    standby, workloads.isEmpty ? usual : workloads, rounds: rounds, withNative: native, beside: beside))
         }
         if parts.contains(.check) {
             let usual: [ApplyWorkload] = [.singleRow, .writeOnly]
             try report(RowCheckBenchmark(standby: standby).run(workloads.isEmpty ? usual : workloads, rounds: rounds))
         }
-        if parts.contains(.delay) { try report(standby.delay(rate: rate)) }
+        if parts.contains(.delay) {
+            try report(standby.delay(rate: rate))
+            if let beside {
+                try standby.replaceStandbyAgent(with: beside)
+                try report(standby.delay(rate: rate).map { ("beside_" + $0.0, $0.1) })
+                try standby.replaceStandbyAgent(with: nil)
+            }
+        }
         if parts.contains(.memory) { try report(standby.memory(gigabytes: gigabytes)) }
         if parts.contains(.reads) { try report(standby.readsAfterSwitchover()) }
     }

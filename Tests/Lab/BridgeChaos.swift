@@ -23,8 +23,7 @@ struct BridgeChaos: ParsableCommand {
     @Flag(help: "Adds a witness, so that failover is automatic.") var witness = false
     @Flag(inversion: .prefixedNo, help: "Keeps the standby site behind, so that faults hit batches.") var backlog = true
     @Flag(help: "Adds order entry and DDL on tables that exceed the buffer pool, on a slow disk.") var cold = false
-    @Option(help: "Every node's slave_parallel_threads, which the agent tries in a long backlog.") var parallelThreads =
-        0
+    @Option(help: "Every node's slave_parallel_threads; 0 for what the set-up offers.") var parallelThreads = 0
     @Flag(help: "Clients use only the proxies of both sites.") var throughProxy = false
     @Flag(help: "One JSON object a line.") var json = false
     @Flag(help: "Leave the folder of the run.") var keep = false
@@ -34,7 +33,7 @@ struct BridgeChaos: ParsableCommand {
         let backups = restores > 0 ? try Lab.makeFolder("backups") : nil
         let settings = [
             "backup": backups.map { ["destination = \"\($0)\"", "log_interval_seconds = 2", "keep = 1000"] } ?? [],
-            "proxy": ["enabled = true", "tunnel = true"],
+            "proxy": ["enabled = true", "tunnel = true"], "galera": ["batch_ordinary_server = true"],
             "cluster": ["election_timeout_min_ms = 4000", "election_timeout_max_ms = 6000"],
         ]
         var scenario: InstallationScenario = InstallationScenario(seed: seed)
@@ -66,14 +65,15 @@ struct BridgeChaos: ParsableCommand {
         }
         if cold { try ColdData.slowDownDisks(in: lab.folder) }
         try installation.startBridge()
-        try BridgeWorkload.prepare(lab.a)
+        let counters = cold ? 400 : BridgeWorkload.hotCounters
+        try BridgeWorkload.prepare(lab.a, counters: counters)
         // An early failover would otherwise lose counters that the workload relies on.
         try lab.waitUntilEqualPositions(from: lab.a)
         let coldLoad = cold ? try ColdBridgeLoad(lab: lab) : nil
         var injector = BridgeFaultInjector(lab: lab, seed: seed)
         let workload = BridgeWorkload(
             lab: lab, clients: clients ?? 2 * nodes + 2, restMicroseconds: rest,
-            targets: throughProxy ? .proxies : .everywhere)
+            targets: throughProxy ? .proxies : .everywhere, counters: counters)
         workload.start()
         let truth = BridgeTruth(lab: lab, workload: workload)
         truth.start()
@@ -95,8 +95,7 @@ struct BridgeChaos: ParsableCommand {
         }
         for (index, fault) in plan.enumerated() where Workload.now < end {
             done += 1
-            // An ordinary server gets no batches.
-            if ordinary.isEmpty { try standingBacklog?.waitForBatch() }
+            try standingBacklog?.waitForBatch()
             coldLoad?.sample()
             // Some faults hit a backup in progress.
             if restores > 0, index % 3 == 1 { _ = try lab.agentA.http("POST", "/backup") }

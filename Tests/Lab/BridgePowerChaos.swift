@@ -16,6 +16,8 @@ struct BridgePowerChaos: ParsableCommand {
     @Option(help: "Makes site a or b one server without Galera; repeatable.") var ordinary: [String] = []
     @Option(help: "Leave out these features, separated by commas: sequences, keylessTable, createSelect, streaming.")
     var without: String?
+    @Flag(help: "Adds order entry and cascades on tables that exceed the buffer pool, on a slow disk.")
+    var cold: Bool = false
     @Flag(help: "Only print the scenarios and their cuts.") var list: Bool = false
 
     func run() throws {
@@ -25,6 +27,7 @@ struct BridgePowerChaos: ParsableCommand {
             var generator: SplitMix64 = SplitMix64(seed: seed)
             var scenario: PowerScenario = PowerScenario(using: &generator)
             scenario.removeGalera(from: ordinary)
+            scenario.isCold = cold
             // With a generator of their own, the features do not depend on the number of cuts.
             var featureGenerator: SplitMix64 = SplitMix64(seed: ~seed)
             scenario.addFeatures(except: try without.map(Self.cases(named:)) ?? [], using: &featureGenerator)

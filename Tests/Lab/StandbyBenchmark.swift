@@ -11,14 +11,18 @@ struct StandbyBenchmark {
     let lab: BridgeLab
     let isCold: Bool
     let serverOptions: [String]
-    private let seconds: Int
+    let seconds: Int
+    private let parallelThreads: Int
     private let scale: Int
     private let link: Line
 
     private static let betweenZones = Line(delay: .microseconds(500))
 
-    init(nodes: Int, roundTrip: Duration, seconds: Int, isCold: Bool, parallelThreads: Int, scale: Int) throws {
+    init(
+        nodes: Int, roundTrip: Duration, seconds: Int, isCold: Bool, parallelThreads: Int, scale: Int, isOrdinary: Bool
+    ) throws {
         self.scale = scale
+        self.parallelThreads = parallelThreads
         (self.seconds, self.isCold) = (seconds, isCold)
         serverOptions =
             ["innodb_log_file_size=256M", "slave_parallel_threads=\(parallelThreads)"]
@@ -29,12 +33,13 @@ struct StandbyBenchmark {
         let zones = try PacketWAN(Self.betweenZones, sites: nodes, mtu: 9_000)
         self.zones = zones
         let settings = LabCluster.patientElections.merging([
-            "log": ["level = \"info\""], "galera": ["probe_interval_ms = 500"],
+            "log": ["level = \"info\""],
+            "galera": ["probe_interval_ms = 500"] + (isOrdinary ? ["batch_ordinary_server = true"] : []),
             "relay": ["bind_address = \"\(zones.callerAddress):0\""],
         ]) { $1 }
         lab = try BridgeLab(
             name: "bench-standby", nodes: nodes, settings: settings, serverOptions: serverOptions,
-            timeouts: GaleraCluster.patient, wan: link
+            timeouts: GaleraCluster.patient, wan: link, ordinary: isOrdinary ? ["a", "b"] : []
         ) { GaleraNode.Place(host: zones.address($0 + 1), prefix: zones.prefix($0 + 1)) }
     }
 
@@ -80,6 +85,18 @@ struct StandbyBenchmark {
     func restartStandbyAgent(environment: [String: String]) throws {
         lab.agentB.endAgent()
         try lab.agentB.start(.again, environment: environment)
+        try lab.waitUntil(lab.agentB, is: "replica")
+    }
+
+    /// Gives the standby site another agent and no parallel appliers; nil returns to this build and its settings.
+    func replaceStandbyAgent(with program: String?) throws {
+        lab.agentB.endAgent()
+        for node in lab.b.nodes {
+            try node.execute(
+                "STOP ALL SLAVES", "SET GLOBAL slave_parallel_threads = \(program == nil ? parallelThreads : 0)")
+        }
+        lab.agentB.agent = program ?? Lab.agent
+        try lab.agentB.start(.again)
         try lab.waitUntil(lab.agentB, is: "replica")
     }
 

@@ -1,6 +1,7 @@
 import ClusterCore
 import Foundation
 import Logging
+import MariaDBWire
 import NIOCore
 import NIOPosix
 import ReplicatedLog
@@ -54,6 +55,36 @@ import Testing
             do { try FileManager.default.removeItem(atPath: folder) } catch { Issue.record(error) }
         }
         return (log, remove)
+    }
+
+    @Test func parallelAppliersGetABoundedBacklogThatGrowsWithTheirRate() async throws {
+        let (log, remove) = try Self.makeLog(cacheBytesMax: 64 << 20)
+        defer { remove() }
+        func gtid(_ number: UInt64) -> GTID { GTID(domain: 0, server: 1, sequence: number) }
+        for first in stride(from: UInt64(1), to: 65_536, by: 1_024) {
+            let entries = (first..<first + 1_024).map { RaftLogEntry.transaction(gtid($0), events: .init(string: "t")) }
+            try log.append(try LogBatch.encode(entries, first: LSN(first), term: Term(1), codec: .none), wakes: false)
+        }
+        let threads = NIOThreadPool(numberOfThreads: 1)
+        threads.start()
+        let (session, load) = (Session(), ApplierLoad(threads: 16))
+        let feed = await NodeLoop.run {
+            let batcher = RowTransactionMerger(limits: .ordinaryServer, load: load, isRetry: false)
+            let feed = RelayBinlogSender(
+                session: session, log: log, threads: threads, position: GTIDPosition(), batcher: batcher
+            ) { Issue.record($0) }
+            feed.begin(committed: LSN(65_536))
+            return feed
+        }
+        while await NodeLoop.run({ session.received.isEmpty }) { try await threads.runIfActive {} }
+        for (applied, sent) in [(0, 16_384), (1_024, 17_408), (11_264, 52_224), (52_224, 65_536)] as [(UInt64, Int)] {
+            let count = await NodeLoop.run {
+                feed.applierReached(GTIDPosition([gtid(applied)]), load: load)
+                return session.received.count
+            }
+            #expect(count == sent)
+        }
+        try await threads.shutdownGracefully()
     }
 
     @Test func aFastReplicaDoesNotHoldTheLoop() async throws {

@@ -150,6 +150,7 @@ package struct Configuration: Sendable, Equatable {
         package var probeIntervalMs = 500
         package var failoverLossLimitSeconds: Int = 60
         package var batchApply = true
+        package var batchOrdinaryServer: Bool = false
         package var rowCheck: RowCheckMode = .repair
         package var serviceAccounts: [String] = []
         /// The port on which the agent receives a donor's state transfer; 0 for any free one.
@@ -161,6 +162,10 @@ package struct Configuration: Sendable, Equatable {
         package var tlsPrivateKey: String?
         package var tlsCA: String?
         package var endpoints: [GaleraEndpoint] = []
+
+        package func appliesBatches(atOrdinaryServer isOrdinary: Bool) -> Bool {
+            batchApply && (batchOrdinaryServer || !isOrdinary)
+        }
     }
 
     package struct GaleraEndpoint: Sendable, Equatable {

@@ -272,6 +272,9 @@ extension SettingDefinition {
             "galera.batch_apply", \.galera.batchApply,
             "Whether a standby site commits waiting transactions together. Its binlog then has one GTID for each batch."
         ),
+        .boolean(
+            "galera.batch_ordinary_server", \.galera.batchOrdinaryServer,
+            "Whether `galera.batch_apply` also holds if this site is an ordinary server."),
         .choice(
             "galera.row_check", \.galera.rowCheck,
             "repair: a standby site reads back the rows that it has applied, and repairs those that differ; report: it only reports them; off: it does not read them back."

@@ -65,7 +65,7 @@ extension GaleraBackend {
                 "wolfscale_bridge_channel_running", "1 while the replica channel runs.", own.channel?.running ?? false),
             .gauge(
                 "wolfscale_bridge_channel_parallel",
-                "1 while the standby site applies with slave_parallel_threads instead of batches. It needs no action.",
+                "1 while the standby site's parallel appliers get small batches, to overlap disk reads. It needs no action.",
                 channel.isParallel),
             .gauge(
                 "wolfscale_bridge_channel_lag_seconds", "How far the replica channel is behind.",

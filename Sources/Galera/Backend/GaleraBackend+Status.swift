@@ -50,6 +50,7 @@ extension GaleraBackend {
         warnings.add(.siteTopology, monitor.topologyWarnings)
         warnings.add(.scheduledEvents, events.warnings)
         warnings.add(.nodeSetting, site.settings.findings.map(\.message))
+        warnings.add(.nodeSetting, channel.limitingSettings)
         warnings.add(.apiPrivileges, apiAccount.warning)
         warnings.add(.siteReload, operations.reload.warning)
         warnings.add(.siteReload, operations.automatic.warning)

@@ -288,11 +288,10 @@ package final class GaleraBackend: DatabaseBackend, GaleraSiteComponent {
     // MARK: Clients
 
     package var administration: SQLConfiguration? { site.chosen?.login }
-    /// Galera's flow control lets the channel apply only as fast as the slowest node does. Parallel appliers overlap
-    /// their own reads, so prefetching would only take processor time from them.
+    /// Galera's flow control lets the channel apply only as fast as the slowest node does.
     package var applyingServers: [SQLConfiguration] {
-        channel.holder == nil || channel.isParallel
-            ? [] : site.usableNodes.filter(\.verdict.isSynced).map(\.login)
+        if channel.holder == nil { return [] }
+        return site.usableNodes.filter { $0.verdict.isSynced && channel.needsPrefetching($0) }.map(\.login)
     }
 
     package var remoteDomains: Set<UInt32>? { site.otherDomains }

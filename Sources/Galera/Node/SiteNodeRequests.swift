@@ -44,12 +44,19 @@ package struct ChannelSource: Sendable {
         case tls(authority: String, verifiesServer: Bool)
     }
 
+    /// The channel's own `slave_parallel_mode`.
+    package enum ParallelMode: Sendable {
+        case disabled
+        case optimistic
+        /// The mode that the administrator has chosen for the node.
+        case inherited
+    }
+
     package var address: PeerAddress
     package var login: MariaDBCredentials
     package var encryption: Encryption = .off
     package var ignoredDomain: UInt32?
-    /// Whether the channel ignores the node's `slave_parallel_threads`.
-    package var hasSingleApplier: Bool = false
+    package var parallelMode: ParallelMode = .disabled
 
     /// The name of the channel by which a standby site fetches the log from its agent.
     package static let bridgeChannel: String = "wolfscale"

@@ -85,6 +85,7 @@ package struct BridgeCheckReport: Encodable {
             findings.append(DiagnosticCheck("galera", .warning, shift))
         }
         findings += PowerCutCheck.findings(survey.nodes) + GaleraReleaseCheck.findings(survey.nodes)
+        findings += ApplierSettings.findings(survey.nodes)
         findings += GaleraSettingChecks.channels(survey.nodes.topology)
         findings += GaleraSettingChecks.majority(survey.sessions.memberCount)
         findings += try GaleraSettingChecks.tables(of: first, session)

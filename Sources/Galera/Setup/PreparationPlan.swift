@@ -85,9 +85,10 @@ struct PreparationPlan {
             ($0.name, $0.requirement.recommended)
         }
         if let local = localDomains[node.name] { wanted.append(("gtid_domain_id", "\(local)")) }
-        return wanted.compactMap { name, value in
+        let changes: [NodeChange?] = wanted.map { name, value in
             node.settings[name].flatMap { $0 == value ? nil : NodeChange(setting: name, from: $0, to: value) }
         }
+        return (changes + [ApplierSettings.change(on: node, of: nodes)]).compactMap(\.self)
     }
 
     /// The settings that a node gets only by a restart with the ``optionFile``.
@@ -206,6 +207,7 @@ struct PreparationPlan {
             + [
                 (domainVariable, "\(domain)"),
                 ("skip_slave_start", nodes.topology.channels.isEmpty ? "ON" : nil),
+                ApplierSettings.option(for: nodes),
             ]
         let scope: String = isOrdinaryServer ? "for this site's server only" : "the same on all nodes of this site"
         var lines = ["# \(LinuxFamily.current.optionFile), \(scope)", "[mariadb]"]

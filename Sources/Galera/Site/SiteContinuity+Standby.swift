@@ -134,7 +134,7 @@ extension SiteContinuity {
         if readings.haveUnshippedWrites || record.standby?.hasStrayWrites == true {
             markUnproven("all its nodes crashed after somebody had written at this standby site")
         }
-        if resumePoint.seen.isOrdinaryServer, resumePoint.seen.parallelThreads > 0,
+        if resumePoint.seen.isOrdinaryServer, resumePoint.seen.appliers.threads > 0,
             !(resumePoint.syncing.binlog && resumePoint.syncing.engine)
         {
             // Its recovery can commit the prepared transaction of one applier without that of an earlier one.

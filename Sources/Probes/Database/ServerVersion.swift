@@ -66,6 +66,15 @@ public struct ServerVersion: Sendable, Hashable, Comparable, CustomStringConvert
         return affected.first { ($0.first..<$0.fix).contains(self) }?.fix
     }
 
+    /// The first release to upgrade to, if this one has MDEV-35465: on a Galera node, a parallel applier that has to
+    /// repeat a transaction stops or hangs. Nil if it is not affected.
+    public var parallelRetryFix: ServerVersion? {
+        let fixes: [ServerVersion] = [
+            ServerVersion(10, 6, 21), ServerVersion(10, 11, 11), ServerVersion(11, 4, 5), ServerVersion(11, 7, 2),
+        ]
+        return fixes.first { series <= $0.series }.flatMap { self < $0 ? $0 : nil }
+    }
+
     /// Whether `init_rpl_role=SLAVE` makes crash recovery remove the transactions that were never acknowledged
     /// (MDEV-33465): 10.6.19, 10.11.9, 11.4.3 and what follows in each series.
     public var truncatesUnacknowledgedTail: Bool {

@@ -67,8 +67,7 @@ public struct GaleraObservation: Sendable, Hashable {
     public var startPosition: RecoveredPosition?
     public var binlogEnd: NodeBinlogOffset = NodeBinlogOffset(name: "", offset: 0)
     public var syncing: Syncing = Syncing()
-    /// `slave_parallel_threads`.
-    public var parallelThreads: Int = 0
+    public var appliers: ApplierObservation = ApplierObservation()
     /// The starts of the server, oldest first. ``BinlogHistoryReader`` reads them.
     public var restarts: [BinlogRestart] = []
     /// The newest rows of `mysql.wolfscale_position`, by site id; nil if the node lacks that table.

@@ -22,7 +22,10 @@ public enum GaleraProbe {
         @@wsrep_cluster_name AS cluster_name, @@hostname AS hostname, @@port AS port, \
         @@wsrep_node_address AS node_address, @@wsrep_node_incoming_address AS incoming_address, \
         @@wsrep_start_position AS start_position, @@sync_binlog = 1 AS syncs_binlog, \
-        @@innodb_flush_log_at_trx_commit IN (1, 3) AS syncs_engine, @@slave_parallel_threads AS parallel_threads
+        @@innodb_flush_log_at_trx_commit IN (1, 3) AS syncs_engine, @@slave_parallel_threads AS parallel_threads, \
+        @@slave_domain_parallel_threads AS domain_threads, @@slave_parallel_mode AS parallel_mode, \
+        @@slave_transaction_retries AS retries, @@wsrep_slave_threads AS galera_threads, @@version AS version, \
+        @@innodb_buffer_pool_size DIV @@innodb_page_size AS pool_pages
         """
 
     /// Reads the node's variables and wsrep status. This blocks, so call it on an `SQLRunner`'s thread.
@@ -77,8 +80,32 @@ public enum GaleraProbe {
         (seen.oldestBinlogFile, seen.view) = (oldest?.file ?? 0, membership?.view)
         seen.startPosition = RecoveredPosition(variables.text("start_position"))
         seen.syncing = .init(binlog: variables.flag("syncs_binlog"), engine: variables.flag("syncs_engine"))
-        seen.parallelThreads = variables.number("parallel_threads")
+        seen.appliers = try appliers(variables, channel: ServerVariableValues(channel ?? [:]), session)
         if isOrdinary { try OrdinaryServerProbe.complete(&seen, session) }
+        return seen
+    }
+
+    private static func appliers(
+        _ variables: ServerVariableValues, channel: ServerVariableValues, _ session: SQLSession
+    ) throws(SQLError) -> ApplierObservation {
+        var seen: ApplierObservation = ApplierObservation()
+        seen.threads = variables.number("parallel_threads")
+        seen.domainThreads = variables.number("domain_threads")
+        seen.galeraThreads = variables.number("galera_threads")
+        seen.poolPages = variables.number("pool_pages")
+        seen.groups = channel.number("Slave_Transactional_Groups")
+        seen.retriedGroups = channel.number("Retried_transactions")
+        if !["optimistic", "aggressive"].contains(variables.text("parallel_mode")) {
+            seen.obstacle = .mode
+        } else if !variables.flag("is_ordinary"), let fix = ServerVersion(variables.text("version"))?.parallelRetryFix {
+            seen.obstacle = .release(fix: fix)
+        } else if variables.text("retries") == "0" {
+            seen.obstacle = .noRetries
+        }
+        if seen.usableThreads > 0 {
+            let reads: [String: String] = try DatabaseProbe.status(session, like: "Innodb_buffer_pool_reads")
+            seen.pageReads = reads.values.first.flatMap { UInt64($0) } ?? 0
+        }
         return seen
     }
 

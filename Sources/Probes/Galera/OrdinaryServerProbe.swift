@@ -51,7 +51,6 @@ extension GaleraObservation {
         (stateID, nodeID, domain) = (GaleraClusterIdentity.ordinaryServerPrefix + (siteID ?? ""), run, localDomain)
         (confID, clusterSize, view, startPosition) = (1, 1, nil, nil)
         members = [GaleraMember(id: run, name: nodeName, address: "AUTO")]
-        // With a size of 0, the relay merges no transactions into batches.
         (writeSetBytesMax, writeSetRowsMax) = (0, 0)
         filters.removeAll { $0.name == "wsrep_gtid_mode" }
         counter = GTID(domain: domain, server: serverID, sequence: binlogState.position[domain]?.sequence ?? 0)

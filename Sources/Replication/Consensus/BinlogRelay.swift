@@ -22,7 +22,7 @@ package final class BinlogRelay: NodeComponent {
     /// Called for each DDL statement that a new session sends, with its transaction.
     package var onDefinition: (@NodeLoop (BinlogDDLStatement, GTID) -> Void)?
     package let skipped = ReplicaIgnoredTables()
-    /// Each new session starts with a copy of this batcher. Only a Galera site sets one.
+    /// Each new session starts with a copy of this batcher. Only a bridge sets one.
     package var batcher: RowTransactionMerger?
     /// Each new session starts with a copy of this inserter. Only a Galera site sets one.
     package var positions: PositionRowInserter?
@@ -58,8 +58,14 @@ package final class BinlogRelay: NodeComponent {
     /// Everything that was ever sent to a replica since the agent started.
     package var sentPosition: GTIDPosition { feeds.values.reduce(into: sentBefore) { $0.advance(to: $1.sent) } }
 
-    /// Lets batches grow while the applier is behind.
-    package func applierReached(_ position: GTIDPosition) { for feed in feeds.values { feed.applierReached(position) } }
+    /// Takes a probe's view of the replica, by which the next batches are sized and paced.
+    package func applierReached(_ position: GTIDPosition, load: ApplierLoad) {
+        batcher?.load = load
+        for feed in feeds.values { feed.applierReached(position, load: load) }
+    }
+
+    /// Whether a replica is applying batches that are sized to overlap their disk reads.
+    package var overlapsReads: Bool { feeds.values.contains { $0.overlapsReads } }
 
     /// The `CREATE TABLE … SELECT` that a session holds back, once its replica has applied everything before it.
     package func heldCreateSelect(after applied: GTIDPosition) -> GTID? {

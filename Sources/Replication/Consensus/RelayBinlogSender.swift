@@ -26,6 +26,8 @@ final class RelayBinlogSender {
         case busy
         /// The next entry waits for the durability barrier or the DDL barrier.
         case barrier
+        /// The replica has enough to apply.
+        case backlog
     }
 
     private let session: any RelayReplicaConnection
@@ -36,8 +38,10 @@ final class RelayBinlogSender {
     private let failed: @NodeLoop (any Error) -> Void
     /// The replica's starting position. Transactions up to it are skipped.
     private let skip: GTIDPosition
-    /// Merges transactions for a Galera applier; nil sends each one separately.
+    /// Merges transactions for a bridge's standby site; nil sends each one separately.
     private var batcher: RowTransactionMerger?
+    /// Nil unless parallel appliers get batches.
+    private var backlog: ApplierBacklog?
     /// Adds a Galera site's position to each transaction; nil adds nothing.
     private var positions: PositionRowInserter?
     private var sequences: PartialSequenceRowRewriter = PartialSequenceRowRewriter()
@@ -88,6 +92,7 @@ final class RelayBinlogSender {
         self.skip = position
         self.skipped = skipped
         self.batcher = batcher
+        if let batcher, batcher.load.threads > 0 { backlog = ApplierBacklog() }
         self.positions = positions
         self.failed = failed
     }
@@ -185,11 +190,19 @@ final class RelayBinlogSender {
     }
 
     /// Takes the position from a probe. A replica stores events as fast as they come, so only this shows its backlog.
-    func applierReached(_ position: GTIDPosition) {
+    func applierReached(_ position: GTIDPosition, load: ApplierLoad) {
         isApplierBehind = !position.covers(sentAtLastProbe)
         sentAtLastProbe = sent
         flushBatch()
+        batcher?.load = load
+        backlog?.applierReached(position)
+        guard pause == .backlog, backlog?.isFull == false else { return }
+        pause = nil
+        advance(committed: committed)
     }
+
+    /// Whether the replica is applying batches that are sized to overlap their disk reads.
+    var overlapsReads: Bool { backlog?.overlapsReads ?? batcher?.overlapsReads ?? false }
 
     private func flushBatchLater() {
         guard batchDeadline == nil else { return }
@@ -207,6 +220,10 @@ final class RelayBinlogSender {
             switch batch.kind {
             case .noOp, .membership: break
             case .transactions:
+                if backlog?.isFull == true {
+                    pause = .backlog
+                    return false
+                }
                 let end: LSN = min(batch.last, released)
                 let entries: [RaftLogEntry] = try Array(batch.entries().prefix(Int(end.next - batch.first)))
                 guard admits(entries, through: end) else { return false }
@@ -292,6 +309,7 @@ final class RelayBinlogSender {
         {
             onDefinition(statement, gtid)
         }
+        backlog?.didSend(gtid, overlapsReads: batcher?.overlapsReads == true)
         sent.advance(to: gtid)
         sentEntries += 1
         sentBytes += UInt64(entry.body.readableBytes)

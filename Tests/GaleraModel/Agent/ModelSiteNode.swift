@@ -128,7 +128,7 @@ package final class ModelSiteNode: SiteNode {
         seen.positionRows = engine.positions.newest
         (seen.counter, seen.restarts) = (engine.lastGTID, binlog.restarts)
         seen.oldestBinlogFile = binlog.files.first?.number ?? 0
-        (seen.startPosition, seen.parallelThreads) = (server.startPosition, node.options.parallelThreads)
+        (seen.startPosition, seen.appliers.threads) = (server.startPosition, node.options.parallelThreads)
         seen.binlogEnd = node.binlogEnd
         seen.syncing = .init(binlog: node.options.syncsBinlog, engine: node.options.syncsEngine)
         if cluster.isOrdinaryServer {

@@ -28,11 +28,42 @@ struct BridgeBatchTests {
         let settings = ["galera": isOn ? [] : ["batch_apply = false"]]
         try BridgeTests.withBridge("bridge-batch", nodes: isOn ? 2 : 1, settings: settings) { lab in
             let before = try writeSets(lab)
-            try writeBacklog(lab, [Self.table] + inserts(1...600))
+            let sequences = (1...100).flatMap { _ in ["DO NEXTVAL(s)", "INSERT INTO t VALUES (1000 + NEXTVAL(s), 0)"] }
+            try writeBacklog(lab, [Self.table, "CREATE SEQUENCE s NOCACHE"] + inserts(1...400) + sequences)
             try lab.waitUntilEqualPositions(from: lab.a)
-            #expect(try lab.requireEqual() == 600)
+            try lab.requireEqual()
+            for node in lab.b.nodes {
+                let state = try node.execute("SELECT COUNT(*), next_not_cached_value FROM shop.t, shop.s")
+                #expect(state.rows == [["500", "201"]])
+            }
             let count = try writeSets(lab) - before
-            #expect(isOn ? count < 150 : count > 600, "\(count) write sets")
+            #expect(isOn ? count < 100 : count > 600, "\(count) write sets")
+        }
+    }
+
+    @Test func anOrdinaryServerGetsBatchesOnlyIfItsConfigurationAsks() throws {
+        let lab = try BridgeLab(
+            name: "bridge-batch-ordinary", settings: LabCluster.patientElections, ordinary: ["a", "b"])
+        try BridgeTests.run(lab) {
+            try lab.start()
+            try lab.a.nodes[0].client().query(Self.table)
+            func commits(_ ids: ClosedRange<Int>, environment: [String: String]) throws -> Int {
+                func count() throws -> Int {
+                    try Int(lab.b.nodes[0].execute("SHOW GLOBAL STATUS LIKE 'Binlog_commits'").rows[0][1] ?? "") ?? 0
+                }
+                lab.agentB.endAgent()
+                let (before, client) = (try count(), try lab.a.nodes[0].client())
+                for statement in inserts(ids) { try client.query(statement) }
+                try lab.agentB.start(.again, environment: environment)
+                try lab.waitUntilEqualPositions(from: lab.a)
+                return try count() - before
+            }
+            #expect(try commits(1...300, environment: [:]) >= 300)
+            #expect(try commits(301...600, environment: ["WOLFSCALE_GALERA_BATCH_ORDINARY_SERVER": "true"]) < 100)
+            try lab.switchOver(to: lab.agentB, at: lab.agentA)
+            try lab.b.nodes[0].client().query("INSERT INTO t VALUES (0, 0)")
+            try lab.waitUntilEqualPositions(from: lab.b)
+            #expect(try lab.requireEqual() == 601)
         }
     }
 

@@ -15,49 +15,74 @@ import Testing
         try Lab.eventually("\(count) orders are entered") { load.count >= count }
     }
 
-    @Test func aStandbySiteThatIsFarBehindTriesItsParallelAppliers() throws {
+    @Test func parallelAppliersOverlapTheirReadsAndResolveHiddenConflicts() throws {
         let lab = try BridgeLab(
             name: "cold-parallel", nodes: 2, settings: LabCluster.patientElections,
-            serverOptions: ["slave_parallel_threads=8", "wsrep_slave_threads=8"], timeouts: GaleraCluster.patient)
+            serverOptions: ColdData.serverOptions(poolMB: 16) + [
+                "slave_parallel_threads=32", "wsrep_slave_threads=16", "slave_parallel_mode=aggressive",
+            ], timeouts: GaleraCluster.patient)
+        defer { unsetenv("LD_PRELOAD") }
         try BridgeTests.run(lab) {
+            try ColdData.slowDownDisks(in: lab.folder)
             try lab.start()
             let (source, standby) = (lab.a.nodes[0], lab.agentB)
-            // The trigger stands in for a slow disk. It runs only in the channel, where it takes 80 ms for each row.
-            // The wait must dominate even on a busy host, or parallel appliers would be no faster.
+            try ApplyWorkload.cascades.prepare(source.client(), scale: 0.3)
             try source.execute(
-                "USE shop", "CREATE TABLE counters (id INT PRIMARY KEY, n INT)",
-                "INSERT INTO counters SELECT seq, 0 FROM seq_0_to_499",
-                """
-                CREATE TRIGGER slow BEFORE UPDATE ON counters FOR EACH ROW \
-                IF NEW.n < 0 THEN DO SLEEP(600); ELSE DO SLEEP(0.08); END IF
-                """)
+                "USE shop", "CREATE TABLE tags (name VARCHAR(9) COLLATE utf8mb4_general_ci PRIMARY KEY, n INT)",
+                "CREATE TABLE gate (id INT PRIMARY KEY)")
             try lab.waitUntilEqualPositions(from: lab.a)
-            for node in lab.a.nodes {
-                try node.execute("SET wsrep_on = OFF, sql_log_bin = 0", "DROP TRIGGER shop.slow")
-            }
-            for node in lab.b.nodes { try node.execute("SET GLOBAL slave_run_triggers_for_rbr = YES") }
-
-            standby.endAgent()
-            let writer = try source.client()
-            for number in 1...1_500 {
-                try writer.query("UPDATE counters SET n = n + 1 WHERE id = \(number % 500)")
-                if number % 125 == 0 { try writer.query("ALTER TABLE counters ADD extra\(number) INT") }
-            }
-            try writer.query("UPDATE counters SET n = -1 WHERE id = 0")
-            try standby.start(.again)
-            try Lab.eventually("parallel appliers take over") {
-                try standby.metric("wolfscale_bridge_channel_parallel") == 1
-            }
-
-            // An error of a parallel applier returns the site to batches, and does not stop replication.
             let holder = try #require(try lab.nodeInUse(standby))
-            let worker = try Lab.eventually("the last update is in its trigger") {
-                try holder.execute("SELECT ID FROM information_schema.PROCESSLIST WHERE INFO = 'DO SLEEP(600)'").scalar
+            func counter(_ name: String) throws -> Int {
+                try Int(holder.execute("SHOW SLAVE 'wolfscale' STATUS").dictionaries.first?[name] ?? "") ?? 0
             }
-            #expect(try standby.metric("wolfscale_bridge_channel_parallel") == 1)
-            for node in lab.b.nodes { try node.execute("SET GLOBAL slave_run_triggers_for_rbr = NO") }
-            try holder.execute("KILL \(worker)")
-            try lab.waitUntilEqualPositions(from: lab.a)
+            func workers(in state: String) throws -> [String] {
+                try holder.execute(
+                    "SELECT ID FROM information_schema.PROCESSLIST WHERE COMMAND = 'Slave_worker' AND STATE LIKE '\(state)%'"
+                ).rows.compactMap { $0[0] }
+            }
+            let blocker = try holder.administrator()
+            /// The first transaction waits for a lock, so the later ones overtake it as far as they may.
+            func applyBehindLock(_ round: Int, while body: () throws -> Void) throws {
+                standby.endAgent()
+                let writer = try source.client()
+                try writer.query("INSERT INTO gate VALUES (\(round))")
+                // Neither the cascade nor the collation shows in the row images.
+                for id in (round * 200)..<(round * 200 + 200) {
+                    try writer.query("INSERT INTO files VALUES (\(100_000 + id), \(id + 10), 'late')")
+                    try writer.query("DELETE FROM folders WHERE id = \(id)")
+                    try writer.query("INSERT INTO tags VALUES ('a\(id)', 0), ('A\(id - 20)', 1)")
+                    try writer.query("DELETE FROM tags WHERE name = 'a\(id)'")
+                }
+                try blocker.query("BEGIN")
+                try blocker.query("SELECT * FROM shop.gate FOR UPDATE")
+                try standby.start(.again)
+                try Lab.eventually("later batches are ready to commit") {
+                    try workers(in: "Waiting for prior transaction to commit").count >= 8
+                        && standby.metric("wolfscale_bridge_channel_parallel") == 1
+                }
+                try body()
+                try blocker.query("ROLLBACK")
+                try lab.waitUntilEqualPositions(from: lab.a)
+            }
+
+            try applyBehindLock(1) {
+                #expect(try standby.prefetchMetric("lookups_total").allSatisfy { $0 == 0 })
+                let settings = try holder.execute(
+                    "SELECT @@GLOBAL.wolfscale.slave_parallel_mode, @@slave_parallel_max_queued, "
+                        + "@@wsrep_provider_options LIKE '%evs.user_send_window = 32;%'")
+                #expect(settings.rows == [["optimistic", "1048576", "1"]])
+            }
+            #expect(try counter("Slave_Transactional_Groups") < 200)
+            #expect(try holder.execute("SHOW STATUS LIKE 'Slave_retried_transactions'").rows[0][1] != "0")
+            #expect(!lab.tail(standby, lines: .max).contains("this site receives no transactions"))
+
+            // After an error of a parallel applier, replication continues with serial batches.
+            try applyBehindLock(2) {
+                for worker in try workers(in: "Write_rows") { _ = try? holder.execute("KILL \(worker)") }
+                try Lab.eventually("the channel has stopped") {
+                    lab.tail(standby, lines: .max).contains("this site receives no transactions")
+                }
+            }
             #expect(try standby.metric("wolfscale_bridge_channel_parallel") == 0)
             try lab.requireEqual()
         }

@@ -34,6 +34,7 @@ public final class BridgeWorkload: @unchecked Sendable {
     /// How long a client rests after each transaction, in microseconds.
     private let restMicroseconds: UInt32
     private let backlogMax: Int?
+    private let counters: UInt64
     /// How many rows both sites held at the last count.
     private var replicated = 0
 
@@ -41,8 +42,9 @@ public final class BridgeWorkload: @unchecked Sendable {
     ///   bridge on a busy machine, however long they rest.
     public init(
         lab: BridgeLab, clients: Int = 6, firstID: UInt64 = 1, restMicroseconds: UInt32 = 2_000,
-        backlogMax: Int? = nil, targets: Targets = .primaryNodes
+        backlogMax: Int? = nil, targets: Targets = .primaryNodes, counters: Int = BridgeWorkload.hotCounters
     ) {
+        self.counters = UInt64(counters)
         self.backlogMax = backlogMax
         self.targets = targets
         self.lab = lab
@@ -51,13 +53,16 @@ public final class BridgeWorkload: @unchecked Sendable {
         nextID = firstID
     }
 
-    public static func prepare(_ cluster: GaleraCluster) throws {
+    /// Each transaction updates one counter. With so few, batches always depend on each other.
+    public static let hotCounters = 50
+
+    public static func prepare(_ cluster: GaleraCluster, counters: Int = hotCounters) throws {
         let session = try cluster.anyNode().client()
         defer { session.close() }
         try session.query(
             "CREATE TABLE IF NOT EXISTS appends (id BIGINT UNSIGNED PRIMARY KEY, node VARCHAR(20), note VARCHAR(80))")
         try session.query("CREATE TABLE IF NOT EXISTS counters (id INT PRIMARY KEY, value BIGINT NOT NULL)")
-        for counter in 0..<50 { try session.query("INSERT IGNORE INTO counters VALUES (\(counter), 0)") }
+        for counter in 0..<counters { try session.query("INSERT IGNORE INTO counters VALUES (\(counter), 0)") }
     }
 
     public func start() {
@@ -129,7 +134,7 @@ public final class BridgeWorkload: @unchecked Sendable {
                 let insert =
                     "INSERT INTO appends VALUES (\(id), @@wsrep_node_name, 'row \(id)') RETURNING LEFT(node, 1)"
                 let site = try session.query(insert).scalar ?? ""
-                try session.query("UPDATE counters SET value = value + 1 WHERE id = \(id % 50)")
+                try session.query("UPDATE counters SET value = value + 1 WHERE id = \(id % counters)")
                 let sent = Workload.now
                 try session.query("COMMIT")
                 lock.withLock { confirmed.append(Commit(id: id, site: site, sent: sent, confirmed: Workload.now)) }

@@ -1,29 +1,49 @@
 import MariaDBClient
 
-/// Order entry and DDL on tables that exceed the buffer pool, at whichever site takes writes. It keeps the standby's
-/// prefetcher busy while faults hit.
+/// Order entry, cascades and DDL on tables that exceed the buffer pool, at whichever site takes writes. It keeps the
+/// standby's parallel appliers and its prefetcher busy while faults hit.
 public final class ColdBridgeLoad {
     public static let serverOptions = ColdData.serverOptions(poolMB: 16)
     private static let scale = 0.12
 
     private let lab: BridgeLab
-    private let orders: TransactionLoad
-    private let definitions: TransactionLoad
+    private let connect: @Sendable () throws -> SQLSession
+    private var rows: TransactionLoad?
+    private var committed = 0
+    private let definitions: TransactionLoad?
     private var lastPagesRead: [String: Double] = [:]
     /// How many pages the agents have prefetched, as far as ``sample()`` has seen.
-    public private(set) var pagesRead = 0.0
+    private var pagesRead = 0.0
+    private var samples = 0
+    private var parallelSamples = 0
 
-    public init(lab: BridgeLab) throws {
+    public init(lab: BridgeLab, withDDL: Bool = true) throws {
         self.lab = lab
-        try ApplyWorkload.orderEntry.prepare(lab.a.nodes[0].client(), scale: Self.scale)
+        for work in [ApplyWorkload.orderEntry, .cascades] {
+            try work.prepare(lab.a.nodes[0].client(), scale: Self.scale)
+        }
         try lab.waitUntilEqualPositions(from: lab.a)
-        let connect: @Sendable () throws -> SQLSession = {
+        connect = {
             try lab.primary().cluster.anyNode().client(readTimeout: .seconds(10), connectTimeout: .seconds(1))
         }
-        orders = TransactionLoad(clients: 2, restMicroseconds: 20_000, connect: connect) {
-            ApplyWorkload.orderEntry.transaction(scale: Self.scale)
+        definitions = withDDL ? Self.alterTables(connect) : nil
+        resumeRows()
+    }
+
+    public func resumeRows() {
+        rows = TransactionLoad(clients: 4, restMicroseconds: 20_000, connect: connect) {
+            (Int.random(in: 0..<3) == 0 ? ApplyWorkload.cascades : .orderEntry).transaction(scale: Self.scale)
         }
-        definitions = TransactionLoad(clients: 1, restMicroseconds: 3_000_000, connect: connect) {
+    }
+
+    public func pauseRows() {
+        guard let load = rows.take() else { return }
+        load.stop()
+        committed += load.count
+    }
+
+    private static func alterTables(_ connect: @escaping @Sendable () throws -> SQLSession) -> TransactionLoad {
+        TransactionLoad(clients: 1, restMicroseconds: 3_000_000, connect: connect) {
             let changes = [
                 "purchases ADD COLUMN IF NOT EXISTS extra INT FIRST", "purchases DROP COLUMN IF EXISTS extra",
                 "articles ADD INDEX IF NOT EXISTS by_stock (stock)", "articles DROP INDEX IF EXISTS by_stock",
@@ -34,20 +54,27 @@ public final class ColdBridgeLoad {
 
     /// Call this before each fault, because an agent's counters end with it.
     public func sample() {
-        for agent in [lab.agentA, lab.agentB] {
+        samples += 1
+        let agents = [lab.agentA, lab.agentB]
+        if agents.contains(where: { (try? $0.metric("wolfscale_bridge_channel_parallel")) == 1 }) {
+            parallelSamples += 1
+        }
+        for agent in agents {
             guard let pages = try? agent.prefetchMetric("pages_read_total").reduce(0, +) else { continue }
             let last = lastPagesRead.updateValue(pages, forKey: agent.id) ?? 0
             pagesRead += pages >= last ? pages - last : pages
         }
     }
 
-    /// - Returns: A summary. Throws unless orders, DDL and prefetching have all happened.
+    /// - Returns: A summary. Throws unless transactions and DDL have committed, and the standby has waited for its disk.
     public func stop() throws -> String {
-        orders.stop()
-        definitions.stop()
+        pauseRows()
+        definitions?.stop()
         sample()
-        let summary = "\(orders.count) orders, \(definitions.count) DDL statements, \(Int(pagesRead)) pages prefetched"
-        guard orders.count > 0, definitions.count > 0, pagesRead > 0 else {
+        let summary =
+            "\(committed) orders and cascades, \(definitions?.count ?? 0) DDL statements, \(Int(pagesRead)) pages "
+            + "prefetched, small parallel batches in \(parallelSamples) of \(samples) samples"
+        guard committed > 0, definitions?.count != 0, pagesRead > 0 || parallelSamples > 0 else {
             throw LabError("the data was not cold: \(summary)")
         }
         return summary

@@ -15,6 +15,8 @@ public enum ApplyWorkload: String, CaseIterable, Sendable {
     case wideRows = "wide_rows"
     /// A deleted parent takes four children along, and is inserted again.
     case cascades
+    /// An update of one of ten hot rows, and of one row of a large table.
+    case hotRows = "hot_rows"
 
     /// The name of its sysbench script, if it has one.
     public var sysbench: String? { [.singleRow: "oltp_update_non_index", .writeOnly: "oltp_write_only"][self] }
@@ -64,6 +66,14 @@ public enum ApplyWorkload: String, CaseIterable, Sendable {
                     "seq, 0, REPEAT(MD5(seq), 1250)"
                 )
             ]
+        case .hotRows:
+            return [
+                ("totals", "id INT PRIMARY KEY, total INT", 10, "seq, 0"),
+                (
+                    "wallets", "id INT PRIMARY KEY, owner VARCHAR(250), balance INT", 200_000,
+                    "seq, REPEAT(MD5(seq), 6), 0"
+                ),
+            ]
         case .cascades:
             return [
                 ("folders", "id INT PRIMARY KEY, name VARCHAR(250)", 50_000, "seq, REPEAT(MD5(seq), 6)"),
@@ -110,6 +120,11 @@ public enum ApplyWorkload: String, CaseIterable, Sendable {
             let changes = Self.indexed.map { "\($0) = \(newID())" }.joined(separator: ", ")
             return ["UPDATE indexed SET \(changes) WHERE id = \(any(120_000))"]
         case .wideRows: return ["UPDATE documents SET version = version + 1 WHERE id = \(any(10_000))"]
+        case .hotRows:
+            return [
+                "UPDATE wallets SET balance = balance + 1 WHERE id = \(any(200_000))",
+                "UPDATE totals SET total = total + 1 WHERE id = \(any(10))",
+            ]
         case .cascades:
             let id = any(50_000)
             return ["DELETE FROM folders WHERE id = \(id)", "INSERT INTO folders VALUES (\(id), 'new')"]

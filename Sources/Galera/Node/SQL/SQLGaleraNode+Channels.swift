@@ -42,10 +42,32 @@ extension SQLGaleraNode {
                 MASTER_CONNECT_RETRY=1, MASTER_HEARTBEAT_PERIOD=1, MASTER_USE_GTID=slave_pos, \(options)
                 """
             try ChannelInfoFiles.syncing(session) { () throws(SQLError) in try session.queryChannels(change) }
-            if source.hasSingleApplier {
-                try session.query("SET GLOBAL \(identifier: name).slave_parallel_mode = 'none'")
+            let mode: SQL = "SET GLOBAL \(identifier: name).slave_parallel_mode"
+            switch source.parallelMode {
+            case .inherited: break
+            case .disabled: try session.query("\(mode) = 'none'")
+            case .optimistic:
+                try session.query("\(mode) = 'optimistic'")
+                try Self.raiseDefaultQueues(session)
             }
         }
+    }
+
+    /// With their defaults, a parallel applier's queue holds less than one batch of wide rows, and Galera sends only
+    /// 128 KB in each round trip. A value that an administrator has chosen stays, and so does one that the server
+    /// refuses to change.
+    private nonisolated static func raiseDefaultQueues(_ session: SQLSession) throws(SQLError) {
+        try session.query(
+            """
+            BEGIN NOT ATOMIC
+              DECLARE CONTINUE HANDLER FOR SQLEXCEPTION BEGIN END;
+              IF @@GLOBAL.slave_parallel_max_queued = 131072 THEN SET GLOBAL slave_parallel_max_queued = 1048576; END IF;
+              IF @@GLOBAL.wsrep_provider_options LIKE '%evs.send_window = 4;%evs.user_send_window = 2;%' THEN
+                SET GLOBAL wsrep_provider_options = 'evs.send_window = 64';
+                SET GLOBAL wsrep_provider_options = 'evs.user_send_window = 32';
+              END IF;
+            END
+            """)
     }
 
     package func startChannel(_ name: String) async throws(SQLError) {

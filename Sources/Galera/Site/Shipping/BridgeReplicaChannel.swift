@@ -27,15 +27,17 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
     private var startedAt: ClusterCore.Instant?
     private(set) var stops = RepeatedReplicaErrorTracker()
     private var lagTracker: ReplicationLagTracker
-    private var modes: ApplyModeSelector = ApplyModeSelector()
-    /// The `CREATE TABLE … SELECT` for which the channel does without parallel appliers.
-    private var createSelect: GTID?
+    private var loadEstimator: ApplierLoadEstimator = ApplierLoadEstimator()
+    /// The node's `slave_parallel_threads` when the channel started.
+    private var startThreads: Int = 0
+    private var createSelects: CreateSelectSchedule = CreateSelectSchedule()
     /// Whether the last start was refused because only a resynchronisation can bring the rows of a transaction.
     private(set) var hasLostRows: Bool = false
 
     private nonisolated static let unreachableNodeDeadline = Duration.milliseconds(300)
     private static let firstSpareServerID: UInt32 = NativeReplication.agentServerIDs.upperBound
     private static let overstated: String = "a filtered native channel has advanced gtid_slave_pos"
+    private static let noticeableLagSeconds: Double = 10
     private static let pollInterval = Duration.milliseconds(20)
 
     init(_ comparator: SiteGTIDHistoryCheck, relayServer: any RelayListener) throws {
@@ -149,11 +151,11 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
         precondition(site.policy == .closed, "a channel must not feed a writable site (B2): \(site.state)")
         precondition(holder == nil, "a site must not have two channels (B1): \(site.state)")
         (holder, startedAt) = (endpoint.id, nil)
-        if seen.parallelThreads == 0 { modes.returnToBatches(at: clock.now) }
+        startThreads = seen.appliers.threads
+        loadEstimator.channelWillStart(on: seen.appliers, isParallel: createSelects.allowsParallel)
         consensus.relay.batcher = makeBatcher(for: seen)
-        try await changeMaster(at: endpoint, from: start, seen, mayBeParallel: createSelect == nil)
+        try await changeMaster(at: endpoint, from: start, seen, mayBeParallel: createSelects.allowsParallel)
         startedAt = clock.now
-        modes.channelStarted(at: clock.now)
         site.memory.isApplierStopped = nil
         return .done
     }
@@ -201,9 +203,8 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
         if case let settings = configuration.relay, settings.tls != .off {
             source.encryption = .tls(authority: settings.tlsCA ?? "", verifiesServer: settings.tls == .verify)
         }
-        let hasParallelAppliers: Bool = seen.parallelThreads > 0 && !seen.isOrdinaryServer
-        source.hasSingleApplier = hasParallelAppliers && !mayBeParallel
-        consensus.relay.holdsCreateSelect = hasParallelAppliers && mayBeParallel
+        source.parallelMode = mayBeParallel ? Self.parallelMode(for: seen.appliers) : .disabled
+        consensus.relay.holdsCreateSelect = source.parallelMode != .disabled && !seen.isOrdinaryServer
         let target = GTIDPosition(seen.slavePosition.gtids + start.gtids)
         if target != seen.slavePosition { try await continuity.setReplicaPosition(target, at: endpoint, seen) }
         try Task.checkCancellation()
@@ -213,13 +214,21 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
         try await endpoint.connection.startChannel(ChannelSource.bridgeChannel)
     }
 
+    /// The aggressive mode would start the transactions that the relay flags to wait.
+    private static func parallelMode(for node: ApplierObservation) -> ChannelSource.ParallelMode {
+        if node.usableThreads > 0 { return .optimistic }
+        return node.obstacle == .mode && node.threads > 0 ? .inherited : .disabled
+    }
+
     /// The batcher for a channel that is about to start on this node; nil if it applies single transactions.
     private func makeBatcher(for node: GaleraObservation) -> RowTransactionMerger? {
-        guard configuration.galera.batchApply, modes.mode == .batched else { return nil }
-        let limits = RowTransactionMerger.Limits(
+        guard configuration.galera.appliesBatches(atOrdinaryServer: node.isOrdinaryServer) else { return nil }
+        let galera = RowTransactionMerger.Limits(
             writeSetRowsMax: Int(clamping: node.writeSetRowsMax), writeSetBytesMax: Int(clamping: node.writeSetBytesMax)
         )
-        return RowTransactionMerger(limits: limits, isRetry: stops.unresolved(at: node.slavePosition) != nil)
+        return RowTransactionMerger(
+            limits: node.isOrdinaryServer ? .ordinaryServer : galera, load: loadEstimator.load(at: clock.now),
+            isRetry: stops.unresolved(at: node.slavePosition) != nil)
     }
 
     func awaitApplied(at endpoint: MonitoredGaleraNode, through lsn: LSN) async throws {
@@ -237,8 +246,14 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
     /// The channel's row of `SHOW ALL SLAVES STATUS`, as of the last probe.
     var status: ReplicaStatusRow? { holder.flatMap { site[$0].observation?.channel } }
 
-    /// Whether the agent has chosen the node's parallel appliers over batches.
-    var isParallel: Bool { holder != nil && modes.mode == .parallel }
+    /// Whether the node's parallel appliers are getting small batches, so that their disk reads overlap.
+    var isParallel: Bool { holder != nil && consensus.relay.overlapsReads }
+
+    /// Whether prefetching pays on a node. Where enough appliers overlap their own reads, it only takes processor time.
+    func needsPrefetching(_ node: MonitoredGaleraNode) -> Bool {
+        guard isParallel, let appliers = node.observation?.appliers else { return true }
+        return (node.id == holder ? appliers.usableThreads : appliers.galeraThreads) < ApplierSettings.threadsMin
+    }
 
     /// Whether the log holds transactions that are due, and that the cluster has not applied.
     var hasBacklog: Bool { applied < applyDelay.released }
@@ -253,6 +268,17 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
         // The lag tracker misses any backlog from before this agent started.
         let reported = site.state.isRunning ? status?.lagSeconds : nil
         return max(waited / .seconds(1), reported ?? cluster.ageOfTransaction(after: applied) ?? 0)
+    }
+
+    /// The settings that keep a site which is behind from applying faster, each with its remedy.
+    var limitingSettings: [String] {
+        guard let holder, let seen = site[holder].observation, status?.isRunning == true, hasBacklog,
+            lagSeconds >= Self.noticeableLagSeconds
+        else { return [] }
+        let others: [ApplierSettings.Node] = site.usableNodes.filter { $0.id != holder }.compactMap { node in
+            node.observation.map { (node.name, $0) }
+        }
+        return ApplierSettings.limits(at: (site[holder].name, seen), others: others, configuration.galera)
     }
 
     func primarySiteCommitted(through lsn: LSN) { lagTracker.record(lsn, applied: applied, now: clock.now) }
@@ -283,11 +309,12 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
         guard let channel = seen.channel else {
             return site.reconciler.handle(.channelLost(endpoint.id, reason: "\(endpoint.name) has no channel any more"))
         }
-        consensus.relay.applierReached(seen.slavePosition)
-        guard !channel.isApplying || channel.io == .stopped else { return chooseMode(at: endpoint, seen) }
+        loadEstimator.observe(seen.appliers, applied: applied, at: clock.now)
+        consensus.relay.applierReached(seen.slavePosition, load: loadEstimator.load(at: clock.now))
+        guard !channel.isApplying || channel.io == .stopped else { return restartForOtherAppliers(at: endpoint, seen) }
         self.startedAt = nil
-        // One applier retries the transaction, so that a failure of parallel apply does not stop replication.
-        if channel.sqlFailure != nil { modes.returnToBatches(at: clock.now) }
+        // The retry is serial, so that a failure of parallel apply does not stop replication.
+        if channel.sqlFailure != nil { loadEstimator.suspendParallelApply(at: clock.now) }
         let stop = stops.record(channel, of: seen, at: endpoint.name, hasBacklog: hasBacklog)
         guard stop.isPersistent && endpoint.verdict.isSynced else {
             return site.reconciler.handle(.channelLost(endpoint.id, reason: stop.reason))
@@ -297,103 +324,16 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
         site.reconciler.handle(.applierStopped(endpoint.id, reason: stop.reason))
     }
 
-    /// A new mode needs a new channel, because the node has fetched the backlog into its relay log already.
-    private func chooseMode(at endpoint: MonitoredGaleraNode, _ seen: GaleraObservation) {
-        guard let reason = switchForCreateSelect(seen) ?? switchForRate(at: endpoint, seen) else { return }
+    /// Only a new channel can have another `slave_parallel_mode`.
+    private func restartForOtherAppliers(at endpoint: MonitoredGaleraNode, _ seen: GaleraObservation) {
+        var reason: String? = createSelects.observe(
+            held: consensus.relay.heldCreateSelect(after: seen.slavePosition), applied: seen.slavePosition,
+            at: clock.now)
+        if seen.appliers.threads != startThreads {
+            reason = "the channel restarts, because slave_parallel_threads of \(endpoint.name) has changed"
+        }
+        guard let reason else { return }
         startedAt = nil
         site.reconciler.handle(.channelLost(endpoint.id, reason: reason))
-    }
-
-    /// A parallel applier on a Galera node rewinds the relay log at a `CREATE TABLE … SELECT`, and so repeats its rows.
-    ///
-    /// - Returns: Why the channel must restart; nil if it need not.
-    private func switchForCreateSelect(_ seen: GaleraObservation) -> String? {
-        guard let createSelect else {
-            self.createSelect = consensus.relay.heldCreateSelect(after: seen.slavePosition)
-            return self.createSelect.map {
-                "the channel restarts with one applier, for the CREATE TABLE … SELECT \($0)"
-            }
-        }
-        guard seen.slavePosition.covers(createSelect) else { return nil }
-        self.createSelect = nil
-        return "the channel returns to parallel appliers after a CREATE TABLE … SELECT"
-    }
-
-    private func switchForRate(at endpoint: MonitoredGaleraNode, _ seen: GaleraObservation) -> String? {
-        guard configuration.galera.batchApply, seen.parallelThreads > 0 else { return nil }
-        let mayStartTrial: Bool = site.state == .following(.running(endpoint.id)) && !cluster.isPaused
-        return modes.observe(
-            applied: applied, committed: applyDelay.released, at: clock.now, mayStartTrial: mayStartTrial)
-    }
-}
-
-/// Distinguishes a replica channel that stopped once from one that keeps stopping at the same transaction.
-struct RepeatedReplicaErrorTracker {
-    private var last: (position: GTIDPosition, count: Int, reason: String)?
-
-    /// How many errors at one position count as persistent. A certification conflict, or a node that leaves its
-    /// cluster, stops the applier only once.
-    private static let errorsMax = 2
-    /// How many stops without an error count as persistent. An administrator's `STOP SLAVE` causes such a stop too.
-    private static let silentStopsMax = 3
-
-    /// - Returns: why the channel stopped, and whether starting it again is useless.
-    mutating func record(
-        _ channel: ReplicaStatusRow, of seen: GaleraObservation, at node: String, hasBacklog: Bool
-    ) -> (reason: String, isPersistent: Bool) {
-        let count = (last?.position == seen.slavePosition ? last?.count ?? 0 : 0) + 1
-        let place = "\(node), after \(seen.slavePosition)"
-        var stop = (reason: "\(node): it was stopped", isPersistent: false)
-        if let failure = channel.sqlFailure, !channel.isApplying {
-            stop = ("\(place), error \(failure.errno): \(failure.message)", count >= Self.errorsMax)
-        } else if let failure = channel.ioFailure {
-            stop.reason = "\(node): error \(failure.errno): \(failure.message)"
-        } else if !hasBacklog {
-            return stop
-        } else if !channel.isApplying, count >= Self.silentStopsMax {
-            stop = ("\(place): \(Self.writeSetLimits(seen))", true)
-        }
-        last = (seen.slavePosition, count, stop.reason)
-        return stop
-    }
-
-    /// Why the channel stopped, if it has applied nothing since.
-    func unresolved(at position: GTIDPosition) -> String? { last?.position == position ? last?.reason : nil }
-
-    /// Galera reports nothing in `SHOW SLAVE STATUS` when it refuses a write set.
-    private static func writeSetLimits(_ seen: GaleraObservation) -> String {
-        let rows = seen.writeSetRowsMax > 0 ? " or wsrep_max_ws_rows (\(seen.writeSetRowsMax))" : ""
-        return "the applier stops at the next transaction without an error. That happens when a transaction exceeds "
-            + "wsrep_max_ws_size (\(seen.writeSetBytesMax) bytes)\(rows). Raise the limit on all nodes of this site "
-            + "above the primary site's value; the node's error log has details"
-    }
-}
-
-/// Measures lag on one clock: for how long this site has known of a write at the primary site that it has not applied.
-struct ReplicationLagTracker {
-    /// When the primary site first reported each position, in ascending order.
-    private var reports: [(lsn: LSN, at: ClusterCore.Instant)] = []
-    private var lastReport: ClusterCore.Instant
-
-    private static let reportsMax = 1_024
-    /// Reports come twice a second. After this silence, the primary site may have writes that nobody here knows of.
-    private static let silenceMax = Duration.milliseconds(2_500)
-
-    init(now: ClusterCore.Instant) { lastReport = now }
-
-    mutating func record(_ lsn: LSN, applied: LSN, now: ClusterCore.Instant) {
-        // Writes that the primary site made while its reports were missing may be as old as its last report.
-        let since = now.duration(since: lastReport) > Self.silenceMax ? lastReport : now
-        lastReport = now
-        // A forced failover can truncate the log, so reported positions may decrease.
-        reports.removeAll { $0.lsn <= applied || $0.lsn > lsn }
-        if lsn > reports.last?.lsn ?? applied { reports.append((lsn, since)) }
-        if reports.count > Self.reportsMax { reports = stride(from: 0, to: reports.count, by: 2).map { reports[$0] } }
-    }
-
-    func lag(applied: LSN, now: ClusterCore.Instant) -> Duration {
-        if let oldest = reports.first(where: { $0.lsn > applied }) { return now.duration(since: oldest.at) }
-        let silence = now.duration(since: lastReport)
-        return silence > Self.silenceMax ? silence : .zero
     }
 }

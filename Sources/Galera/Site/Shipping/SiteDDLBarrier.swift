@@ -102,7 +102,7 @@ final class SiteDDLBarrier: GaleraSiteComponent, DDLBarrier {
     private func waitForNodes() async throws {
         guard let holder = site.delegate?.channelHolder else { return }
         // One node needs the barrier only for what the relay adds or changes, and only with parallel appliers.
-        let mayReorder: Bool = consensus.relay.positions != nil && site[holder].observation?.parallelThreads != 0
+        let mayReorder: Bool = consensus.relay.positions != nil && site[holder].observation?.appliers.threads != 0
         guard site.endpoints.count > 1 || mayReorder else { return }
         func hasChannel() -> Bool { site.delegate?.channelHolder == holder }
         try await poll(site[holder], while: hasChannel) { seen, _ in seen.slavePosition.covers(lastDDL) }

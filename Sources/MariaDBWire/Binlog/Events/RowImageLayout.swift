@@ -160,7 +160,11 @@ struct RowsEventHeader {
     }
 
     /// Counts the rows of a rows event; nil unless `rows` consists of complete rows only.
-    func rowCount(in rows: UnsafeRawBufferPointer, _ layout: RowImageLayout) -> Int? {
+    ///
+    /// - Parameter visit: Called with the place of each row image in `rows`.
+    func rowCount(in rows: UnsafeRawBufferPointer, _ layout: RowImageLayout, visit: (Range<Int>) -> Void = { _ in })
+        -> Int?
+    {
         guard let base = rows.baseAddress?.assumingMemoryBound(to: UInt8.self) else { return 0 }
         let end = rows.count
         var (at, count) = (0, 0)
@@ -183,6 +187,7 @@ struct RowsEventHeader {
                         }
                         at += width
                     }
+                    visit(nulls..<at)
                 }
             }
             return at == end ? count : nil

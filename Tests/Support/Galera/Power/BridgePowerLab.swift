@@ -10,6 +10,7 @@ public final class BridgePowerLab {
     public let installer: BridgeOperator
     private let scenario: PowerScenario
     private var audit: LedgerAudit
+    private var coldLoad: ColdBridgeLoad?
     private var totals: LedgerAudit.Totals = LedgerAudit.Totals()
     /// By the name of the node or agent.
     private var disks: [String: PowerDisk] = [:]
@@ -47,6 +48,7 @@ public final class BridgePowerLab {
         do {
             try lab.install(with: program)
             try body(lab)
+            if let coldLoad = lab.coldLoad { PowerOperator.record(try coldLoad.stop()) }
         } catch {
             lab.bridge.printLogs()
             lab.remove(keepingFiles: true)
@@ -65,11 +67,13 @@ public final class BridgePowerLab {
             disks[agent.id] = try PowerDisk(at: agent.dataDirectory, fileSystem: scenario.fileSystem)
         }
         for agent in bridge.agents { agent.agent = program }
+        if scenario.isCold { try ColdData.slowDownDisks(in: bridge.folder) }
         for cluster in bridge.clusters { try cluster.create() }
         try LedgerLoad.createSchema(on: bridge.a.nodes[0])
         try load.createFeatureTables(on: bridge.a.nodes[0])
         try installer.install()
         try bridge.startWitness()
+        if scenario.isCold { coldLoad = try ColdBridgeLoad(lab: bridge, withDDL: false) }
         load.start()
         try recover()
         try syncDisks()
@@ -78,6 +82,7 @@ public final class BridgePowerLab {
     private func remove(keepingFiles: Bool) {
         bridge.remove(keep: true)
         load.stop()
+        coldLoad?.pauseRows()
         for disk in disks.values { if keepingFiles { disk.removeKeepingFiles() } else { disk.remove() } }
         if !keepingFiles { try? FileManager.default.removeItem(atPath: bridge.folder) }
     }
@@ -91,6 +96,7 @@ public final class BridgePowerLab {
     public func cutPower(nodes: [GaleraNode] = [], agents: [LabNode] = []) throws {
         let hosts: [String] = nodes.map(\.name) + agents.map(\.id)
         let affected: [PowerDisk] = hosts.compactMap { disks[$0] }
+        coldLoad?.sample()
         try PowerDisk.cut(affected, killing: nodes.compactMap(\.pid) + agents.compactMap(\.agentPID))
         PowerOperator.record("power cut: " + hosts.joined(separator: ", "))
         try load.setPace(.light)
@@ -191,7 +197,11 @@ public final class BridgePowerLab {
     /// - Returns: False if status withdrew its "Healthy" before a new write had reached every node.
     private func auditHealthyBridge() throws -> Bool {
         try load.setPace(.paused)
-        defer { try? load.setPace(.light) }
+        coldLoad?.pauseRows()
+        defer {
+            try? load.setPace(.light)
+            coldLoad?.resumeRows()
+        }
         var probe: Int?
         let hasArrived: Bool = try Lab.eventually(
             "status says Healthy, so a write reaches every node", within: Self.arrivalTimeMax, every: .milliseconds(200)

@@ -49,6 +49,8 @@ public struct PowerScenario: Sendable, CustomStringConvertible {
     private(set) var hasServerIDPerNode: Bool = false
     /// Galera never syncs its gcache, so a node that loses it with the power usually costs its peers a slow SST.
     private(set) var cutsGcache: Bool = false
+    /// Whether the nodes have the small buffer pool and the slow disk of a ``ColdBridgeLoad``.
+    public var isCold: Bool = false
 
     public init(a: Site = Site(), b: Site = Site(), hasWitness: Bool = false) {
         (self.a, self.b, self.hasWitness) = (a, b, hasWitness)
@@ -98,6 +100,7 @@ public struct PowerScenario: Sendable, CustomStringConvertible {
                 nodes: site.nodes, serverID: hasServerIDPerNode ? firstServerID : 1)
             cluster.enableBinlog()
             (cluster.hasServerIDPerNode, cluster.moreOptions) = (hasServerIDPerNode, site.options)
+            if isCold { cluster.moreOptions += ColdBridgeLoad.serverOptions }
             if site.isOrdinary { cluster.removeGalera() }
             return cluster
         }
@@ -107,6 +110,7 @@ public struct PowerScenario: Sendable, CustomStringConvertible {
     public var description: String {
         "site a: \(a); site b: \(b); \(fileSystem)" + (hasWitness ? ", witness" : "")
             + (hasServerIDPerNode ? ", server_id per node" : "") + (cutsGcache ? ", gcache is cut" : "")
+            + (isCold ? ", cold" : "")
             + Feature.allCases.filter(features.contains).map { ", \($0)" }.joined()
     }
 }
