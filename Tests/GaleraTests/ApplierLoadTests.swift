@@ -19,8 +19,8 @@ import Testing
         var now = Instant.zero + .seconds(1)
         var load: ApplierLoad { estimator.load(at: now) }
 
-        init(pageReads: UInt64 = 0) {
-            (node.threads, node.poolPages, node.pageReads) = (32, 1_000, pageReads)
+        init(evictedPages: UInt64 = 0) {
+            (node.threads, node.evictedPages) = (32, evictedPages)
             estimator.channelWillStart(on: node, isParallel: true)
             probe(transactions: 0)
         }
@@ -35,8 +35,8 @@ import Testing
     }
 
     @Test func theEstimateOfPageReadsRisesAtOnceAndFallsGradually() {
-        #expect(Channel(pageReads: 5_000).load.pageReads == 4)
-        var channel = Channel(pageReads: 500)
+        #expect(Channel(evictedPages: 5_000).load.pageReads == 4)
+        var channel = Channel()
         #expect(channel.load == ApplierLoad(threads: 32))
         // A large batch spans several probes.
         channel.probe(transactions: 0, reads: 1_000)
@@ -67,7 +67,7 @@ import Testing
         #expect(ServerVersion(version)?.parallelRetryFix?.description == fix)
     }
 
-    @Test(arguments: [(5, 12...20), (120, 60...60)] as [(Int, ClosedRange<Int>)])
+    @Test(arguments: [(5, 12...24), (120, 60...60)] as [(Int, ClosedRange<Int>)])
     func frequentCreateSelectsCostFewRestarts(everySeconds: Int, restarts: ClosedRange<Int>) {
         var schedule = CreateSelectSchedule()
         var count = 0

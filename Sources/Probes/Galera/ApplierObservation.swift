@@ -17,10 +17,9 @@ public struct ApplierObservation: Sendable, Hashable {
     /// `wsrep_slave_threads`, which apply the write sets of other nodes.
     public var galeraThreads: Int = 1
     public var obstacle: Obstacle?
-    /// The size of the buffer pool, in pages.
-    public var poolPages: UInt64 = 0
-    /// `Innodb_buffer_pool_reads`. It is read only on a node with ``usableThreads``.
+    /// `Innodb_buffer_pool_reads` and `Innodb_buffer_pool_pages_lru_freed`; 0 on a node without ``usableThreads``.
     public var pageReads: UInt64 = 0
+    public var evictedPages: UInt64 = 0
     /// How many transactions or batches the bridge's channel has begun, and how often it has repeated one.
     public var groups: UInt64 = 0
     public var retriedGroups: UInt64 = 0

@@ -24,8 +24,7 @@ public enum GaleraProbe {
         @@wsrep_start_position AS start_position, @@sync_binlog = 1 AS syncs_binlog, \
         @@innodb_flush_log_at_trx_commit IN (1, 3) AS syncs_engine, @@slave_parallel_threads AS parallel_threads, \
         @@slave_domain_parallel_threads AS domain_threads, @@slave_parallel_mode AS parallel_mode, \
-        @@slave_transaction_retries AS retries, @@wsrep_slave_threads AS galera_threads, @@version AS version, \
-        @@innodb_buffer_pool_size DIV @@innodb_page_size AS pool_pages
+        @@slave_transaction_retries AS retries, @@wsrep_slave_threads AS galera_threads, @@version AS version
         """
 
     /// Reads the node's variables and wsrep status. This blocks, so call it on an `SQLRunner`'s thread.
@@ -92,7 +91,6 @@ public enum GaleraProbe {
         seen.threads = variables.number("parallel_threads")
         seen.domainThreads = variables.number("domain_threads")
         seen.galeraThreads = variables.number("galera_threads")
-        seen.poolPages = variables.number("pool_pages")
         seen.groups = channel.number("Slave_Transactional_Groups")
         seen.retriedGroups = channel.number("Retried_transactions")
         if !["optimistic", "aggressive"].contains(variables.text("parallel_mode")) {
@@ -103,8 +101,9 @@ public enum GaleraProbe {
             seen.obstacle = .noRetries
         }
         if seen.usableThreads > 0 {
-            let reads: [String: String] = try DatabaseProbe.status(session, like: "Innodb_buffer_pool_reads")
-            seen.pageReads = reads.values.first.flatMap { UInt64($0) } ?? 0
+            let pool = ServerVariableValues(try DatabaseProbe.status(session, like: "Innodb_buffer_pool_%"))
+            seen.pageReads = pool.number("Innodb_buffer_pool_reads")
+            seen.evictedPages = pool.number("Innodb_buffer_pool_pages_lru_freed")
         }
         return seen
     }

@@ -26,12 +26,12 @@ import Testing
             try ColdData.slowDownDisks(in: lab.folder)
             try lab.start()
             let (source, standby) = (lab.a.nodes[0], lab.agentB)
-            try ApplyWorkload.cascades.prepare(source.client(), scale: 0.3)
+            try ApplyWorkload.cascades.prepare(source.client(), scale: Self.scale)
             try source.execute(
                 "USE shop", "CREATE TABLE tags (name VARCHAR(9) COLLATE utf8mb4_general_ci PRIMARY KEY, n INT)",
                 "CREATE TABLE gate (id INT PRIMARY KEY)")
             try lab.waitUntilEqualPositions(from: lab.a)
-            let holder = try #require(try lab.nodeInUse(standby))
+            var holder = lab.b.nodes[0]
             func counter(_ name: String) throws -> Int {
                 try Int(holder.execute("SHOW SLAVE 'wolfscale' STATUS").dictionaries.first?[name] ?? "") ?? 0
             }
@@ -40,7 +40,6 @@ import Testing
                     "SELECT ID FROM information_schema.PROCESSLIST WHERE COMMAND = 'Slave_worker' AND STATE LIKE '\(state)%'"
                 ).rows.compactMap { $0[0] }
             }
-            let blocker = try holder.administrator()
             /// The first transaction waits for a lock, so the later ones overtake it as far as they may.
             func applyBehindLock(_ round: Int, while body: () throws -> Void) throws {
                 standby.endAgent()
@@ -53,15 +52,21 @@ import Testing
                     try writer.query("INSERT INTO tags VALUES ('a\(id)', 0), ('A\(id - 20)', 1)")
                     try writer.query("DELETE FROM tags WHERE name = 'a\(id)'")
                 }
-                try blocker.query("BEGIN")
-                try blocker.query("SELECT * FROM shop.gate FOR UPDATE")
+                let blockers = try lab.b.nodes.map { try $0.administrator() }
+                for blocker in blockers {
+                    try blocker.query("BEGIN")
+                    try blocker.query("SELECT * FROM shop.gate FOR UPDATE")
+                }
                 try standby.start(.again)
                 try Lab.eventually("later batches are ready to commit") {
-                    try workers(in: "Waiting for prior transaction to commit").count >= 8
-                        && standby.metric("wolfscale_bridge_channel_parallel") == 1
+                    holder = try lab.nodeInUse(standby) ?? holder
+                    let ready = try workers(in: "Waiting for prior transaction to commit")
+                    guard ready.count >= 8 else { throw LabError("only \(ready.count) are") }
+                    return true
                 }
+                #expect(try standby.metric("wolfscale_bridge_channel_parallel") == 1)
                 try body()
-                try blocker.query("ROLLBACK")
+                for blocker in blockers { blocker.close() }
                 try lab.waitUntilEqualPositions(from: lab.a)
             }
 

@@ -21,7 +21,7 @@ struct ApplierLoadEstimator {
     private static let entriesMin: UInt64 = 256
     /// At a site that applies so little, most page reads are those of its own clients, or of DDL.
     private static let measurementMax: Duration = .seconds(30)
-    /// The guess for a server that has read more pages than its buffer pool holds.
+    /// The guess for a server that has had to evict pages from its buffer pool.
     private static let coldPageReads: Double = 4
     /// More page reads would not change the batches, and the estimate would take longer to fall.
     private static let pageReadsMax: Double = 16
@@ -37,7 +37,7 @@ struct ApplierLoadEstimator {
 
     mutating func channelWillStart(on node: ApplierObservation, isParallel: Bool) {
         threads = isParallel ? node.usableThreads : 0
-        hasOutgrownPool = node.pageReads > node.poolPages
+        hasOutgrownPool = node.evictedPages > 0
         start = nil
     }
 
@@ -46,6 +46,7 @@ struct ApplierLoadEstimator {
 
     mutating func observe(_ node: ApplierObservation, applied: LSN, at now: Instant) {
         guard threads > 0 else { return }
+        hasOutgrownPool = node.evictedPages > 0
         let sample: Sample = Sample(appliers: node, applied: applied, time: now)
         guard let start, now - start.time <= Self.measurementMax, applied >= start.applied,
             node.pageReads >= start.appliers.pageReads, node.groups >= start.appliers.groups,
