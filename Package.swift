@@ -342,7 +342,7 @@ let package = Package(
             swiftSettings: strict),
         .testTarget(
             name: "DataTransferTests",
-            dependencies: ["ClusterCore", "Cryptography", "DataTransfer", "LabSupport", "MariaDBClient"],
+            dependencies: ["ClusterCore", "Cryptography", "DataTransfer", "LabSupport", "MariaDBClient", "Platform"],
             swiftSettings: strict),
         .testTarget(
             name: "ReplicationTests",

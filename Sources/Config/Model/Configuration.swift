@@ -152,6 +152,7 @@ package struct Configuration: Sendable, Equatable {
         package var batchApply = true
         package var batchOrdinaryServer: Bool = false
         package var rowCheck: RowCheckMode = .repair
+        package var compareSessions: Int = 4
         package var serviceAccounts: [String] = []
         /// The port on which the agent receives a donor's state transfer; 0 for any free one.
         package var transferPort: Int = 0

@@ -279,6 +279,10 @@ extension SettingDefinition {
             "galera.row_check", \.galera.rowCheck,
             "repair: a standby site reads back the rows that it has applied, and repairs those that differ; report: it only reports them; off: it does not read them back."
         ),
+        .integer(
+            "galera.compare_sessions", \.galera.compareSessions, 1...32,
+            "How many sessions read a node of this site at once for a resynchronisation, for `wolfscale verify` and for a drill's snapshot. A busy node of the primary site is read in one session."
+        ),
         .list(
             "galera.service_accounts", \.galera.serviceAccounts,
             "Accounts that this site keeps when it receives a copy or a restore, in addition to those that the agent detects. Write USER or USER@HOST. A leading ! excludes a detected account."

@@ -16,13 +16,14 @@ package struct SnapshotGuard: Sendable {
         'Waiting for schema metadata lock') AND USER <> 'system user'
         """
 
-    /// Call this before `reader` reads a table. Blocks.
-    package init(_ reader: SQLSession) throws(SQLError) {
-        let id: UInt = reader.threadID
+    /// Call this before any of the sessions reads a table. If one of them ends, the guard ends all. Blocks.
+    package init(_ readers: [SQLSession]) throws(SQLError) {
+        let isReader: SQL = "ID IN (\(readers.map { "\($0.threadID)" }.joined(separator: ", ")))"
         let seconds: Int = GuardStatement.waitSecondsMax
-        let disconnect: SQL = GuardStatement.disconnecting("\(id)")
-        // The reader must not continue unguarded. The statements in `earlier` cannot be waiting for it.
-        statement = try GuardStatement(at: reader.configuration, didEnd: { reader.interrupt() }) { pinged in
+        let disconnect: SQL = readers.map { GuardStatement.disconnecting("\($0.threadID)") }.joined(separator: " ")
+        let interrupt: @Sendable () -> Void = { for reader in readers { reader.interrupt() } }
+        // The readers must not continue unguarded. The statements in `earlier` cannot be waiting for them.
+        statement = try GuardStatement(at: readers[0].configuration, didEnd: interrupt) { pinged in
             """
             BEGIN NOT ATOMIC /* wolfscale snapshot guard */
               DECLARE earlier, reason TEXT;
@@ -32,10 +33,10 @@ package struct SnapshotGuard: Sendable {
               WHILE reason IS NULL DO
                 DO SLEEP(0.25);
                 SET reason = (SELECT CASE
-                  WHEN NOT SUM(ID = \(id)) THEN ''
-                  WHEN SUM(ID = \(id) AND COMMAND = 'Killed') THEN 'the snapshot was aborted, usually in favour of DDL'
+                  WHEN SUM(\(isReader)) < \(readers.count) THEN ''
+                  WHEN SUM(\(isReader) AND COMMAND = 'Killed') THEN 'the snapshot was aborted, usually in favour of DDL'
                   WHEN NOT SUM(ID = \(pinged)) THEN 'the snapshot was ended, because the agent was frozen or cut off'
-                  WHEN SUM(ID <> \(id) AND TIME >= \(seconds) AND \(Self.isWaiting)
+                  WHEN SUM(NOT \(isReader) AND TIME >= \(seconds) AND \(Self.isWaiting)
                       AND NOT FIND_IN_SET(QUERY_ID, earlier))
                     THEN 'the snapshot was ended, because a statement had waited \(seconds) s for a table lock'
                   END FROM information_schema.PROCESSLIST);
@@ -53,6 +54,6 @@ package struct SnapshotGuard: Sendable {
         return SQLError(kind: .lost, message: reason)
     }
 
-    /// Call this after closing the reader.
+    /// Call this after closing the readers.
     package func end() { statement.end() }
 }

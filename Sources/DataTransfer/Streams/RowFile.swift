@@ -89,6 +89,11 @@ package final class RowFile: @unchecked Sendable {
     /// Appends the last record, and returns when the whole file is on disk.
     package func finish(with record: [UInt8]) throws {
         try write(Self.bytes(of: append(record[...])))
+        try sync()
+    }
+
+    /// Returns when all records so far are on disk. May be called from any thread.
+    package func sync() throws {
         guard fsync(file.number) == 0 else { throw Self.failure(path, "written", errno) }
     }
 

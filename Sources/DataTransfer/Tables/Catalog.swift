@@ -44,7 +44,7 @@ extension SQLSession {
 }
 
 /// A table, view or sequence as `information_schema.TABLES` lists it.
-package struct TableCatalogEntry {
+package struct TableCatalogEntry: Sendable {
     package var schema: String
     package var name: String
     /// The server's estimate of the size of the rows.
@@ -84,12 +84,13 @@ package struct TableCatalogEntry {
         }
     }
 
-    /// Lists everything outside the system databases, sorted by name.
-    package static func all(_ session: SQLSession) throws(SQLError) -> [TableCatalogEntry] {
-        try session.query(
+    /// Lists everything outside the system databases, or only one table, sorted by name.
+    package static func all(_ session: SQLSession, only: TableName? = nil) throws(SQLError) -> [TableCatalogEntry] {
+        let condition: SQL = only.map { " WHERE \(TableNameRange(only: .init($0)).condition())" } ?? ""
+        return try session.query(
             """
             SELECT TABLE_SCHEMA, TABLE_NAME, DATA_LENGTH, ENGINE, TABLE_TYPE, CREATE_TIME \
-            FROM information_schema.TABLES ORDER BY 1, 2
+            FROM information_schema.TABLES\(condition) ORDER BY 1, 2
             """
         ).rows.compactMap { row in
             guard let schema = row[0], let name = row[1], !SystemSchemasAndAccounts.isDatabase(schema) else {

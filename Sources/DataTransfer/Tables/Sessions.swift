@@ -1,6 +1,7 @@
 import ClusterCore
 import MariaDBClient
 import Platform
+import Synchronization
 
 /// Session settings for copying and comparing, which must not depend on a server's global settings.
 package enum DataCopySessionSettings {
@@ -43,47 +44,80 @@ extension SQLSession {
     }
 }
 
-/// A session that sees all rows as of one transaction, until it is closed, or its ``SnapshotGuard`` ends it.
+/// One or more sessions that see all rows as of one transaction, until they are closed, or their ``SnapshotGuard`` ends
+/// them.
 package final class ConsistentReadSession: Sendable {
     package let position: GTIDPosition
-    private let runner: SQLRunner
+    private let runners: [SQLRunner]
+    /// The runners without a call, and the calls that wait for one.
+    private let pool: Mutex<(idle: [SQLRunner], waiting: [CheckedContinuation<SQLRunner, Never>])>
     private let login: SQLConfiguration
     private let snapshotGuard: SnapshotGuard
 
-    package init(_ login: SQLConfiguration) async throws(SQLError) {
+    package var sessionCount: Int { runners.count }
+
+    /// - Parameter sessions: How many reads may run at once. A server that is busy, or short of connections, gets fewer.
+    package init(_ login: SQLConfiguration, sessions: Int = 1) async throws(SQLError) {
         var login = login
         login.initStatements += [
             DataCopySessionSettings.statement,
             "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ",
         ]
-        let runner = SQLRunner(login, deadline: .seconds(60), name: "snapshot", keepsTransactions: true)
-        do throws(SQLError) {
-            (position, snapshotGuard) = try await runner.run { session throws(SQLError) in
-                let snapshotGuard: SnapshotGuard = try SnapshotGuard(session)
-                try session.query("START TRANSACTION WITH CONSISTENT SNAPSHOT")
-                try session.query("SET @wolfscale_snapshot = 1")
-                guard let position = try Self.position(of: session, mayRaisePacketLimit: true) else {
-                    throw SQLError(
-                        kind: .client,
-                        message: "the server does not report its binlog position; check that log_bin is on there")
-                }
-                return (position, snapshotGuard)
-            }
-        } catch {
-            runner.close()
-            throw error
+        let all: [SQLRunner] = (0..<sessions).map { _ in
+            SQLRunner(login, deadline: .seconds(60), name: "snapshot", keepsTransactions: true)
         }
-        (self.runner, self.login) = (runner, login)
+        var used: [Int] = []
+        defer { for index in all.indices where !used.contains(index) { all[index].close() } }
+        var opened: [SQLSession] = [try await all[0].run { $0 }]
+        while opened.count < sessions, let session = try? await all[opened.count].run({ $0 }) { opened.append(session) }
+        // The other runners are idle, so the first one's thread may use their sessions.
+        (used, position, snapshotGuard) = try await all[0].run { [opened] _ throws(SQLError) in try Self.begin(opened) }
+        runners = used.map { all[$0] }
+        pool = Mutex((runners, []))
+        self.login = login
+    }
+
+    private static func begin(_ sessions: [SQLSession]) throws(SQLError) -> ([Int], GTIDPosition, SnapshotGuard) {
+        let used: [Int] = try SharedSnapshot.begin(in: sessions)
+        let snapshotGuard: SnapshotGuard = try SnapshotGuard(used.map { sessions[$0] })
+        for index in used { try sessions[index].query("SET @wolfscale_snapshot = 1") }
+        guard let position = try position(of: sessions[used[0]], mayRaisePacketLimit: true) else {
+            throw SQLError(
+                kind: .client,
+                message: "the server does not report its binlog position; check that log_bin is on there")
+        }
+        return (used, position, snapshotGuard)
     }
 
     package func close() {
-        runner.close()
+        for runner in runners { runner.close() }
         snapshotGuard.end()
     }
 
-    /// Runs queries in the snapshot. Throws if its transaction has ended, which a DDL statement can cause.
+    /// Runs queries in the snapshot, in the next session that is idle. Throws if its transaction has ended, which a
+    /// DDL statement can cause.
     package func read<Value: Sendable>(
         _ body: @escaping @Sendable (SQLSession) throws(SQLError) -> Value
+    ) async throws(SQLError) -> Value {
+        let runner: SQLRunner = await withCheckedContinuation { call in
+            pool.withLock { pool in
+                if let idle = pool.idle.popLast() { call.resume(returning: idle) } else { pool.waiting.append(call) }
+            }
+        }
+        defer {
+            pool.withLock { pool in
+                if pool.waiting.isEmpty {
+                    pool.idle.append(runner)
+                } else {
+                    pool.waiting.removeFirst().resume(returning: runner)
+                }
+            }
+        }
+        return try await read(on: runner, body)
+    }
+
+    private func read<Value: Sendable>(
+        on runner: SQLRunner, _ body: @escaping @Sendable (SQLSession) throws(SQLError) -> Value
     ) async throws(SQLError) -> Value {
         try await runner.run { [snapshotGuard] session throws(SQLError) in
             let value: Value
@@ -104,9 +138,11 @@ package final class ConsistentReadSession: Sendable {
 
     /// Computes the checksum of a whole table in the snapshot, as a ``YieldingScan``.
     package func wholeChecksum(of table: TableChecksumQueries, clock: any NodeClock) async throws -> [ChecksumResult] {
-        let rows: [[String?]] = try await YieldingScan.run(table.wholeChecksum, on: runner, login: login, clock: clock)
-            .rows
-        return try await read { _ in rows.map { ChecksumResult([""] + $0) } }
+        let rows: [[String?]] = try await YieldingScan.run(
+            table.wholeChecksum, on: runners[0], login: login, clock: clock
+        )
+        .rows
+        return try await read(on: runners[0]) { _ in rows.map { ChecksumResult([""] + $0) } }
     }
 
     /// The GTID position of a session's consistent snapshot.

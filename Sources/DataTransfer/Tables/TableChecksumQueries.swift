@@ -12,8 +12,8 @@ package struct TableChecksumQueries: Codable, Sendable, Equatable {
         fileprivate var quoted: SQL { SQL(identifier: name) }
     }
 
-    /// The primary keys above `after`, up to and including `through`. Each bound is a list of SQL literals; nil means
-    /// unbounded.
+    /// The primary keys above `after`, up to and including `through`. Each bound is a list of SQL literals for the
+    /// key's first columns; nil means unbounded.
     package struct Range: Codable, Sendable, Equatable {
         package var after: [String]?
         package var through: [String]?
@@ -74,6 +74,19 @@ package struct TableChecksumQueries: Codable, Sendable, Equatable {
     package func prefix(_ rows: Int, of range: Range, _ session: SQLSession) throws(SQLError) -> Range {
         let end = try session.query(boundary(of: range, rows: rows)).rows.first?.compactMap { $0 }
         return Range(after: range.after, through: end ?? range.through)
+    }
+
+    /// Divides a table of this size into consecutive ranges that several sessions can read at once.
+    package func slices(ofBytes bytes: UInt64, _ session: SQLSession) throws(SQLError) -> [Range] {
+        let count: Int = TableKeySplitter.sliceCount(forBytes: bytes)
+        guard hasKey, count > 1,
+            let splitter = try TableDefinition.read(tableName, session).flatMap(TableKeySplitter.init)
+        else { return [Range()] }
+        let bounds: [[String]?] = try splitter.bounds(
+            slices: count, reading: keyLiterals[0], literal: { SQL(unchecked: String(decoding: $0, as: UTF8.self)) },
+            session
+        ).map { [String(decoding: $0, as: UTF8.self)] }
+        return zip([nil] + bounds, bounds + [nil]).map { Range(after: $0, through: $1) }
     }
 
     package func checksum(of range: Range, run: String, item: String) -> SQL {

@@ -2,24 +2,31 @@ import ClusterCore
 import DataTransfer
 import Foundation
 import MariaDBClient
+import Orphans
 import Synchronization
 
 /// Reads all that a Galera node holds, as of one transaction, without locks.
 ///
-/// It has one user at a time. Only ``interrupt()`` may be called from any thread.
+/// It has one user at a time. Only ``interrupt()`` and ``read(_:in:isLastRead:_:)`` may be called from any thread.
 final class SiteCopyReader: @unchecked Sendable {
     let position: GTIDPosition
     private let session: SQLSession
-    private let snapshot: SQLSession
+    /// Guards ``session`` while several snapshots are read.
+    private let sessionLock: NSLock = NSLock()
+    /// One or more sessions that see the same rows.
+    let snapshots: [SQLSession]
     private let snapshotGuard: SnapshotGuard
     let definitions: SiteDefinitions
     /// Messages about what cannot be read or reproduced.
     let notes: [String]
     private let timeZones: TimeZoneTables?
     private let volatile: VolatileTables
+    private let isInterrupted: Atomic<Bool> = Atomic(false)
 
     /// Opens the snapshot.
-    init(_ login: SQLConfiguration, volatile: VolatileTables = VolatileTables()) throws {
+    ///
+    /// - Parameter sessions: How many ``snapshots`` are wanted. A node that is busy, or short of connections, gets fewer.
+    init(_ login: SQLConfiguration, volatile: VolatileTables = VolatileTables(), sessions: Int = 1) throws {
         var login = login
         login.connectTimeout = .seconds(5)
         login.initStatements.append(DataCopySessionSettings.statement)
@@ -30,16 +37,19 @@ final class SiteCopyReader: @unchecked Sendable {
         let limits: [String] = try SiteCopyLimits.ofTables(session)
         // The snapshot does not cover these tables. Rows that were read after it could come again from the log.
         timeZones = try TimeZoneTables(readFrom: session)
-        (snapshot, snapshotGuard, position, definitions) = try Self.begin(session)
+        (snapshots, snapshotGuard, position, definitions) = try Self.begin(session, sessions: sessions)
         notes = definitions.notes + limits
     }
 
-    func interrupt() { for session in [session, snapshot] { session.interrupt() } }
+    func interrupt() {
+        isInterrupted.store(true, ordering: .relaxed)
+        for session in [session] + snapshots { session.interrupt() }
+    }
 
     private static let attemptsMax = 10
 
     func close() {
-        for session in [session, snapshot] { session.close() }
+        for session in [session] + snapshots { session.close() }
         snapshotGuard.end()
     }
 
@@ -70,40 +80,79 @@ final class SiteCopyReader: @unchecked Sendable {
 
     func sequenceValues() throws(SQLError) -> [NonTableSchemaObject] { try definitions.sequenceValues(session) }
 
-    /// Lets `read` query each table in the snapshot, and then closes the snapshot.
-    ///
+    func cascadingKeys() throws(SQLError) -> [CascadingForeignKey] {
+        try TableDefinitionCache.readCascadingKeys(session)
+    }
+
     /// DDL on a table that is yet to be read fails the copy, so the tables that are quick to read or likely to change
     /// come first. So do those outside InnoDB, which the snapshot does not cover.
-    func forEachTable(_ read: (TableCatalogEntry, _ creation: NonTableSchemaObject, SQLSession) throws -> Void) throws {
-        func rank(_ table: TableCatalogEntry) -> (Int, UInt64) {
-            (volatile.contains(table.tableName) || table.engine != "InnoDB" ? 0 : 1, table.bytes)
+    var tablesInReadingOrder: [SiteDefinitions.CreatedTable] {
+        let ranked: [(rank: (Int, UInt64), table: SiteDefinitions.CreatedTable)] = definitions.tablesWithRows.map {
+            ((volatile.contains($0.entry.tableName) || $0.entry.engine != "InnoDB" ? 0 : 1, $0.entry.bytes), $0)
         }
+        return ranked.sorted { $0.rank < $1.rank }.map(\.table)
+    }
+
+    /// Lets `read` query each table in the snapshot, and then closes the snapshot.
+    func forEachTable(_ read: (TableCatalogEntry, _ creation: NonTableSchemaObject, SQLSession) throws -> Void) throws {
         defer {
-            snapshot.close()
+            for snapshot in snapshots { snapshot.close() }
             snapshotGuard.end()
         }
-        try snapshot.query("SAVEPOINT unlocked")
-        for (table, creation) in definitions.tablesWithRows.sorted(by: { rank($0.0) < rank($1.0) }) {
-            do {
-                try read(table, creation, snapshot)
-                // The server does not report every change, such as an instant ALTER or two tables that swap names.
-                guard try table.isCurrent(session),
-                    SiteDefinitions.isSameTable(creation, try SiteDefinitions.creation(of: table, session))
-                else { throw SQLError(kind: .client, message: "the table was altered or replaced during the copy") }
-                // This releases the table's metadata lock, over which later DDL would abort the snapshot.
-                try snapshot.query("ROLLBACK TO SAVEPOINT unlocked")
-            } catch let error as SQLError {
-                volatile.insert(table.tableName)
-                let prefix: String = "cannot copy the table \(table.description): "
-                if error.isDamage { throw DataTransferError(prefix + "\(error.advisingRepair(of: table, session))") }
-                throw TransientCopyError(prefix + "\(snapshotGuard.explaining(error))")
-            }
+        for table in tablesInReadingOrder {
+            try self.read(table, in: snapshots[0]) { try read(table.entry, table.creation, snapshots[0]) }
         }
     }
 
+    /// Lets `body` query one table in one of the ``snapshots``. What it has read counts only if this returns, and if the
+    /// table's last read has too.
+    func read(
+        _ created: SiteDefinitions.CreatedTable, in snapshot: SQLSession, isLastRead: Bool = true,
+        _ body: () throws -> Void
+    ) throws {
+        let table: TableCatalogEntry = created.entry
+        do {
+            try body()
+            // The server does not report every change, such as an instant ALTER or two tables that swap names.
+            guard try !isLastRead || isCurrent(created) else {
+                throw SQLError(kind: .client, message: "the table was altered or replaced during the copy")
+            }
+            // This releases the table's metadata lock, over which later DDL would abort the snapshot.
+            try snapshot.query("ROLLBACK TO SAVEPOINT unlocked")
+        } catch let error as SQLError {
+            if !isInterrupted.load(ordering: .relaxed) { volatile.insert(table.tableName) }
+            let prefix: String = "cannot copy the table \(table.description): "
+            if error.isDamage { throw DataTransferError(prefix + "\(error.advisingRepair(of: table, session))") }
+            throw TransientCopyError(prefix + "\(snapshotGuard.explaining(error))")
+        }
+    }
+
+    private func isCurrent(_ table: SiteDefinitions.CreatedTable) throws -> Bool {
+        try sessionLock.withLock {
+            try table.entry.isCurrent(session)
+                && SiteDefinitions.isSameTable(table.creation, try SiteDefinitions.creation(of: table.entry, session))
+        }
+    }
+
+    private static func openSnapshots(_ count: Int, _ server: SQLConfiguration) throws(SQLError) -> [SQLSession] {
+        var login: SQLConfiguration = server
+        // With binary logging, a Galera node keeps metadata locks after ROLLBACK TO SAVEPOINT.
+        login.initStatements +=
+            TableRowDumper.settings + [
+                "SET SESSION sql_log_bin = 0, idle_transaction_timeout = 86400",
+                "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ",
+            ]
+        let opened: [SQLSession] = [try SQLSession(login)] + (1..<count).compactMap { _ in try? SQLSession(login) }
+        let used: [Int] = try SharedSnapshot.begin(in: opened)
+        for index in opened.indices {
+            if used.contains(index) { try opened[index].query("SAVEPOINT unlocked") } else { opened[index].close() }
+        }
+        return used.map { opened[$0] }
+    }
+
     /// Opens the snapshot. It does not cover definitions, so they are read before and after, until both reads agree.
-    private static func begin(_ session: SQLSession) throws -> (
-        SQLSession, SnapshotGuard, GTIDPosition, SiteDefinitions
+    private static func begin(_ session: SQLSession, sessions: Int) throws -> (
+        [SQLSession], SnapshotGuard, GTIDPosition, SiteDefinitions
     ) {
         let login = session.configuration
         var before = try SiteDefinitions(session)
@@ -111,11 +160,9 @@ final class SiteCopyReader: @unchecked Sendable {
         defer { implicit.close() }
         for _ in 0..<Self.attemptsMax {
             try implicit.annotate(&before)
-            // With binary logging, a Galera node keeps metadata locks after ROLLBACK TO SAVEPOINT.
-            let settings = TableRowDumper.settings + ["SET SESSION sql_log_bin = 0, idle_transaction_timeout = 86400"]
-            let snapshot = try SQLSession.snapshot(login, settings: settings)
-            let snapshotGuard: SnapshotGuard = try SnapshotGuard(snapshot)
-            guard let position = try ConsistentReadSession.position(of: snapshot, mayRaisePacketLimit: true) else {
+            let snapshots: [SQLSession] = try openSnapshots(sessions, login)
+            let snapshotGuard: SnapshotGuard = try SnapshotGuard(snapshots)
+            guard let position = try ConsistentReadSession.position(of: snapshots[0], mayRaisePacketLimit: true) else {
                 throw DataTransferError(
                     "\(login.address) does not report its binlog position; set log_bin and log_slave_updates there"
                 )
@@ -123,9 +170,9 @@ final class SiteCopyReader: @unchecked Sendable {
             var after = try SiteDefinitions(session)
             if after == before {
                 try implicit.annotate(&after)
-                return (snapshot, snapshotGuard, position, after)
+                return (snapshots, snapshotGuard, position, after)
             }
-            snapshot.close()
+            for snapshot in snapshots { snapshot.close() }
             snapshotGuard.end()
             before = after
         }
