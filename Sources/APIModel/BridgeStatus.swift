@@ -224,7 +224,7 @@ public struct SiteDataReloadStatus: Sendable, Hashable, Codable {
     public var totalBytes: UInt64 = 0
     /// The compressed bytes received over the link for the reload.
     public var receivedBytes: UInt64 = 0
-    /// An estimate of the time that the rest of the rows will take; nil unless rows are being loaded.
+    /// An estimate of the time that the rest of the rows will take; nil unless rows are being loaded or compared.
     public var secondsLeft: Int?
     /// Why the last reload attempt failed. It is retried while `state` is `running`.
     @ExplicitJSONNull public var failure: String?
@@ -252,6 +252,7 @@ public struct SiteDataReloadStatus: Sendable, Hashable, Codable {
         if let resync, resync.sentBytes > 0 {
             return "\(step) (rows to remove: \(resync.removedRows), rows to write: \(resync.writtenRows), "
                 + "over the link: \((resync.sentBytes + receivedBytes) >> 20) MB)"
+                + TransferEstimate.suffix(secondsLeft)
         }
         let total = max(totalBytes, copiedBytes)
         return "\(step): \(copiedBytes >> 20) of about \(total >> 20) MB (\(receivedBytes >> 20) MB over the link)"

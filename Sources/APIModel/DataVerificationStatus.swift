@@ -85,10 +85,13 @@ public struct DataVerificationStatus: Sendable, Hashable, Codable {
     public var repaired: [RowDifference]?
     /// The Galera nodes whose definitions were compared, but not their rows.
     public var nodesLeft: [String]?
+    /// On a bridge, an estimate of the time that the rest of the rows will take on the nodes that are being compared.
+    public var secondsLeft: Int?
 
     enum CodingKeys: String, CodingKey {
         case id, table, tables, skipped, differences, definitions, failure, repaired
         case nodesLeft = "nodes_left"
+        case secondsLeft = "seconds_left"
         case finishedAt = "finished_at"
         case completeAt = "complete_at"
         case differedAt = "differed_at"

@@ -91,6 +91,8 @@ public struct DrillStatus: Sendable, Hashable, Codable {
     /// Why the drill has ended, such as `its time limit expired`.
     public var endReason: String?
     public var seconds: Seconds = Seconds()
+    /// An estimate of the time that saving the site's data, or comparing the sites, will still take.
+    public var secondsLeft: Int?
     public var discarded: Discarded?
     /// Whether the sites were equal afterwards; nil if they were not compared.
     public var sitesEqual: Bool?
@@ -106,6 +108,7 @@ public struct DrillStatus: Sendable, Hashable, Codable {
         case finishedAt = "finished_at"
         case endReason = "end_reason"
         case sitesEqual = "sites_equal"
+        case secondsLeft = "seconds_left"
     }
 
     public init() {}

@@ -66,16 +66,18 @@ package final class DataVerificationRunner {
 
     /// Starts a verification with empty findings. One in progress is cancelled, and is waited for.
     ///
-    /// - Parameter definitions: The initial value in the status, where nil means that definitions were not compared.
+    /// - Parameters:
+    ///   - id: That of an interrupted verification which this one continues.
+    ///   - definitions: The initial value in the status, where nil means that definitions were not compared.
     package func start(
-        definitions: [DataVerificationStatus.SchemaDifference]? = nil, _ work: @escaping Job.Work,
+        id: String? = nil, definitions: [DataVerificationStatus.SchemaDifference]? = nil, _ work: @escaping Job.Work,
         onFailure: @escaping Job.FailureHandler
     ) {
         var fresh = DataVerificationStatus(
             table: "", finishedAt: status.finishedAt, completeAt: status.completeAt, differedAt: status.differedAt,
             definitions: definitions)
         startCount += 1
-        fresh.id = "\(Int64(clock.date.timeIntervalSince1970 * 1_000))-\(startCount)"
+        fresh.id = id ?? "\(Int64(clock.date.timeIntervalSince1970 * 1_000))-\(startCount)"
         (status, isRunning) = (fresh, true)
         job.start { [self, fresh] in
             while isBusy { try await clock.sleep(for: Self.pollInterval) }

@@ -160,7 +160,7 @@ enum OpenAPISchemas {
             "complete_at":{"type":["string","null"]},"differed_at":{"type":["string","null"]},
             "tables":{"type":"integer"},"skipped":{"type":"array","items":{"type":"string"}},
             "differences":{"type":"array","items":{"type":"object"}},"nodes_left":{"type":"array","items":{"type":"string"}},
-            "repaired":{"type":"array","items":{"type":"object"}},
+            "repaired":{"type":"array","items":{"type":"object"}},"seconds_left":{"type":"integer"},
             "definitions":{"type":["array","null"],"items":{"type":"object","properties":{"node":{"type":"string"},
             "name":{"type":"string"},"leader":{"type":["string","null"]},"member":{"type":["string","null"]},
             "text":{"type":"string"}}}},"failure":{"type":["string","null"]}}},
@@ -185,6 +185,7 @@ enum OpenAPISchemas {
                 "discarding":{"type":"number"},"catching_up":{"type":"number"},"comparing":{"type":"number"}}},
             "discarded":{"type":"object","properties":{"row_changes":{"type":"integer"},"statements":{"type":"integer"},
                 "tables_scanned":{"type":"integer"},"tables_reloaded":{"type":"integer"}}},
+            "seconds_left":{"type":"integer"},
             "sites_equal":{"type":"boolean"},"notes":{"type":"array","items":{"type":"string"}},"failure":{"type":"string"}}},
         "DelayForward": {"type":"object","description":"Exactly one of the fields.","properties":{
             "before_gtid":{"type":"string"},"before_time":{"type":"string","format":"date-time"}},

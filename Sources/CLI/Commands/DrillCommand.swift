@@ -124,11 +124,11 @@ extension DrillStatus {
     fileprivate var step: String {
         switch state {
         case .none: "this site has had no drill; for a drill at another site, run this command there"
-        case .preparing: "saving this site's data"
+        case .preparing: "saving this site's data" + TransferEstimate.suffix(secondsLeft)
         case .open: "open for test clients"
         case .discarding: "discarding the drill's writes"
         case .catchingUp: "catching up with the log"
-        case .comparing: "comparing the sites"
+        case .comparing: "comparing the sites" + TransferEstimate.suffix(secondsLeft)
         case .finished: "finished"
         }
     }

@@ -81,7 +81,8 @@ struct VerifyCommand: AsyncParsableCommand {
             }
             if let table = status.table {
                 hasBegun = true
-                return .running(table.isEmpty ? nil : "comparing \(table)")
+                return .running(
+                    table.isEmpty ? nil : "comparing \(table)" + TransferEstimate.suffix(status.secondsLeft))
             }
             let hasFinished: Bool = status.finishedAt != nil && status.finishedAt != started.finishedAt
             return hasFinished || status.failure != nil ? .ended(status) : .missing(lost)

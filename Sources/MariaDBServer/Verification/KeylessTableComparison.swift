@@ -121,7 +121,7 @@ final class FollowerSnapshotResponder: UsesMariaDBSupervisor {
         do {
             switch request {
             case .hold: try pauseApplier()
-            case .look(let lsn, let text):
+            case .look(let lsn, let text, _):
                 guard let gtid = GTID(text) else { return .refused(reason: "\(text) is not a GTID") }
                 try await openSnapshot(through: lsn, gtid)
             case .wholeSum(let table):

@@ -179,7 +179,8 @@ package enum SiteComparisonRequest: Codable, Sendable {
     /// Pauses the standby site's applier.
     case hold
     /// Applies the log through this entry, whose transaction is `gtid`, takes a snapshot, and resumes applying.
-    case look(through: LSN, gtid: String)
+    /// `sessions` says how many checksums will be requested at once. An earlier release ignores it.
+    case look(through: LSN, gtid: String, sessions: Int? = nil)
     case sum(TableChecksumQueries, TableChecksumQueries.Range)
     case rows(TableChecksumQueries, TableChecksumQueries.Range)
     /// Fetches the checksum of a table without a key. The answer is empty until the scan is complete.

@@ -26,6 +26,9 @@ final class CrossSiteDataCheck: DataVerificationBackend, GaleraSiteComponent {
     private var findingsReadAt: ClusterCore.Instant = .zero
     private lazy var rotation: NodeRotation =
         loadState(Self.rotationKey, "cannot read which Galera node was compared last") ?? NodeRotation()
+    /// The verification during which the agent has stopped, until it continues.
+    private lazy var interrupted: VerificationCheckpoint? = VerificationCheckpoint(interruptedAt: site)
+    private var checkpoint: VerificationCheckpoint?
     /// Whether a verification is due regardless of the schedule.
     private var isRequested: Bool = false
     /// The tables that an ALTER TABLE may have filled differently at each site, and that are yet to be compared.
@@ -61,21 +64,32 @@ final class CrossSiteDataCheck: DataVerificationBackend, GaleraSiteComponent {
         logger.notice("comparing \(table) at all sites: its ALTER TABLE may have filled the rows differently at each")
     }
 
-    func stop() { verifier.job.cancel() }
+    func stop() {
+        checkpoint.take()?.save()
+        verifier.job.cancel()
+    }
 
     /// The interval of scheduled verifications; 0 if there are none.
     var intervalHours: Int { standbys.isEmpty ? 0 : configuration.database.verifyHours }
 
     /// Starts a scheduled verification when it is due, and all standby sites replicate. Called periodically.
     func reconcile() {
+        if interrupted?.isOutdated == true { interrupted.take()?.remove() }
         guard case .sourcing(.running, _) = site.state else { return }
         verifier.failInheritedRun()
         withdrawSettledFindings()
         let hasSuspects: Bool = !suspects.isEmpty && !verifier.isRunning && clock.now >= suspectsDueAt
         guard !cluster.isPaused, continuity.unproven == nil,
-            hasSuspects || isRequested && !verifier.isRunning || verifier.isDue(everyHours: intervalHours),
+            interrupted != nil || hasSuspects || isRequested && !verifier.isRunning
+                || verifier.isDue(everyHours: intervalHours),
             standbys.allSatisfy({ cluster.recentReport(of: $0.number)?.database == .replica })
         else { return }
+        if let record = interrupted?.record, !isRequested {
+            logger.notice("the verification continues, and keeps the tables that it has found equal")
+            return start(
+                DataVerificationRequest(allNodes: record.allNodes), isScheduled: record.isScheduled,
+                continuing: interrupted)
+        }
         start(
             DataVerificationRequest(allNodes: hasSuspects), isScheduled: !hasSuspects,
             suspects: hasSuspects ? suspects : [])
@@ -114,13 +128,27 @@ final class CrossSiteDataCheck: DataVerificationBackend, GaleraSiteComponent {
     }
 
     /// - Parameter suspects: If there are any, only these tables are compared.
-    private func start(_ request: DataVerificationRequest, isScheduled: Bool, suspects: Set<ExactText> = []) {
+    private func start(
+        _ request: DataVerificationRequest, isScheduled: Bool, suspects: Set<ExactText> = [],
+        continuing: VerificationCheckpoint? = nil
+    ) {
         let selection: [String?] = suspects.isEmpty ? [request.table] : suspects.sorted().map(\.description)
         if selection == [nil] { isRequested = false }
         self.suspects.subtract(suspects)
-        verifier.start { [self] in
+        (interrupted.take() ?? checkpoint)?.remove()
+        // A repair is not continued without its administrator.
+        let progress: VerificationCheckpoint? =
+            selection != [nil] || request.repair == true
+            ? nil : continuing ?? VerificationCheckpoint(site, isScheduled: isScheduled, allNodes: request.allNodes)
+        checkpoint = progress
+        defer {
+            progress?.record.id = status.id
+            progress?.save()
+        }
+        verifier.start(id: continuing?.record.id) { [self] in
             var unchecked: Set<ExactText> = suspects
             defer {
+                if checkpoint === progress { checkpoint.take()?.remove() }
                 self.suspects.formUnion(unchecked)
                 suspectsDueAt = clock.now + (unchecked.isEmpty ? Self.resultReadDelay : Self.suspectRetryDelay)
             }
@@ -129,7 +157,8 @@ final class CrossSiteDataCheck: DataVerificationBackend, GaleraSiteComponent {
             let isInDoubt: Bool = request.table.flatMap { differences.ledger[$0] } != nil
             var options: SiteComparison.Options = SiteComparison.Options(
                 repairs: request.repair == true, share: isScheduled ? DataVerificationRunner.scheduledShare : 1,
-                mayLackTable: isInDoubt || !suspects.isEmpty)
+                mayLackTable: isInDoubt || !suspects.isEmpty,
+                sessions: isScheduled ? 1 : configuration.galera.compareSessions, checkpoint: progress)
             let others: [ComparedNodes] = try await SiteComparison.otherNodes(of: standbys, verifier, snapshots)
             let places: [String] = others.map { $0.place(primary: identity.nodeID) }
             options.places =

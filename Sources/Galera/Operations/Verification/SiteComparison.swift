@@ -25,6 +25,10 @@ final class SiteComparison: GaleraSiteComponent {
         /// differs on the node in use, and the primary site's other nodes only to settle a dispute. A repair then
         /// removes no row that may be the last right copy.
         var isRequested: Bool = false
+        /// How many sessions read each node at once.
+        var sessions: Int = 1
+        /// Set for a verification that survives restarts of the agents.
+        var checkpoint: VerificationCheckpoint?
     }
 
     let verifier: DataVerificationRunner
@@ -43,10 +47,6 @@ final class SiteComparison: GaleraSiteComponent {
 
     /// How long a pair of snapshots is used before it is renewed. A snapshot keeps InnoDB from purging old row versions.
     static let roundMax: Duration = .seconds(20)
-    /// The same for a comparison that sleeps between its rounds.
-    private static let pacedRound: Duration = .seconds(2)
-    private static let statementTarget: Duration = .milliseconds(200)
-    private static let failuresPerTableMax: Int = 3
 
     /// - Parameter only: The table to compare; nil for all.
     init(
@@ -58,7 +58,8 @@ final class SiteComparison: GaleraSiteComponent {
         self.options = options
         self.verifier = verifier
         self.snapshots = snapshots
-        let empty: ComparisonVerdict = ComparisonVerdict(table: only, beganAt: snapshots.cluster.last)
+        let empty: ComparisonVerdict = ComparisonVerdict(
+            table: only, beganAt: options.checkpoint?.record.beganAt ?? snapshots.cluster.last)
         verdicts = (empty, empty)
     }
 
@@ -187,7 +188,7 @@ final class SiteComparison: GaleraSiteComponent {
             for table in differing where !outvoted.contains(table) {
                 let before: DataVerificationStatus = verifier.status
                 let found: [TableChecksumQueries] = try await compare(
-                    [table], nodes, startingWith: snapshots.align(nodes))
+                    [table], nodes, startingWith: snapshots.align(nodes, sessions: options.sessions))
                 let agrees: Bool = found.isEmpty && verifier.status.tables > before.tables
                 verifier.status = before
                 guard agrees, let used = site.inUse else { continue }
@@ -205,7 +206,7 @@ final class SiteComparison: GaleraSiteComponent {
         _ nodes: ComparedNodes, drift: [SchemaAndGrantDefinitions.Difference],
         except excluded: [TableChecksumQueries] = []
     ) async throws -> [TableChecksumQueries] {
-        let snapshot: ConsistentReadSession = try await snapshots.align(nodes)
+        let snapshot: ConsistentReadSession = try await snapshots.align(nodes, sessions: options.sessions)
         let tables: [TableChecksumQueries]
         do {
             let drifted: TablesWithSchemaDrift = TablesWithSchemaDrift(names: Set(drift.map(\.object.exact)))
@@ -215,7 +216,16 @@ final class SiteComparison: GaleraSiteComponent {
             await snapshots.close(snapshot, nodes.standby)
             throw error
         }
-        return try await compare(tables.filter { !excluded.contains($0) }, nodes, startingWith: snapshot)
+        let left: Set<TableName> = Set(excluded.map(\.tableName))
+        let wanted: [TableChecksumQueries] = tables.filter { !left.contains($0.tableName) }
+        let place: String = nodes.place(primary: identity.nodeID)
+        let unread: [TableChecksumQueries] = wanted.filter {
+            options.checkpoint?.isEqual($0.tableName, at: place) != true
+        }
+        verifier.status.tables += wanted.count - unread.count
+        return try await compare(unread, nodes, startingWith: snapshot) { [options] in
+            options.checkpoint?.add($0.tableName, at: place)
+        }
     }
 
     /// Repairs the tables at the standby site if that was asked for, and returns those that still differ.
@@ -260,68 +270,24 @@ final class SiteComparison: GaleraSiteComponent {
 
     /// Closes the snapshots, and returns the tables whose rows differ.
     private func compare(
-        _ tables: [TableChecksumQueries], _ nodes: ComparedNodes, startingWith first: ConsistentReadSession
+        _ tables: [TableChecksumQueries], _ nodes: ComparedNodes, startingWith first: ConsistentReadSession,
+        didFindEqual: @escaping @NodeLoop (TableChecksumQueries) -> Void = { _ in }
     ) async throws -> [TableChecksumQueries] {
-        let round: Duration = options.share < 1 ? Self.pacedRound : Self.roundMax
-        var (snapshot, differing): (ConsistentReadSession, [TableChecksumQueries]) = (first, [])
-        var walk = TableRangeIterator(tables, rows: 1_000, limits: 500...200_000, target: Self.statementTarget)
-        var (failures, renewAt) = (0, clock.now + round)
-        while let table = walk.table, !Task.isCancelled {
-            if clock.now >= renewAt {
-                await snapshots.close(snapshot, nodes.standby)
-                if options.share < 1 { try await clock.sleep(for: round / options.share - round) }
-                snapshot = try await snapshots.align(nodes)
-                renewAt = clock.now + round
-                continue
+        let comparison: ParallelRowComparison = ParallelRowComparison(tables, nodes, options, verifier, snapshots)
+        comparison.didFinish = { [self] table, outcome in
+            guard case .skipped(let error) = outcome else {
+                verifier.status.tables += 1
+                if case .equal = outcome { didFindEqual(table) }
+                return
             }
-            verifier.status.table = table.description
-            do {
-                let begin = clock.now
-                let (range, differs) = try await compareNext(of: table, walk, nodes, snapshot)
-                if differs, differing.last != table { differing.append(table) }
-                walk.advance(past: range, took: clock.now - begin)
-                if range.through == nil { verifier.status.tables += 1 }
-                failures = 0
-            } catch {
-                // A DDL statement on the table ends both snapshots, so retry with new ones.
-                (failures, renewAt) = (failures + 1, .zero)
-                guard failures == Self.failuresPerTableMax || error is ComparisonRefused, !Task.isCancelled else {
-                    continue
-                }
-                verifier.skip("\(table.description): \(error)")
-                update(nodes) { verdict in
-                    verdict.skip(table.description)
-                    verdict.failure = verdict.failure ?? "\(error)"
-                }
-                if nodes.endpoint == nil { verdicts.primary.skip(table.description) }
-                walk.nextTable()
-                failures = 0
+            verifier.skip("\(table.description): \(error)")
+            update(nodes) { verdict in
+                verdict.skip(table.description)
+                verdict.failure = verdict.failure ?? "\(error)"
             }
+            if nodes.endpoint == nil { verdicts.primary.skip(table.description) }
         }
-        await snapshots.close(snapshot, nodes.standby)
-        try Task.checkCancellation()
-        return differing
-    }
-
-    /// Compares the walk's next range, and records its differences.
-    private func compareNext(
-        of table: TableChecksumQueries, _ walk: TableRangeIterator, _ nodes: ComparedNodes,
-        _ snapshot: ConsistentReadSession
-    ) async throws -> (TableChecksumQueries.Range, differs: Bool) {
-        let comparison = CrossSiteRowComparison(table: table, snapshot: snapshot) {
-            try await self.snapshots.ask($0, nodes.standby)
-        }
-        let id: String = nodes.memberID(primary: identity.nodeID)
-        guard table.hasKey else {
-            let differs: Bool = try await comparison.differsAsWhole(clock: clock)
-            if differs { verifier.recordDifference(in: table, at: id, endpoint: nodes.endpoint) }
-            return (TableChecksumQueries.Range(), differs)
-        }
-        let range: TableChecksumQueries.Range = try await comparison.prefix(walk.rows, of: walk.remainder)
-        guard try await comparison.differs(range) else { return (range, false) }
-        try await verifier.recordRows(
-            in: [range], of: table, at: id, endpoint: nodes.endpoint, mayVanish: false, using: comparison)
-        return (range, true)
+        return try await comparison.run(startingWith: first)
     }
 
     private func find(

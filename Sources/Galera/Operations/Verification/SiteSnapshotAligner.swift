@@ -47,7 +47,9 @@ final class SiteSnapshotAligner: GaleraSiteComponent {
 
     /// Opens snapshots of the same transaction at both sites, and returns this site's. Other comparisons wait until it is
     /// passed to ``close(_:_:)``.
-    func align(_ nodes: ComparedNodes, repairing table: TableChecksumQueries? = nil) async throws
+    ///
+    /// - Parameter sessions: How many sessions should share the snapshot at each site.
+    func align(_ nodes: ComparedNodes, repairing table: TableChecksumQueries? = nil, sessions: Int = 1) async throws
         -> ConsistentReadSession
     {
         turnCount += 1
@@ -55,7 +57,7 @@ final class SiteSnapshotAligner: GaleraSiteComponent {
         turns.append(turn)
         do {
             while turns.first != turn { try await clock.sleep(for: Self.capturePoll) }
-            return try await alignWithRetries(nodes, repairing: table)
+            return try await alignWithRetries(nodes, repairing: table, sessions: sessions)
         } catch {
             turns.removeAll { $0 == turn }
             throw error
@@ -67,13 +69,14 @@ final class SiteSnapshotAligner: GaleraSiteComponent {
         turns.removeFirst()
     }
 
-    private func alignWithRetries(_ nodes: ComparedNodes, repairing table: TableChecksumQueries?) async throws
+    private func alignWithRetries(_ nodes: ComparedNodes, repairing table: TableChecksumQueries?, sessions: Int)
+        async throws
         -> ConsistentReadSession
     {
         var reason = ""
         for attempt in 0..<Self.attemptsMax {
             if attempt > 0 { try await clock.sleep(for: Self.retryDelay) }
-            do { return try await openSnapshots(nodes, repairing: table) } catch {
+            do { return try await openSnapshots(nodes, repairing: table, sessions: sessions) } catch {
                 if error is MissingPrivilegesError || table != nil && error is ComparisonRefused { throw error }
                 try Task.checkCancellation()
                 reason = "\(error)"
@@ -96,7 +99,8 @@ final class SiteSnapshotAligner: GaleraSiteComponent {
         try await peers.ask(request, of: other, from: identity.nodeID, within: limit)
     }
 
-    private func openSnapshots(_ nodes: ComparedNodes, repairing table: TableChecksumQueries?) async throws
+    private func openSnapshots(_ nodes: ComparedNodes, repairing table: TableChecksumQueries?, sessions: Int)
+        async throws
         -> ConsistentReadSession
     {
         guard case .sourcing(.running(let id), _) = site.state, let domain = site.ownDomain else {
@@ -116,14 +120,16 @@ final class SiteSnapshotAligner: GaleraSiteComponent {
         // The marker ensures that the log has a transaction after the point at which the standby has paused.
         try await site[id].connection.commit(.marker)
         if endpoint.id != id { _ = try await endpoint.observe(inSync: true) }
-        let snapshot = try await ConsistentReadSession(endpoint.login)
+        let snapshot = try await ConsistentReadSession(endpoint.login, sessions: sessions)
         do {
             guard let last = snapshot.position[domain] else {
                 throw AgentError("\(endpoint.name) does not report its binlog position; check that log_bin is on there")
             }
             let lsn = try await entry(of: last)
             let repair = table.map { SiteComparisonRequest.repair(.begin($0, through: lsn, gtid: "\(last)")) }
-            _ = try await ask(repair ?? nodes.addressed(.look(through: lsn, gtid: "\(last)")), other)
+            let look: SiteComparisonRequest = .look(
+                through: lsn, gtid: "\(last)", sessions: sessions > 1 ? sessions : nil)
+            _ = try await ask(repair ?? nodes.addressed(look), other)
             return snapshot
         } catch {
             await closeSnapshots(snapshot, other)

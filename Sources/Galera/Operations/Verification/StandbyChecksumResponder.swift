@@ -56,11 +56,12 @@ final class StandbyChecksumResponder: GaleraSiteComponent {
             case .hold:
                 if let holder = site.channelHolder { try await site[holder].require(.verify) }
                 try pauseApplier()
-            case .look(let lsn, let text):
+            case .look(let lsn, let text, let wanted):
                 guard let gtid = GTID(text) else { return .refused(reason: "\(text) is not a GTID") }
                 defer { resumeApplier() }
-                try await openSnapshot(through: lsn, gtid)
-                if let node { try await moveSnapshot(to: node) }
+                let sessions: Int = max(1, min(wanted ?? 1, configuration.galera.compareSessions))
+                try await openSnapshot(through: lsn, gtid, sessions: node == nil ? sessions : 1)
+                if let node { try await moveSnapshot(to: node, sessions: sessions) }
             case .otherNodes:
                 let others: [MonitoredGaleraNode] = site.managedNodes.filter { $0.id != site.channelHolder }
                 return .checks(others.map { ChecksumResult([$0.name, $0.comparisonObstacle, nil]) })
@@ -117,7 +118,7 @@ final class StandbyChecksumResponder: GaleraSiteComponent {
         consensus.relay.limit = nil
     }
 
-    private func openSnapshot(through lsn: LSN, _ gtid: GTID) async throws {
+    private func openSnapshot(through lsn: LSN, _ gtid: GTID, sessions: Int = 1) async throws {
         guard let held = consensus.relay.limit, let holder = site.channelHolder else {
             throw ServerControlError.wrongState("the standby site's applier is not paused any more")
         }
@@ -127,7 +128,7 @@ final class StandbyChecksumResponder: GaleraSiteComponent {
         while consensus.relay.limit != nil {
             applied = try await endpoint.connection.binlogPosition()
             if applied.covers(gtid) {
-                let opened = try await ConsistentReadSession(endpoint.login)
+                let opened = try await ConsistentReadSession(endpoint.login, sessions: sessions)
                 let seen = opened.position[gtid.domain]
                 if seen == gtid {
                     snapshot = opened
@@ -151,11 +152,11 @@ final class StandbyChecksumResponder: GaleraSiteComponent {
     }
 
     /// Replaces the snapshot by one of another node. While the applier is paused, all nodes reach the same transaction.
-    private func moveSnapshot(to node: MonitoredGaleraNode) async throws {
+    private func moveSnapshot(to node: MonitoredGaleraNode, sessions: Int) async throws {
         let pause: Int = pauseCount
         snapshot.take()?.close()
         _ = try await node.observe(inSync: true)
-        let opened: ConsistentReadSession = try await ConsistentReadSession(node.login)
+        let opened: ConsistentReadSession = try await ConsistentReadSession(node.login, sessions: sessions)
         guard pause == pauseCount, consensus.relay.limit != nil else {
             opened.close()
             throw ServerControlError.wrongState(
