@@ -33,6 +33,18 @@ import Testing
         (.buckets(ResyncBuckets(), total: 7), 101, json(#"{"range":{},"count":1,"selected":[0]}"#) + seven),
         (.rows([ResyncRow(digest: 7, values: [nil, [], [9]])]), 102, seven + [0, 3, 0, 1, 2, 9]),
         (.insert([1]), 103, [1]), (.history([1]), 104, [1]), (.historyIsComplete, 105, []), (.end, 106, []),
+        (.tableEnd(table), 107, json(#"{"schema":"a","name":"b"}"#)), (.resume(7), 108, json("7")),
+        (
+            .order(
+                ResyncReadingOrder(
+                    tables: [table], unchanged: [], origin: ResyncOrigin(position: GTIDState(), node: "n", history: "h")
+                )),
+            109,
+            json(
+                #"{"tables":[{"schema":"a","name":"b"}],"unchanged":[],"origin":{"position":"","node":"n","history":"h"}}"#
+            )
+        ),
+        (.rangeCompared, 110, []), (.equalTable(table), 111, json(#"{"schema":"a","name":"b"}"#)),
     ]
 
     private static func json(_ text: String) -> [UInt8] { [UInt8(text.utf8.count)] + text.utf8 }

@@ -77,7 +77,8 @@ import Testing
                 INSERT INTO t VALUES (21, 'site'), (22, 'site'); UPDATE types SET n = 6 WHERE id = 2;
                 INSERT INTO parent VALUES (9, 9); INSERT INTO child VALUES (9, 9); INSERT INTO keyless VALUES ('in keyless')
                 """, database: "shop")
-            let interrupted: ResyncPair.Outcome = try await pair.resync(withHistory: true, writes: false)
+            let interrupted: ResyncPair.Outcome = try await pair.resync(
+                withHistory: true, writes: false, isConcurrent: false)
             #expect(interrupted.export.undecided == ["shop.dropped", "shop.indexed"])
             #expect(try await pair.resync(withHistory: true).export.orphans == nil, "they are exported only once")
             try await pair.expectEqual()
@@ -156,101 +157,4 @@ import Testing
         ALTER DATABASE shop COLLATE utf8mb4_bin; DROP USER leaver; DROP ROLE clerk; CREATE USER joiner IDENTIFIED BY 'x';
         REVOKE DELETE ON shop.* FROM anna
         """
-}
-
-/// Two servers that begin with the same data.
-private struct ResyncPair: Sendable {
-    struct Outcome {
-        var progress: SiteResync.Progress
-        var export: ReplacedRowsExport
-        var leftOut: [String]
-    }
-
-    let primary: MariaDBServer
-    let site: MariaDBServer
-    let distrusted: VolatileTables = VolatileTables()
-
-    static let siteOptions: [String] = ["--max-allowed-packet=1M"]
-    var exports: String { site.directory + "/orphans" }
-
-    static func with(_ schema: String, _ body: @escaping @Sendable (ResyncPair) async throws -> Void) async throws {
-        try await MariaDBServer.withServer(id: 1, options: ["--log-bin=binlog", "--binlog-format=ROW"]) { primary in
-            try await MariaDBServer.withServer(id: 2, options: []) { site in
-                for server in [primary, site] { try await server.sql(schema + "; FLUSH BINARY LOGS") }
-                try await body(ResyncPair(primary: primary, site: site))
-            }
-        }
-    }
-
-    /// The link is cut once, in the middle of the answer.
-    func resync(withHistory: Bool = false, writes: Bool = true, disturbedBy statement: SQL? = nil) async throws
-        -> Outcome
-    {
-        try await BlockingThread.run("test") {
-            let writer: SiteCopyWriter = try SiteCopyWriter(to: site.login(), of: [site.login()], serviceAccounts: [])
-            defer { writer.close() }
-            let resync: SiteResync = try SiteResync(
-                [site.login()], writer: writer, domain: 2, distrusted: distrusted,
-                scratchDirectory: site.directory)
-            var (signature, answer): ([UInt8], [UInt8]) = ([], [])
-            try resync.survey()
-            try resync.sendSignature { signature += $0 }
-            _ = try SiteDifferenceReader(signatureFrom: SiteCopyTests.Bytes(signature), in: primary.directory).run(
-                SiteCopyReader(primary.login())
-            ) { answer += try $0.encoded() }
-            if withHistory {
-                let binlog: OrphanBinlogReader = OrphanBinlogReader(
-                    [primary.dataDirectory + "/binlog.000002"], shared: GTIDState())
-                while let events = try binlog.next() {
-                    answer += try ResyncFrame.history(Array(buffer: events)).encoded()
-                }
-                answer += try ResyncFrame.historyIsComplete.encoded()
-            }
-            answer += try ResyncFrame.end.encoded()
-            try resync.receive(from: SiteCopyTests.Bytes(answer.prefix(answer.count / 2)))
-            try resync.receive(from: SiteCopyTests.Bytes(answer.dropFirst(Int(resync.progress.receivedBytes))))
-            let export: ReplacedRowsExport = try resync.export(to: exports, at: Date())
-            if let statement { try SQLSession(site.login()).query(statement) }
-            if writes { _ = try resync.write() }
-            return Outcome(progress: resync.progress, export: export, leftOut: writer.progress.leftOut)
-        }
-    }
-
-    func apply(_ export: String) async throws -> [OrphanApplyOutcome] {
-        try await BlockingThread.run("test") {
-            let reader: OrphanBinlogReader = try OrphanExportFolder(directory: export).reader()
-            var transactions: [ByteBuffer] = []
-            while let events = try reader.next() { transactions.append(events) }
-            var applier: OrphanApplier = OrphanApplier(isDryRun: false)
-            return try applier.apply(transactions, SQLSession(primary.login()))
-        }
-    }
-
-    /// Compares by `mariadb-dump`, which shares no code with the agent.
-    func expectEqual() async throws {
-        var dumps: [[Substring]] = []
-        for server in [primary, site] {
-            let rest: [[String]] = try await server.sql(
-                """
-                SET GLOBAL max_allowed_packet = 16777216; SELECT User FROM mysql.user ORDER BY 1; SHOW GRANTS FOR anna;
-                SELECT CAST(f AS DOUBLE), e + 0 FROM shop.types
-                """)
-            let dump: String = try await BlockingThread.run("test") {
-                try Lab.run(
-                    "mariadb-dump",
-                    [
-                        "--no-defaults", "-uroot", "--socket=\(server.socket)", "--skip-ssl", "--all-databases",
-                        "--ignore-database=mysql", "--routines", "--events", "--hex-blob", "--dump-history",
-                        "--compact",
-                    ]
-                ).output
-            }
-            dumps.append(dump.utf8.split(separator: 10).map { Substring($0) } + rest.map { "\($0)" })
-        }
-        let mismatch: [Substring]? = zip(dumps[0], dumps[1]).first { $0 != $1 }.map {
-            [$0.prefix(500), $1.prefix(500)]
-        }
-        let lines: [Int] = dumps.map(\.count)
-        #expect(mismatch == nil && lines[0] == lines[1] && lines[0] > 100)
-    }
 }

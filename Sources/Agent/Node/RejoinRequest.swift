@@ -11,7 +11,7 @@ struct RejoinRequest: Codable, Sendable {
     let addresses: [String]
 
     /// What describes the old member's operations. Certificates, tokens and exports of orphans stay.
-    private static let outdatedFiles: [String] = ["resync.json", "drill.json", "drill.snapshot"]
+    private static let outdatedFiles: [String] = ["resync.json", "resync-tables.json", "drill.json", "drill.snapshot"]
 
     private static func path(in directory: AgentDataDirectory) -> String { directory.path + "/rejoin.json" }
 

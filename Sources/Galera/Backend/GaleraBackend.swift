@@ -54,7 +54,8 @@ package final class GaleraBackend: DatabaseBackend, GaleraSiteComponent {
         try self.init(
             leadership, connector: connector, relayServer: relayServer,
             copies: LogicalCopyReceiver(leadership.environment, login: connector.login),
-            drillSnapshots: FileDrillSnapshotStore(leadership.configuration, login: connector.login),
+            drillSnapshots: FileDrillSnapshotStore(
+                leadership.configuration, login: connector.login, clock: leadership.clock),
             listensForDrills: true)
     }
 

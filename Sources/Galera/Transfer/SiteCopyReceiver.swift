@@ -8,6 +8,7 @@ import MariaDBClient
 import NIOCore
 import Orphans
 import Platform
+import Probes
 import Reconciler
 import ReplicatedLog
 import Replication
@@ -16,6 +17,10 @@ import WANLink
 /// The step of a reload that transfers the data. ``SiteDataReload`` does everything before and after it.
 @NodeLoop
 package protocol SiteCopyReceiver: AnyObject, Sendable {
+    /// Call this when the site is fenced, before an attempt writes its markers there.
+    ///
+    /// - Parameter job: The same for all attempts of one resynchronisation; nil for a full reload.
+    func prepareAttempt(of job: String?, from source: SiteSummary, into nodes: [PeerAddress]) async throws
     /// Replaces this site's data with a consistent copy from the site of `other`, and returns its GTID position.
     ///
     /// - Parameters:
@@ -48,6 +53,9 @@ final class LogicalCopyReceiver: SiteCopyReceiver, NodeComponent {
     /// The latest export folders since ``reset()``. An attempt that fails may already have replaced their rows.
     private var exports: (orphans: String?, rest: String?)
     private var distrusted: VolatileTables = VolatileTables()
+    private var isSourceConcurrent: Bool = false
+    /// The resynchronisation that the next attempt belongs to, and the site as earlier attempts have left it.
+    private var continued: (job: String, site: FencedSiteVersion)?
     /// What the copy in flight is doing; nil if there is none.
     private var step: String?
     /// When the latest attempt began, and whether it completes an interrupted copy.
@@ -80,6 +88,10 @@ final class LogicalCopyReceiver: SiteCopyReceiver, NodeComponent {
         }
         (status.copiedBytes, status.totalBytes) = (compared.comparedBytes, compared.totalBytes)
         (status.resync, status.receivedBytes) = (compared.counts, compared.receivedBytes)
+        if step != nil, !compared.hasAnswer {
+            status.secondsLeft = TransferEstimate.secondsLeft(
+                doneBytes: status.copiedBytes, totalBytes: status.totalBytes, elapsed: clock.now - attempt.start)
+        }
         status.resync?.replaced = exports.rest
         status.orphans = exports.orphans ?? status.orphans
     }
@@ -88,6 +100,14 @@ final class LogicalCopyReceiver: SiteCopyReceiver, NodeComponent {
         writer.take()?.close()
         resync.running?.close()
         (resync, exports, distrusted) = ((nil, nil), (nil, nil), VolatileTables())
+    }
+
+    func prepareAttempt(of job: String?, from source: SiteSummary, into nodes: [PeerAddress]) async throws {
+        isSourceConcurrent = source.comparesConcurrently == true
+        continued = nil
+        guard let job, isSourceConcurrent else { return }
+        let logins: [SQLConfiguration] = nodes.map { login.configuration(at: $0) }
+        continued = (job, try await BlockingThread.run("site-copy") { try FencedSiteVersion(logins) })
     }
 
     func seedPosition(at node: PeerAddress) async throws -> GTIDPosition? {
@@ -113,7 +133,7 @@ final class LogicalCopyReceiver: SiteCopyReceiver, NodeComponent {
     }
 
     private func copy(from other: Member, with writer: SiteCopyWriter) async throws -> GTIDPosition {
-        try await download(from: other, step: "copying") {
+        try await download(SiteCopyRequest(id: UUID().uuidString, offset: 0), from: other, step: "copying") {
             writer.progress.isComplete ? nil : writer.progress.receivedBytes
         } read: { reader, _ in
             try writer.receive(from: reader)
@@ -132,6 +152,7 @@ final class LogicalCopyReceiver: SiteCopyReceiver, NodeComponent {
                 let export: ReplacedRowsExport = try await run("exporting the rows that differ") {
                     [parent = orphanDirectory, date = clock.date] in try attempt.export(to: parent, at: date)
                 }
+                try EqualTablesRecord.remove(in: configuration.node.dataDirectory)
                 report(export, plan)
                 try didExport()
                 let position: GTIDPosition = try await run("writing the rows that differ") { try attempt.write() }
@@ -141,6 +162,7 @@ final class LogicalCopyReceiver: SiteCopyReceiver, NodeComponent {
                     metadata: [
                         "removed_rows": "\(counts.removedRows)", "written_rows": "\(counts.writtenRows)",
                         "copied_tables": "\(counts.copiedTables)",
+                        "tables_not_read_again": "\(attempt.progress.keptTables)",
                     ])
                 return position
             }
@@ -152,27 +174,62 @@ final class LogicalCopyReceiver: SiteCopyReceiver, NodeComponent {
         with other: Member, _ writer: SiteCopyWriter, _ logins: [SQLConfiguration], plan: SiteResyncPlan,
         completesCopy: Bool, finish: @NodeLoop (SiteResync) async throws -> GTIDPosition
     ) async throws -> GTIDPosition {
-        let domain: UInt32? = cluster.membership[identity.number]?.galera?.domain
-        let attempt: SiteResync = try await run("connecting") {
-            [distrusted, directory = configuration.node.dataDirectory] in
-            try SiteResync(
-                logins, writer: writer, domain: domain, distrusted: distrusted, scratchDirectory: directory,
-                completesCopy: completesCopy)
-        }
-        (resync.running, self.attempt.completesCopy) = (attempt, completesCopy)
-        defer { resync = (nil, attempt.progress) }
-        try await run("computing checksums") { try attempt.survey() }
-        self.attempt.start = clock.now
-        try await download(from: other, step: completesCopy ? "copying" : "comparing", plan: plan) {
-            attempt.progress.hasAnswer ? nil : attempt.progress.receivedBytes
-        } read: { reader, channel in
-            if attempt.progress.receivedBytes == 0 {
-                // A failed write closes the channel, which the reader notices.
-                try attempt.sendSignature { try? channel.writeAndFlush(ByteBuffer(bytes: $0)).wait() }
+        let directory: String = configuration.node.dataDirectory
+        let record: EqualTablesRecord? = try await run("connecting") { [continued] in
+            try continued.map {
+                EqualTablesRecord(in: directory, job: $0.job, before: $0.site, site: try FencedSiteVersion(logins))
             }
-            try attempt.receive(from: reader)
+        }
+        let options: SiteResync.Options = SiteResync.Options(
+            domain: cluster.membership[identity.number]?.galera?.domain, distrusted: distrusted,
+            scratchDirectory: directory, sessions: configuration.galera.compareSessions,
+            isConcurrent: isSourceConcurrent, equalTables: record, completesCopy: completesCopy)
+        let attempt: SiteResync = try await run("reading the definitions") {
+            // The record must name the site's new version, even if this attempt gets no further.
+            try record?.save()
+            return try SiteResync(logins, writer: writer, options)
+        }
+        resync.running = attempt
+        self.attempt = (clock.now, completesCopy)
+        defer {
+            attempt.close()
+            resync = (nil, attempt.progress)
+        }
+        let request: SiteCopyRequest = SiteCopyRequest(
+            id: UUID().uuidString, offset: 0, resync: plan, isConcurrent: isSourceConcurrent, since: record?.origin)
+        try await withThrowingTaskGroup(of: Void.self) { group in
+            group.addTask { try await BlockingThread.run("site-copy") { try attempt.survey() } }
+            group.addTask {
+                try await self.exchange(request, with: other, attempt, step: completesCopy ? "copying" : "comparing")
+            }
+            do { while try await group.next() != nil {} } catch {
+                attempt.close()
+                throw error
+            }
         }
         return try await finish(attempt)
+    }
+
+    /// Sends the signature while it is computed, and stages the answer.
+    private func exchange(_ request: SiteCopyRequest, with other: Member, _ attempt: SiteResync, step: String)
+        async throws
+    {
+        try await download(request, from: other, step: step) {
+            attempt.progress.hasAnswer ? nil : attempt.progress.receivedBytes
+        } read: { reader, channel in
+            try attempt.receive(from: reader) { offset in
+                OneShotThread("site-copy") {
+                    do {
+                        try attempt.sendSignature(from: offset) {
+                            try channel.writeAndFlush(ByteBuffer(bytes: $0)).wait()
+                        }
+                    } catch {
+                        // The reader notices that, and connects again.
+                        channel.close(promise: nil)
+                    }
+                }
+            }
+        }
     }
 
     private func report(_ export: ReplacedRowsExport, _ plan: SiteResyncPlan) {
@@ -246,15 +303,15 @@ final class LogicalCopyReceiver: SiteCopyReceiver, NodeComponent {
     ///
     /// - Parameter offset: Where the stream resumes; nil once it is complete.
     private func download(
-        from other: Member, step: String, plan: SiteResyncPlan? = nil, offset: () -> UInt64?,
+        _ request: SiteCopyRequest, from other: Member, step: String, offset: () -> UInt64?,
         read: @escaping @Sendable (BlockingChannelReader, any Channel) throws -> Void
     ) async throws {
-        let id = UUID().uuidString
+        var request: SiteCopyRequest = request
         while let start = offset() {
             try Task.checkCancellation()
             let reader = BlockingChannelReader()
-            let request = try SiteCopyRequest(id: id, offset: start, resync: plan).message()
-            if let channel = await send(request, to: other, answeredTo: reader) {
+            request.offset = start
+            if let channel = await send(try request.message(), to: other, answeredTo: reader) {
                 defer { channel.close(promise: nil) }
                 try await withTaskCancellationHandler {
                     try await run(step) { try read(reader, channel) }

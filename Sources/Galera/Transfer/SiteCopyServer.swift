@@ -3,6 +3,7 @@ import Config
 import DataTransfer
 import Logging
 import MariaDBClient
+import NIOCore
 import Platform
 import Probes
 import ReplicatedLog
@@ -13,10 +14,17 @@ import WANLink
 /// Keeps one for each other site, so that it can resume after an outage.
 @NodeLoop
 final class SiteCopyServer: GaleraSiteComponent {
+    private struct Entry {
+        let copy: OutgoingSiteCopy
+        let since: ClusterCore.Instant
+        /// When the copy's receiver has last reported.
+        var reportedAt: ClusterCore.Instant
+    }
+
     private let nodes: ReferenceNodeChoice
     private let starter: CaptureStarter
     /// The current copies, by the `node.id` of the receiver.
-    private var copies: [String: (id: String, spool: TransferSpoolFile, since: ClusterCore.Instant)] = [:]
+    private var copies: [String: Entry] = [:]
 
     private let volatileTables: VolatileTables = VolatileTables()
 
@@ -26,6 +34,8 @@ final class SiteCopyServer: GaleraSiteComponent {
     /// How long a report may take to show that its site is receiving a copy.
     private static let reportDelayMax: Duration = .seconds(5)
     private static let logStallMax: Duration = .seconds(30)
+    /// How long a snapshot waits for the checksums of a site that is silent.
+    private static let silenceMax: Duration = .seconds(600)
 
     init(_ nodes: ReferenceNodeChoice, _ starter: CaptureStarter) {
         self.nodes = nodes
@@ -48,14 +58,9 @@ final class SiteCopyServer: GaleraSiteComponent {
             do {
                 let request = try await BlockingThread.run("site-copy") { try SiteCopyRequest.read(from: socket) }
                 do {
-                    let difference: SiteDifferenceReader? = try await Self.readSignature(
-                        after: request, from: socket, in: directory)
-                    guard let spool = try await self?.spool(for: request, difference, id) else { return socket.close() }
-                    try await BlockingThread.run("site-copy") {
-                        if try spool.stream(from: request.offset, chunkBytes: Self.chunkBytes, socket.write) { return }
-                        let reason = "the copy is no longer at the other site, and begins again"
-                        try socket.write(SiteCopyFrame.failed(reason).encoded())
-                    }
+                    let inbox: ResyncSignatureInbox? = try await Self.makeInbox(for: request, socket, in: directory)
+                    guard let copy = try await self?.copy(for: request, inbox, id) else { return socket.close() }
+                    try await BlockingThread.run("site-copy") { try copy.serve(from: request.offset, on: socket) }
                 } catch let error as ServerControlError {
                     try socket.write(SiteCopyFrame.failed("\(error)").encoded())
                 }
@@ -67,33 +72,44 @@ final class SiteCopyServer: GaleraSiteComponent {
 
     /// Discards the copies that their sites no longer wait for, which also ends their snapshots. Call this periodically.
     func reconcile() {
-        for (id, copy) in copies where clock.now - copy.since > Self.reportDelayMax {
+        for (id, entry) in copies where clock.now - entry.since > Self.reportDelayMax {
             if let member = cluster.membership[id: id] {
-                guard let report = cluster.recentReport(of: member.number), report.database != .provisioning else {
+                guard let report = cluster.recentReport(of: member.number) else {
+                    if let inbox = entry.copy.inbox, !inbox.isComplete, clock.now - entry.reportedAt > Self.silenceMax {
+                        inbox.close(DataTransferError("\(id) has not sent its checksums for ten minutes"))
+                    }
                     continue
                 }
+                copies[id]?.reportedAt = clock.now
+                if report.database == .provisioning { continue }
             }
-            copies.removeValue(forKey: id)?.spool.close()
+            copies.removeValue(forKey: id)?.copy.close()
         }
     }
 
-    func stop() { for copy in copies.values { copy.spool.close() } }
+    func stop() { for entry in copies.values { entry.copy.close() } }
 
-    private static func readSignature(
-        after request: SiteCopyRequest, from socket: BlockingFileDescriptor, in directory: String
-    ) async throws -> SiteDifferenceReader? {
+    /// Nil unless the request begins a resynchronisation. The signature of an earlier release is read here, whole.
+    private static func makeInbox(for request: SiteCopyRequest, _ socket: BlockingFileDescriptor, in directory: String)
+        async throws -> ResyncSignatureInbox?
+    {
         guard request.resync != nil, request.offset == 0 else { return nil }
         do {
             return try await BlockingThread.run("site-copy") {
-                try SiteDifferenceReader(signatureFrom: socket, in: directory)
+                let inbox: ResyncSignatureInbox = try ResyncSignatureInbox(
+                    in: directory, isConcurrent: request.isConcurrent == true)
+                if inbox.isConcurrent { return inbox }
+                try inbox.receive(from: socket, at: 0)
+                if inbox.isComplete { return inbox }
+                throw DataTransferError("the connection was lost while the standby site was sending its checksums")
             }
         } catch { throw ServerControlError.wrongState("the primary site cannot store this site's checksums: \(error)") }
     }
 
-    private func spool(for request: SiteCopyRequest, _ difference: SiteDifferenceReader?, _ id: String) async throws
-        -> TransferSpoolFile
+    private func copy(for request: SiteCopyRequest, _ inbox: ResyncSignatureInbox?, _ id: String) async throws
+        -> OutgoingSiteCopy
     {
-        if let copy = copies[id], copy.id == request.id { return copy.spool }
+        if let copy = copies[id]?.copy, copy.id == request.id { return copy }
         guard request.offset == 0 else {
             throw ServerControlError.wrongState("the agent was restarted during the copy, which begins again")
         }
@@ -101,23 +117,32 @@ final class SiteCopyServer: GaleraSiteComponent {
         try await requireNoWayBack(from: id)
         let endpoint = try await prepareSnapshot()
         // The receiver may have reconnected and repeated its request meanwhile. Two snapshots must never share an ID.
-        if let copy = copies[id], copy.id == request.id { return copy.spool }
-        copies.removeValue(forKey: id)?.spool.close()
+        if let copy = copies[id]?.copy, copy.id == request.id { return copy }
+        copies.removeValue(forKey: id)?.copy.close()
         let node: Logger.Metadata = ["node": "\(endpoint.name)"]
         logger.notice("sending this site's data to \(id)", metadata: node)
         let directory = configuration.node.dataDirectory
         let free = try DiskSpace(of: directory).availableBytes
         let spool = try TransferSpoolFile(in: directory, unsentBytesMax: free / 2, retainedBytes: Self.inFlightBytesMax)
-        copies[id] = (request.id, spool, clock.now)
-        // Closing the spool ends this task.
+        let copy: OutgoingSiteCopy = OutgoingSiteCopy(id: request.id, spool: spool, inbox: inbox)
+        copies[id] = Entry(copy: copy, since: clock.now, reportedAt: clock.now)
+        let sessions: Int = inbox?.isConcurrent == true ? configuration.galera.compareSessions : 1
+        let run: String = endpoint.observation?.nodeID ?? ""
+        let logHistory: String = ResyncOriginCheck(site: site).history
+        // Closing the copy ends this task.
         Task { [login = endpoint.login] in
-            defer { spool.complete() }
+            defer {
+                spool.complete()
+                inbox?.close()
+            }
             do {
                 let reader: SiteCopyReader = try await BlockingThread.run("site-copy") { [volatileTables] in
-                    try SiteCopyReader(login, volatile: volatileTables)
+                    try SiteCopyReader(login, volatile: volatileTables, sessions: sessions)
                 }
-                if let difference, let plan = request.resync {
-                    try await answer(difference, plan, from: reader) { try spool.append($0.encoded()) }
+                if let inbox {
+                    let origin: ResyncOrigin = ResyncOrigin(
+                        position: GTIDState(reader.position.gtids), node: run, history: logHistory)
+                    try await answer(request, inbox, from: reader, at: origin) { try spool.append($0.encoded()) }
                 } else {
                     try await BlockingThread.run("site-copy") { try reader.run { try spool.append($0.encoded()) } }
                 }
@@ -133,22 +158,30 @@ final class SiteCopyServer: GaleraSiteComponent {
                 }
             }
         }
-        return spool
+        return copy
     }
 
     /// Sends the rows that differ, and then the log by which the other site tells its orphans from outdated rows. That
     /// site's own log may have been restarted.
     private func answer(
-        _ difference: SiteDifferenceReader, _ plan: SiteResyncPlan, from reader: SiteCopyReader,
+        _ request: SiteCopyRequest, _ inbox: ResyncSignatureInbox, from reader: SiteCopyReader, at origin: ResyncOrigin,
         send: @escaping @Sendable (ResyncFrame) throws -> Void
     ) async throws {
-        let differs: Bool = try await BlockingThread.run("site-copy") { try difference.run(reader, send) }
-        let hasHistory: Bool =
-            differs && plan.mayHaveOwnWrites ? try await awaitLog(from: plan.held, through: reader.position) : false
-        try await BlockingThread.run("site-copy") { [log = cluster.log, last = cluster.last] in
-            if hasHistory { try SiteDifferenceReader.sendHistory(of: log, after: plan.held, through: last, send) }
-            try send(.end)
+        let unchanged: Set<TableName> = await ResyncOriginCheck(site: site).unchangedTables(
+            since: request.since, in: reader)
+        let differs: Bool = try await BlockingThread.run("site-copy") {
+            try SiteDifferenceReader(inbox, reader, send: send).run(origin: origin, unchanged: unchanged)
         }
+        if differs, let plan = request.resync, plan.mayHaveOwnWrites,
+            try await awaitLog(from: plan.held, through: reader.position)
+        {
+            try await BlockingThread.run("site-copy") { [log = cluster.log, last = cluster.last] in
+                if try log.forEachEvents(after: plan.held, through: last, { try send(.history(Array(buffer: $0))) }) {
+                    try send(.historyIsComplete)
+                }
+            }
+        }
+        try await BlockingThread.run("site-copy") { try send(.end) }
     }
 
     /// Waits until the log has reached a snapshot. Returns false if it has a gap after `held`.

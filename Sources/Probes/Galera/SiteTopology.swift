@@ -114,6 +114,8 @@ public struct SiteSummary: Sendable, Hashable, Codable {
     public var copyObstacle: String?
     /// Whether the site's agent can resynchronise another site; nil from an earlier release.
     public var sendsDifferences: Bool?
+    /// Whether the site's agent compares checksums while the other site still computes them; nil from an earlier release.
+    public var comparesConcurrently: Bool?
     /// The values of ``ComparedSettings``. Only a site that asks to join has them.
     public var settings: [String: String]?
 

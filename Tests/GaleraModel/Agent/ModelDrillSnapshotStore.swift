@@ -11,6 +11,7 @@ import WANLink
 final class ModelDrillSnapshotStore: DrillSnapshotStore {
     private unowned let site: ModelSite
     private let agent: ProcessClock
+    let secondsLeft: Int? = nil
 
     init(of site: ModelSite, in agent: ProcessClock) { (self.site, self.agent) = (site, agent) }
 

@@ -65,6 +65,7 @@ final class ModelCopyReceiver: SiteCopyReceiver {
 
     func fill(_ status: inout SiteDataReloadStatus) {}
     func reset() {}
+    func prepareAttempt(of job: String?, from source: SiteSummary, into nodes: [PeerAddress]) {}
 
     func seedPosition(at node: PeerAddress) -> GTIDPosition? { nil }
 

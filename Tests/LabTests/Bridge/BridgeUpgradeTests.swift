@@ -46,6 +46,9 @@ struct BridgeUpgradeTests {
             try installation.startProduction()
             try installation.dba.install()
             try upgrade(first == "standby" ? lab.agentB : lab.agentA)
+            try lab.agentB.run("bridge", "resync", "--yes")
+            try writeUntilStatus(has: "Healthy, without automatic failover")
+            try lab.agentA.run("verify")
             for site in [BridgeOperator.Site.b, .a] {
                 try installation.switchOver(to: site)
                 try writeUntilStatus(has: "Healthy, without automatic failover")
@@ -58,7 +61,7 @@ struct BridgeUpgradeTests {
             for node in lab.a.nodes { try lab.waitUntilLeased(node) }
             // The primary site must have accepted every write.
             try installation.stopLoadAndCheck()
-            #expect(lab.resynchronisations == 0)
+            #expect(lab.resynchronisations == 1)
 
             lab.agentA.endAgent(SIGKILL)
             try lab.waitUntil(lab.agentB, is: "primary")

@@ -47,6 +47,7 @@ struct SiteSetupResponder {
                 var summary = try await site.summary(withSizes: withSizes)
                 summary.copyObstacle = await site.privilegeObstacle(to: .send)
                 summary.sendsDifferences = true
+                summary.comparesConcurrently = true
                 return .summary(summary)
             case .mark(let floor): try await mark(above: floor)
             case .retireChannels(let other):

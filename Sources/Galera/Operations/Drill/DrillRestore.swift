@@ -170,13 +170,7 @@ final class DrillRestore: @unchecked Sendable {
 
     /// Adds the tables that foreign keys can have changed, since the binlog has no rows for those.
     private func withCascades(_ tables: Set<TableName>) throws(SQLError) -> Set<TableName> {
-        if tables.isEmpty { return tables }
-        let keys: [CascadingForeignKey] = try TableDefinitionCache.readCascadingKeys(session)
-        var reached: Set<TableName> = tables
-        while let key = keys.first(where: { reached.contains($0.parent) && !reached.contains($0.child) }) {
-            reached.insert(key.child)
-        }
-        return reached
+        tables.isEmpty ? tables : try TableDefinitionCache.readCascadingKeys(session).reach(from: tables)
     }
 
     /// Each node is compared, because Galera does not replicate the rows of other engines.

@@ -2,73 +2,53 @@ import ClusterCore
 import Config
 import DataTransfer
 import Foundation
-import MariaDBClient
-import Platform
 
 /// A site's definitions and rows from before a drill, in the form in which a resynchronisation compares them. Blocks.
 ///
-/// Each key range of a table is a `checksums` frame, followed by `rows` frames and an `end` frame. The last record
-/// of the file is an index.
+/// It is a folder with an index and several numbered parts, each a ``RowFile``. Each key range of a table is a
+/// `checksums` frame, followed by `rows` frames and an `end` frame. Earlier releases write a single file, whose last
+/// record is the index.
 struct DrillSnapshot {
-    struct Table: Codable {
-        var name: TableName
-        /// The offsets of the table's first record, and of the record after its last.
+    /// Consecutive records of one part.
+    struct Extent: Codable {
+        var part: Int
+        /// The offsets of the first record, and of the record after the last.
         var records: Range<UInt64>
     }
 
-    private struct Index: Codable {
+    struct Table: Codable {
+        var name: TableName
+        /// In the order of the table's keys.
+        var extents: [Extent]?
+        /// The table's place in the single file of an earlier release.
+        var records: Range<UInt64>?
+
+        var allExtents: [Extent] { extents ?? records.map { [Extent(part: 0, records: $0)] } ?? [] }
+    }
+
+    struct Index: Codable {
         var catalog: ResyncCatalog
         var tables: [Table]
     }
 
-    private let file: RowFile
+    private var parts: [Int: RowFile] = [:]
     let catalog: ResyncCatalog
     let tables: [Table]
 
-    private static let frameBytes: Int = 256 << 10
-
-    /// Reads all of a fenced node into a new file. That takes at most half of the free space, because the log is on the
-    /// same disk.
-    static func save(_ reader: SiteCopyReader, to path: String, keys: KeyRing) throws {
-        defer { reader.close() }
-        let file: RowFile = try RowFile(creating: path, key: keys.logKey())
-        let bytesMax: UInt64 = try DiskSpace(of: path).availableBytes / 2
-        func append(_ frame: ResyncFrame) throws {
-            try file.append(frame.encoded()[...])
-            if file.end <= bytesMax { return }
-            throw DataTransferError(
-                "the snapshot needs more than half of the free space of \(DurableFile.parent(of: path)); free disk space there"
-            )
-        }
-        var index: Index = Index(catalog: try ResyncCatalog(reader), tables: [])
-        try reader.forEachTable { entry, _, session in
-            let (table, start): (ResyncTable, UInt64) = (try ResyncTable(entry.tableName, session), file.end)
-            try table.forEachRange(session) { range, checksums in
-                try append(.checksums(range, checksums))
-                var (rows, bytes): ([ResyncRow], Int) = ([], 0)
-                try table.forEachRow(in: range, withBucketOf: checksums.count, session) { row in
-                    rows.append(row)
-                    bytes += row.values.reduce(0) { $0 + 8 + ($1?.count ?? 0) }
-                    guard bytes >= frameBytes else { return }
-                    try append(.rows(rows))
-                    (rows, bytes) = ([], 0)
-                }
-                if !rows.isEmpty { try append(.rows(rows)) }
-                try append(.end)
-            }
-            index.tables.append(Table(name: table.name, records: start..<file.end))
-        }
-        try file.finish(with: Array(JSONEncoder().encode(index)))
-    }
+    static let indexName: String = "index"
 
     init(at path: String, keys: KeyRing) throws {
-        file = try RowFile(opening: path, keys: keys.all)
+        let isFolder: Bool = (try? FileManager.default.contentsOfDirectory(atPath: path)) != nil
+        let file: RowFile = try RowFile(opening: isFolder ? "\(path)/\(Self.indexName)" : path, keys: keys.all)
         let index: Index
         do { index = try JSONDecoder().decode(Index.self, from: Data(file.readLast())) } catch is DecodingError {
             throw file.damage
         }
         catalog = index.catalog
         tables = index.tables
+        for number in Set(tables.flatMap(\.allExtents).map(\.part)) {
+            parts[number] = isFolder ? try RowFile(opening: "\(path)/\(number)", keys: keys.all) : file
+        }
     }
 
     /// Reads a table range by range.
@@ -79,9 +59,19 @@ struct DrillSnapshot {
     func read(
         _ table: Table, select: (ResyncKeyRange, [Int64]) throws -> [Int], take: ([ResyncRow]) throws -> Void
     ) throws {
+        for extent in table.allExtents {
+            guard let file = parts[extent.part] else { preconditionFailure("part \(extent.part) was not opened") }
+            try read(extent.records, of: file, select: select, take: take)
+        }
+    }
+
+    private func read(
+        _ records: Range<UInt64>, of file: RowFile, select: (ResyncKeyRange, [Int64]) throws -> [Int],
+        take: ([ResyncRow]) throws -> Void
+    ) throws {
         let end: [UInt8] = try ResyncFrame.end.encoded()
-        var position: UInt64 = table.records.lowerBound
-        while position < table.records.upperBound {
+        var position: UInt64 = records.lowerBound
+        while position < records.upperBound {
             guard case .checksums(let range, let checksums) = try ResyncFrame(decoding: file.read(at: &position)) else {
                 throw file.damage
             }

@@ -1,4 +1,5 @@
 import APIModel
+import ClusterCore
 import Config
 import DataTransfer
 import Jobs
@@ -13,6 +14,8 @@ import WANLink
 package protocol DrillSnapshotStore: AnyObject, Sendable {
     /// Keeps all that a fenced node holds. Returns when that is on disk.
     func save(from node: PeerAddress) async throws
+    /// An estimate of the time that the ``save(from:)`` in flight will still take.
+    var secondsLeft: Int? { get }
     /// Makes the fenced site equal to the snapshot again.
     ///
     /// - Parameters:
@@ -30,26 +33,41 @@ package protocol DrillSnapshotStore: AnyObject, Sendable {
 final class FileDrillSnapshotStore: DrillSnapshotStore {
     private let configuration: Configuration
     private let login: SQLLogin
+    private let clock: any NodeClock
+    private var saving: (writer: DrillSnapshotWriter, since: ClusterCore.Instant)?
     private var distrusted: VolatileTables = VolatileTables()
 
     private var path: String { configuration.node.dataDirectory + "/drill.snapshot" }
 
-    init(_ configuration: Configuration, login: SQLLogin) { (self.configuration, self.login) = (configuration, login) }
+    init(_ configuration: Configuration, login: SQLLogin, clock: any NodeClock) {
+        self.configuration = configuration
+        self.login = login
+        self.clock = clock
+    }
+
+    var secondsLeft: Int? {
+        guard let (writer, since) = saving else { return nil }
+        return TransferEstimate.secondsLeft(
+            doneBytes: writer.savedBytes, totalBytes: writer.totalBytes, elapsed: clock.now - since)
+    }
 
     func save(from node: PeerAddress) async throws {
         distrusted = VolatileTables()
-        let reader: SiteCopyReader = try await BlockingThread.run("drill") { [login = login.configuration(at: node)] in
+        let (reader, writer): (SiteCopyReader, DrillSnapshotWriter) = try await BlockingThread.run("drill") {
+            [path, configuration, login = login.configuration(at: node)] in
             let session: SQLSession = try SQLSession(login)
             defer { session.close() }
             guard try session.query("XA RECOVER").rows.isEmpty else {
                 throw DataTransferError("\(node) has a prepared XA transaction; try again when that has ended")
             }
-            return try SiteCopyReader(login)
+            let version: FencedSiteVersion = try FencedSiteVersion([login])
+            let reader: SiteCopyReader = try SiteCopyReader(login, sessions: configuration.galera.compareSessions)
+            return (reader, try DrillSnapshotWriter(reader, at: version, to: path, keys: KeyRing(configuration)))
         }
+        saving = (writer, clock.now)
+        defer { saving = nil }
         try await withTaskCancellationHandler {
-            try await BlockingThread.run("drill") { [path, configuration] in
-                try DrillSnapshot.save(reader, to: path, keys: KeyRing(configuration))
-            }
+            try await BlockingThread.run("drill") { try writer.run() }
         } onCancel: {
             reader.interrupt()
         }

@@ -50,6 +50,10 @@ final class DrillSteps: GaleraSiteComponent {
 
     var site: GaleraSite { channel.site }
 
+    var secondsLeft: Int? {
+        record.status.state == .comparing ? verification.status.secondsLeft : snapshots.secondsLeft
+    }
+
     /// Returns when the change is on disk.
     func update(_ change: (inout DrillRecord) -> Void) throws {
         var changed: DrillRecord = record

@@ -63,6 +63,7 @@ final class SiteDrill: SiteOperationSteps, GaleraSiteComponent {
             status.address = listener?.address?.description
             status.endpoints = site.usableNodes.map(\.name)
         }
+        status.secondsLeft = steps.secondsLeft
         status.failure = failure ?? status.failure
         if isStuck { status.failure?.append("; `wolfscale status` shows what to do") }
         if state == .catchingUp { status.failure = status.failure ?? site.state.trouble.map(site.named) }

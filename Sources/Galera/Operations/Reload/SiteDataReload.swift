@@ -188,6 +188,8 @@ final class SiteDataReload: SiteOperationSteps, GaleraSiteComponent {
         } else if cluster.isLeftBehind {
             try await site.restartLogAfterGap()
         }
+        try await copies.prepareAttempt(
+            of: plan == nil ? nil : site.memory.transferID, from: clearance.source, into: target.addresses)
         site.memory.provenPosition = nil
         hasMarked = true
         try await advanceSequences(of: target, clearance)

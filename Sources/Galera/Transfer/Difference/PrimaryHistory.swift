@@ -35,7 +35,8 @@ final class PrimaryHistory {
     ) throws {
         (self.differences, self.scratch, ownDomain) = (differences, scratch, domain)
         cascades = try TableDefinitionCache.readCascadingKeys(session).compactMap { key in
-            guard let parent = site.copies[key.parent]?.first?.table, let child = site.copies[key.child]?.first?.table
+            guard let parent = site.copies(of: key.parent).first?.table,
+                let child = site.copies(of: key.child).first?.table
             else { return nil }
             return Cascade(
                 parent: parent, child: child,

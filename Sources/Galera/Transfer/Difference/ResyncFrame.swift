@@ -6,15 +6,29 @@ import NIOCore
 
 /// A message of a resynchronisation, which takes one round trip. The fenced site sends its signature: checksums of all
 /// its rows. The primary site answers with the rows whose checksums differ in its snapshot.
+///
+/// The frames that are marked as concurrent occur only if the request is ``SiteCopyRequest/isConcurrent``.
 enum ResyncFrame: Equatable, Sendable {
     // The signature:
+    /// Begins or continues a table.
     case signature(ResyncTableSignature)
     /// The checksums of a range's buckets, in the table of the last ``signature(_:)``. There is at least one.
     case checksums(ResyncKeyRange, [Int64])
+    /// Concurrent: all checksums of a table have been sent. It has none if the site lacks it, or knows that it is equal.
+    case tableEnd(TableName)
 
     // The answer:
+    /// Concurrent: the offset in the signature from which this connection must send. It begins each connection, and does
+    /// not count towards the offsets of the answer.
+    case resume(UInt64)
     case catalog(ResyncCatalog)
-    /// Begins a table that differs.
+    /// Concurrent: follows the catalog, and starts the signature.
+    case order(ResyncReadingOrder)
+    /// Concurrent: one more ``checksums(_:_:)`` frame has been compared.
+    case rangeCompared
+    /// Concurrent: a table has the same definition and rows at both sites.
+    case equalTable(TableName)
+    /// Begins a table that differs. In a concurrent answer, it may also continue one.
     case table(ResyncTableHeader)
     /// Buckets that differ, and the checksum of their whole range. The primary site's rows in them follow.
     case buckets(ResyncBuckets, total: Int64)
@@ -38,6 +52,23 @@ struct ResyncTableSignature: Codable, Equatable, Sendable {
     var definition: ExactText?
 }
 
+/// Identifies a snapshot of the primary site. Only that site interprets it.
+struct ResyncOrigin: Codable, Equatable, Sendable {
+    var position: GTIDState
+    /// Differs for each start of the server that was read.
+    var node: String
+    /// See ``ResyncOriginCheck/history``.
+    var history: String
+}
+
+struct ResyncReadingOrder: Codable, Equatable, Sendable {
+    /// The primary site's tables, in the order in which it wants their checksums.
+    var tables: [TableName]
+    /// The tables that have not changed since ``SiteCopyRequest/since``.
+    var unchanged: Set<TableName>
+    var origin: ResyncOrigin
+}
+
 struct ResyncTableHeader: Codable, Equatable, Sendable {
     enum Method: String, Codable, Sendable {
         /// The rows that differ are deleted and inserted.
@@ -59,6 +90,7 @@ extension ResyncFrame {
         case failed = 70
         case signature = 97
         case checksums, catalog, table, buckets, rows, insert, history, historyIsComplete, end
+        case tableEnd, resume, order, rangeCompared, equalTable
     }
 
     private static let bytesMax: Int = 1 << 30
@@ -85,6 +117,11 @@ extension ResyncFrame {
         case .historyIsComplete: frame(.historyIsComplete, [])
         case .failed(let reason): frame(.failed, Array(reason.utf8.prefix(8_192)))
         case .end: frame(.end, [])
+        case .tableEnd(let table): frame(.tableEnd, try Self.encode(table))
+        case .resume(let offset): frame(.resume, try Self.encode(offset))
+        case .order(let order): frame(.order, try Self.encode(order))
+        case .rangeCompared: frame(.rangeCompared, [])
+        case .equalTable(let table): frame(.equalTable, try Self.encode(table))
         }
     }
 
@@ -119,6 +156,11 @@ extension ResyncFrame {
         case .historyIsComplete: self = .historyIsComplete
         case .failed: self = .failed(String(decoding: bytes, as: UTF8.self))
         case .end: self = .end
+        case .tableEnd: self = .tableEnd(try Self.decode(bytes).value)
+        case .resume: self = .resume(try Self.decode(bytes).value)
+        case .order: self = .order(try Self.decode(bytes).value)
+        case .rangeCompared: self = .rangeCompared
+        case .equalTable: self = .equalTable(try Self.decode(bytes).value)
         }
     }
 

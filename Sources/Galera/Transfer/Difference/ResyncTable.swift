@@ -3,7 +3,8 @@ import DataTransfer
 import MariaDBClient
 import MariaDBWire
 
-/// The primary keys above `after`, up to and including `through`; nil means unbounded.
+/// The primary keys above `after`, up to and including `through`; nil means unbounded. A bound may have values for
+/// only the first columns of the key.
 struct ResyncKeyRange: Codable, Equatable, Sendable {
     var after: [[UInt8]]?
     var through: [[UInt8]]?
@@ -27,7 +28,7 @@ struct ResyncRow: Equatable, Sendable {
 ///
 /// Each site builds them from its own catalog, and sends only values. Reading sessions need
 /// ``TableRowDumper/settings``.
-struct ResyncTable {
+struct ResyncTable: Sendable {
     let definition: TableDefinition
     let columns: [TableColumnDefinition]
     /// The positions of the columns that are compared. The server computes the others from them.
@@ -77,14 +78,16 @@ struct ResyncTable {
 
     // MARK: Comparing
 
-    /// Divides the table into key ranges, and passes each to `body` with the checksums of its buckets.
-    func forEachRange(_ session: SQLSession, _ body: (ResyncKeyRange, [Int64]) throws -> Void) throws {
-        var range: ResyncKeyRange = ResyncKeyRange()
-        guard isPatchable else { return try body(range, checksums(of: range, count: 1, session)) }
+    /// Divides a slice of the table into key ranges, and passes each to `body` with the checksums of its buckets.
+    func forEachRange(
+        in slice: ResyncKeyRange, _ session: SQLSession, _ body: (ResyncKeyRange, [Int64]) throws -> Void
+    ) throws {
+        guard isPatchable else { return try body(slice, checksums(of: slice, count: 1, session)) }
+        var range: ResyncKeyRange = ResyncKeyRange(through: slice.after)
         let order: SQL = key.map { columns[$0].quotedName }.joined(separator: ", ")
         let sizes: SQL = storedColumns.compactMap { columns[$0].size }.map { " + \($0)" }.joined(separator: "")
         repeat {
-            range = ResyncKeyRange(after: range.through)
+            range = ResyncKeyRange(after: range.through, through: slice.through)
             try session.forEachRow(
                 "SELECT \(order) \(rows(in: range)) ORDER BY \(order) LIMIT \(Self.rangeRows - 1), 1"
             ) {
@@ -93,7 +96,7 @@ struct ResyncTable {
             let bytes: String? = try session.query("SELECT SUM(\(8 * columns.count)\(sizes)) \(rows(in: range))").scalar
             let count: Int = min((bytes.flatMap { Int($0) } ?? 0) / Self.bucketBytes + 1, 4 * Self.rangeRows)
             try body(range, checksums(of: range, count: count, session))
-        } while range.through != nil
+        } while range.through != slice.through
     }
 
     /// The sum of the digests in each of `count` buckets. Unlike XOR, a sum does not lose pairs of identical rows.

@@ -7,17 +7,34 @@ import Synchronization
 
 /// The fenced site's half of one attempt to resynchronise. (docs/decisions/0059)
 ///
-/// The steps block, and run in this order: ``survey()``, ``sendSignature(_:)``, ``receive(from:)``, ``export(to:at:)``
+/// The steps block. ``survey()`` and ``receive(from:sendSignature:)`` run at the same time, and then ``export(to:at:)``
 /// and ``write()``. Only the last one changes the site, unless it completes an interrupted copy: that has nothing to export,
 /// and writes the missing tables as they arrive. ``progress`` and ``close()`` may be used from any thread.
 final class SiteResync: @unchecked Sendable {
+    struct Options {
+        /// The site's GTID domain.
+        var domain: UInt32?
+        /// The tables that earlier attempts have failed to patch. They are copied whole.
+        var distrusted: VolatileTables
+        var scratchDirectory: String
+        var sessions: Int
+        /// See ``SiteCopyRequest/isConcurrent``.
+        var isConcurrent: Bool
+        var equalTables: EqualTablesRecord?
+        var completesCopy: Bool = false
+    }
+
     struct Progress {
         var counts: SiteResyncProgress = SiteResyncProgress()
+        /// The estimated size of the rows that both sites have read, and of those that this attempt has to read.
         var comparedBytes: UInt64 = 0
         var totalBytes: UInt64 = 0
+        /// The tables that an earlier attempt has found equal, and that are not read again.
+        var keptTables: Int = 0
         /// The offset in the answer at which it resumes after an outage.
         var receivedBytes: UInt64 = 0
         var hasAnswer: Bool = false
+        fileprivate var comparedRanges: Int = 0
     }
 
     private let writer: SiteCopyWriter
@@ -26,27 +43,35 @@ final class SiteResync: @unchecked Sendable {
     /// A session at the first node for the catalog, and for removing objects and rows.
     private let session: SQLSession
     private let scratch: ResyncScratchFile
-    private let domain: UInt32?
-    private let distrusted: VolatileTables
+    private let options: Options
     private let state: Mutex<Progress> = Mutex(Progress())
-    private var site: FencedSiteSurvey?
+    private let site: FencedSiteSurvey
     private var difference: StagedSiteDifference?
     private var schema: SchemaDifference?
-    private let completesCopy: Bool
     /// The missing tables that are written as they arrive.
     private var loaded: Set<TableName> = []
+    /// The size of each table that ``Options/equalTables`` lacks.
+    private var unrecorded: [TableName: UInt64] = [:]
+    /// The size of the equal tables that are not on disk yet.
+    private var unsavedBytes: UInt64 = 0
 
-    /// - Parameters:
-    ///   - logins: All nodes of the site. `writer` must write through the first.
-    ///   - domain: The site's GTID domain.
-    ///   - distrusted: The tables that earlier attempts have failed to patch. They are copied whole.
-    init(
-        _ logins: [SQLConfiguration], writer: SiteCopyWriter, domain: UInt32?, distrusted: VolatileTables,
-        scratchDirectory: String, completesCopy: Bool = false
-    ) throws {
-        (self.writer, self.domain, self.distrusted, self.completesCopy) = (writer, domain, distrusted, completesCopy)
+    private var completesCopy: Bool { options.completesCopy }
+    private static let savesMax: UInt64 = 200
+
+    /// Reads the site's definitions.
+    ///
+    /// - Parameter logins: All nodes of the site. `writer` must write through the first.
+    init(_ logins: [SQLConfiguration], writer: SiteCopyWriter, _ options: Options) throws {
+        self.writer = writer
+        self.options = options
         (readers, session) = try Self.connect(logins)
-        scratch = try ResyncScratchFile(in: scratchDirectory)
+        scratch = try ResyncScratchFile(in: options.scratchDirectory)
+        var definitions: SiteDefinitions = try SiteDefinitions(session, toleratesDamage: true)
+        try definitions.readEventStatuses(at: readers)
+        site = try FencedSiteSurvey(
+            definitions, at: readers, sessions: options.sessions, distrusted: options.distrusted,
+            scratchDirectory: options.scratchDirectory)
+        if !options.isConcurrent { site.begin(order: nil) }
     }
 
     /// Opens a session for reading rows at each node, and one for changes at the first.
@@ -63,45 +88,45 @@ final class SiteResync: @unchecked Sendable {
         )
     }
 
-    var progress: Progress { state.withLock { $0 } }
-
-    func close() { for session in readers + [session] { session.interrupt() } }
-
-    func survey() throws {
-        var definitions: SiteDefinitions = try SiteDefinitions(session, toleratesDamage: true)
-        try definitions.readEventStatuses(at: readers)
-        state.withLock { $0.totalBytes = definitions.bytes }
-        site = try FencedSiteSurvey(definitions, at: readers, distrusted: distrusted, scratch: scratch) { bytes in
-            state.withLock { $0.comparedBytes += bytes }
-        }
+    var progress: Progress {
+        var progress: Progress = state.withLock { $0 }
+        let own: FencedSiteSurvey.Progress = site.progress
+        let share: Double = options.isConcurrent ? Double(progress.comparedRanges) / Double(max(1, own.ranges)) : 1
+        progress.comparedBytes = UInt64(Double(own.readBytes) * min(share, 1))
+        progress.totalBytes = own.totalBytes
+        return progress
     }
 
-    func sendSignature(_ send: ([UInt8]) throws -> Void) throws {
-        try site?.sendSignature { frame in
-            try send(frame)
-            state.withLock { $0.counts.sentBytes += UInt64(frame.count) }
+    func close() {
+        site.close()
+        for session in readers + [session] { session.interrupt() }
+    }
+
+    /// Computes the site's signature.
+    func survey() throws { try site.run() }
+
+    /// Passes the signature from `offset` to `send`, as fast as ``survey()`` computes it.
+    func sendSignature(from offset: UInt64, _ send: ([UInt8]) throws -> Void) throws {
+        let isRetained: Bool = try site.signature.stream(from: offset, chunkBytes: 256 << 10) { bytes in
+            try send(bytes)
+            state.withLock { $0.counts.sentBytes += UInt64(bytes.count) }
         }
+        guard isRetained else { throw ResyncFrame.unreadable }
     }
 
     /// Stages the frames from one connection. Returns when the answer is complete, or the connection has ended.
-    func receive(from source: some BlockingByteReader) throws {
-        guard let site else { preconditionFailure("the site was not surveyed") }
-        while !progress.hasAnswer,
+    ///
+    /// - Parameter sendSignature: Starts ``sendSignature(from:_:)`` for this connection, on another thread.
+    func receive(from source: some BlockingByteReader, sendSignature: (_ offset: UInt64) -> Void) throws {
+        if !options.isConcurrent, progress.receivedBytes == 0 { sendSignature(0) }
+        while !state.withLock(\.hasAnswer),
             let (frame, bytes) = try ResyncFrame.read(from: EOFOnDisconnectSource(source: source))
         {
-            if case .failed(let reason) = frame { throw DataTransferError(reason) }
-            if case .insert(let statement) = frame, let table = difference?.tables.last?.header,
-                loaded.contains(table.name)
-            {
-                try writer.write(table.isInnoDB ? .rows(statement) : .localRows(statement))
-            } else if let difference {
-                try difference.add(frame)
-            } else {
-                guard case .catalog(let catalog) = frame else { throw ResyncFrame.unreadable }
-                difference = try StagedSiteDifference(
-                    from: site, to: catalog, domain: domain, scratch: scratch, session)
-                if completesCopy { try createMissingTables(of: catalog, at: site) }
+            if case .resume(let offset) = frame {
+                sendSignature(offset)
+                continue
             }
+            try add(frame)
             let (removed, written): (Int, Int) = (difference?.rows.ownRows ?? 0, difference?.rows.primaryRows ?? 0)
             state.withLock { state in
                 state.receivedBytes += UInt64(bytes)
@@ -110,6 +135,50 @@ final class SiteResync: @unchecked Sendable {
                 if case .table(let header) = frame, header.method != .patch { state.counts.copiedTables += 1 }
             }
         }
+    }
+
+    private func add(_ frame: ResyncFrame) throws {
+        if case .failed(let reason) = frame { throw DataTransferError(reason) }
+        guard let difference else {
+            guard case .catalog(let catalog) = frame else { throw ResyncFrame.unreadable }
+            difference = try StagedSiteDifference(
+                from: site, to: catalog, domain: options.domain, scratch: scratch, session)
+            if completesCopy { try createMissingTables(of: catalog, at: site) }
+            return
+        }
+        if case .order(let order) = frame {
+            try begin(order)
+        } else if case .rangeCompared = frame {
+            state.withLock { $0.comparedRanges += 1 }
+        } else if case .equalTable(let table) = frame {
+            try record(table)
+        } else if case .insert(let statement) = frame, let table = difference.current?.header,
+            loaded.contains(table.name)
+        {
+            try writer.write(table.isInnoDB ? .rows(statement) : .localRows(statement))
+        } else {
+            try difference.add(frame)
+        }
+    }
+
+    private func begin(_ order: ResyncReadingOrder) throws {
+        let kept: Set<TableName> = options.equalTables?.advance(to: order) ?? []
+        try options.equalTables?.save()
+        for (entry, _) in site.definitions.tablesWithRows where !kept.contains(entry.tableName) {
+            unrecorded[entry.tableName] = entry.bytes
+        }
+        state.withLock { $0.keptTables = kept.count }
+        site.begin(order: order.tables, keeping: kept)
+    }
+
+    /// Each save writes all names, so their number is limited however many tables there are.
+    private func record(_ table: TableName) throws {
+        guard let record = options.equalTables, let bytes = unrecorded.removeValue(forKey: table) else { return }
+        record.add(table)
+        unsavedBytes += bytes
+        guard unsavedBytes >= site.progress.totalBytes / Self.savesMax else { return }
+        try record.save()
+        unsavedBytes = 0
     }
 
     private func createMissingTables(of catalog: ResyncCatalog, at site: FencedSiteSurvey) throws {
@@ -133,8 +202,8 @@ final class SiteResync: @unchecked Sendable {
     /// - Returns: The position of the primary site's snapshot, which the site now equals.
     func write() throws -> GTIDPosition {
         // Like any copy, an interrupted one keeps the accounts that only this site has.
-        if completesCopy, let own = site?.definitions.grantTables.objects {
-            schema = difference?.schema(loaded: loaded, keepingAccounts: own)
+        if completesCopy {
+            schema = difference?.schema(loaded: loaded, keepingAccounts: site.definitions.grantTables.objects)
         }
         guard let difference, let schema else { preconditionFailure("the replaced rows were not exported") }
         try writer.finishRows()
@@ -142,8 +211,8 @@ final class SiteResync: @unchecked Sendable {
         try schema.write(with: writer, session) {
             for table in difference.tables {
                 try table.write(
-                    over: difference.site.copies[table.header.name]?.first, with: writer, session,
-                    distrusting: distrusted)
+                    over: site.copies(of: table.header.name).first, with: writer, session,
+                    distrusting: options.distrusted)
             }
         }
         if try IncompleteReloadMarker.isSetByDrill(session) {

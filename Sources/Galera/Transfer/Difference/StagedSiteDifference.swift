@@ -8,10 +8,15 @@ final class StagedSiteDifference {
     let site: FencedSiteSurvey
     let rows: RowDifferences
     private(set) var tables: [StagedTable] = []
+    /// The table of the last header.
+    private(set) var current: StagedTable?
+    private var methods: [TableName: ResyncTableHeader.Method] = [:]
     private let scratch: ResyncScratchFile
-    private let history: PrimaryHistory
+    private let domain: UInt32?
+    private let session: SQLSession
+    /// Nil until all tables have arrived.
+    private var history: PrimaryHistory?
     private var matcher: ResyncRowMatcher?
-    private var hasAllTables: Bool = false
     private var hasHistory: Bool = false
 
     init(
@@ -20,14 +25,13 @@ final class StagedSiteDifference {
     ) throws {
         (self.site, self.catalog, self.scratch) = (site, catalog, scratch)
         rows = try RowDifferences(scratch)
-        history = try PrimaryHistory(explaining: rows, at: site, domain: domain, scratch: scratch, session)
+        self.domain = domain
+        self.session = session
     }
 
     func schema(loaded: Set<TableName> = [], keepingAccounts kept: Set<ExactText> = []) -> SchemaDifference {
         SchemaDifference(
-            from: site.definitions, to: catalog,
-            methods: Dictionary(tables.map { ($0.header.name, $0.header.method) }) { $1 }, loaded: loaded,
-            keptAccounts: kept)
+            from: site.definitions, to: catalog, methods: methods, loaded: loaded, keptAccounts: kept)
     }
 
     func add(_ frame: ResyncFrame) throws {
@@ -35,30 +39,34 @@ final class StagedSiteDifference {
         case .table(let header):
             try matcher.take()?.finish()
             let table: StagedTable = StagedTable(header: header, scratch: scratch)
-            tables.append(table)
+            current = table
+            if let earlier = methods.updateValue(header.method, forKey: header.name) {
+                guard earlier == .patch, header.method == .patch else { throw ResyncFrame.unreadable }
+            } else {
+                tables.append(table)
+            }
             if header.method == .replace { return }
-            matcher = try ResyncRowMatcher(table, own: require(site.copies[header.name]?.first), differences: rows)
+            matcher = try ResyncRowMatcher(table, own: require(site.copies(of: header.name).first), differences: rows)
         case .buckets(let buckets, let total): try require(matcher).begin(buckets, total: total)
         case .rows(let primary): try require(matcher).match(primary)
-        case .insert(let statement): try require(tables.last).insert(statement)
-        case .history(let events):
-            try finishTables()
-            try history.append(events)
+        case .insert(let statement): try require(current).insert(statement)
+        case .history(let events): try finishTables().append(events)
         case .historyIsComplete: hasHistory = true
         case .end:
-            try finishTables()
+            let history: PrimaryHistory = try finishTables()
             if hasHistory { try history.finish() } else { rows.tablesWithoutBase.formUnion(rows.tables.keys) }
-        case .signature, .checksums, .catalog, .failed: throw ResyncFrame.unreadable
+        case .signature, .checksums, .tableEnd, .resume, .catalog, .order, .rangeCompared, .equalTable, .failed:
+            throw ResyncFrame.unreadable
         }
     }
 
     /// Adds all rows of the tables that will be dropped without a comparison.
-    private func finishTables() throws {
-        if exchange(&hasAllTables, with: true) { return }
+    private func finishTables() throws -> PrimaryHistory {
+        if let history { return history }
         try matcher.take()?.finish()
         let uncompared: Set<TableName> = schema().droppedTables.subtracting(
             tables.map(\.header).filter { $0.method == .rebuild }.map(\.name))
-        for copy in uncompared.flatMap({ site.copies[$0] ?? [] }) {
+        for copy in uncompared.flatMap({ site.copies(of: $0) }) {
             do {
                 try copy.table.forEachRow(in: ResyncBuckets(), copy.session) { try rows.add(own: $0, of: copy.table) }
             } catch let error as SQLError where error.isUnreadableTable && site.unreadable[copy.table.name] != nil {
@@ -69,6 +77,8 @@ final class StagedSiteDifference {
         // The log lacks the writes that Galera does not replicate.
         rows.tablesWithoutBase.formUnion(rows.tables.values.filter { !$0.isInnoDB }.map(\.name))
         rows.tablesWithoutBase.formUnion(tables.map(\.header).filter { !$0.isInnoDB }.map(\.name))
+        history = try PrimaryHistory(explaining: rows, at: site, domain: domain, scratch: scratch, session)
+        return try require(history)
     }
 
     private func require<Value>(_ value: Value?) throws -> Value {
