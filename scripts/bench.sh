@@ -16,7 +16,9 @@
 #   scripts/bench.sh follower [--json] [--seconds S] [--rounds N]   a follower and a restore, with tables larger than memory
 #   scripts/bench.sh copy     [--json] [--gigabytes N] [--clients N]
 #   scripts/bench.sh site-copy [--json] [--gigabytes N] [--nodes N] [--megabits N] [--cuts N] [--row-bytes N] [--resync ROWS] [--drill ROWS]
-#   scripts/bench.sh large-copy [--json] [--parts sql physical restore] [--rows N] [--gigabytes N]
+#   scripts/bench.sh large-copy [--json] [--parts sql physical restore compare scale] [--rows N] [--gigabytes N]
+#                             compare: resync and verify on a slow disk, beside pt-table-checksum [--rounds N] [--beside PROGRAM]
+#                             scale: seed, verify, resync, drill and restore, with a tenth of the site and with all [--tables N]
 #   scripts/bench.sh site-backup [--json] [--gigabytes N] [--tables N] [--rounds N] [--single-site]
 #   scripts/bench.sh restore  [--json] [--gigabytes N] [--nodes N]
 #   scripts/bench.sh sites    [--moves N] [--disasters N] [--witness]
@@ -36,7 +38,7 @@ log | link)
     ;;
 *) die "which measurement: scripts/bench.sh commit | copy | failover | proxy | wan | bridge | follower | site-copy | large-copy | site-backup | restore | sites | log | link" ;;
 esac
-[ "$1" != large-copy ] || need_packages galera-arbitrator-4 mydumper zstd >&2
+[ "$1" != large-copy ] || need_packages galera-arbitrator-4 mydumper zstd percona-toolkit libdbd-mysql-perl >&2
 [ "$1" != proxy ] || need_packages haproxy >&2
 shift
 { need_build_packages; need_server_packages; need_packages sysbench iproute2; build --product wolfscale; build --product wolfscale-lab; } >&2

@@ -8,22 +8,28 @@ struct LargeCopyBenchmark: ParsableCommand {
         commandName: "bench-large-copy",
         abstract: "Copies of a Galera site whose indexes exceed the buffer pool, beside other tools.",
         discussion: """
-            Each page read takes 1 ms. Each copy is also made with a tenth of the rows. A tool that is stopped at \
+            Each page read takes 1 ms, except in the part `scale`. Each copy is also made with a tenth of the rows. A tool that is stopped at \
             --peer-seconds counts with that time, so the ratio is then an upper bound.
             """)
 
-    enum Part: String, CaseIterable, ExpressibleByArgument { case sql, physical, restore }
+    enum Part: String, CaseIterable, ExpressibleByArgument { case sql, physical, restore, compare, scale }
 
-    @Option(parsing: .upToNextOption) var parts: [Part] = Part.allCases
-    @Option(help: "The rows of the smaller copy by SQL.") var rows: Int = 220_000
-    @Option(help: "The size of the larger physical copy, and of the backup, in GB.") var gigabytes: Double = 4
+    @Option(parsing: .upToNextOption) var parts: [Part] = [.sql, .physical, .restore]
+    @Option(help: "The rows of the smaller copy by SQL, and of the table that is compared.") var rows: Int = 220_000
+    @Option(help: "The size of the larger physical copy, of the backup, and of the larger site of `scale`, in GB.")
+    var gigabytes: Double = 4
     @Option(help: "When mariadb-dump and mydumper are stopped.") var peerSeconds: Int = 60
+    @Option(help: "The tables of the larger site of `scale`.") var tables: Int = 5_000
+    @Option(help: "How often `compare` measures. It prints the medians.") var rounds: Int = 3
+    @Option(help: "Another build of the agent, which `compare` measures too.") var beside: String?
     @Flag(help: "One JSON object a line.") var json: Bool = false
 
     func run() throws {
         let folder: String = try Lab.makeFolder("large-copy")
         defer { try? FileManager.default.removeItem(atPath: folder) }
+        if parts.contains(.scale) { try measureScale(folder) }
         try PageReadDelay.install(microseconds: 1_000, in: folder)
+        if parts.contains(.compare) { try measureComparisons() }
         if parts.contains(.sql) { try withSource(poolMB: 10) { try measureSQL($0, folder) } }
         guard parts.contains(.physical) || parts.contains(.restore) else { return }
         try withSource(poolMB: 64) { lab in
@@ -165,11 +171,11 @@ struct LargeCopyBenchmark: ParsableCommand {
         "--host=\(node.place.host) --port=\(node.port) --user=\(node.login.user) --password=\(node.login.password)"
     }
 
-    private func peakMB(_ agents: [LabNode]) -> Double {
+    func peakMB(_ agents: [LabNode]) -> Double {
         agents.compactMap(\.agentPID).map { ProcessUsage.peakResidentMB($0) }.max() ?? 0
     }
 
-    private func seconds(_ body: () throws -> Void) rethrows -> Double {
+    func seconds(_ body: () throws -> Void) rethrows -> Double {
         let begun: Double = Workload.now
         try body()
         return Workload.now - begun
