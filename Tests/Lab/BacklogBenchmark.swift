@@ -29,6 +29,7 @@ struct BacklogBenchmark {
         try native?.start()
         let benchmark = BacklogBenchmark(standby: standby, native: native, beside: beside)
         let figures = try workloads.flatMap { try benchmark.measure($0, rounds: rounds) }
+        progress("comparing all rows")
         try standby.lab.requireEqual()
         if standby.lab.b.isOrdinaryServer { return figures }
         let paused = try Double(standby.lab.b.nodes[0].wsrep("flow_control_paused_ns")) ?? .nan
@@ -69,6 +70,7 @@ struct BacklogBenchmark {
             let other = others.percentile(0.5)
             figures += [("beside_tps", other.rounded()), ("ratio_beside", (median(\.applied) / other).rounded(2))]
         }
+        progress(figures.map { "\($0.0) \($0.1)" }.joined(separator: ", "))
         return figures.map { ("\(work.rawValue)_\($0.0)", $0.1) }
     }
 

@@ -8,7 +8,8 @@ extension LargeCopyBenchmark {
     func measureComparisons() throws {
         let lab: BridgeLab = try BridgeLab(
             name: "bench-compare", nodes: 1, settings: ["log": ["level = \"info\""]],
-            serverOptions: ColdData.serverOptions() + ["innodb_log_file_size=512M"], timeouts: GaleraCluster.patient)
+            serverOptions: ColdData.serverOptions() + ["innodb_log_file_size=512M"]
+                + (readAhead ? [] : ["innodb_read_ahead_threshold=0"]), timeouts: GaleraCluster.patient)
         defer { lab.remove() }
         try lab.start()
         try lab.a.nodes[0].execute(

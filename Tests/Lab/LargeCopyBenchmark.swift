@@ -22,6 +22,10 @@ struct LargeCopyBenchmark: ParsableCommand {
     @Option(help: "The tables of the larger site of `scale`.") var tables: Int = 5_000
     @Option(help: "How often `compare` measures. It prints the medians.") var rounds: Int = 3
     @Option(help: "Another build of the agent, which `compare` measures too.") var beside: String?
+    @Flag(
+        inversion: .prefixedNo,
+        help: "For compare. Without it, each page is a read of its own, as in a fragmented table.")
+    var readAhead = true
     @Flag(help: "One JSON object a line.") var json: Bool = false
 
     func run() throws {
