@@ -81,6 +81,17 @@ import Testing
         #expect(restarts.contains(count))
     }
 
+    @Test(arguments: [2, 15]) func onlyALongWaitForTheApplierCountsAsBeingBehind(delaySeconds: Int) {
+        var pace = ApplierPace()
+        for second in 0..<100 {
+            let due = LSN.zero + 1_000 + second
+            pace.observe(applied: .zero + (1_000 + second - delaySeconds), due: due, at: .zero + .seconds(second))
+            #expect(pace.isBehind == (delaySeconds > 10 && second >= 10), "second \(second)")
+        }
+        pace.observe(applied: .zero + 1_100, due: .zero + 1_100, at: .zero + .seconds(100))
+        #expect(!pace.isBehind)
+    }
+
     @Test func eachLimitingSettingIsNamed() {
         func limits(_ change: (inout GaleraObservation, inout Configuration.Galera) -> Void) -> String {
             var (seen, settings) = (GaleraObservation(syncedIn: "c", domain: 2), Configuration().galera)

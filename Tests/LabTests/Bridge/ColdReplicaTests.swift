@@ -29,6 +29,7 @@ import Testing
             try ApplyWorkload.cascades.prepare(source.client(), scale: Self.scale)
             try source.execute(
                 "USE shop", "CREATE TABLE tags (name VARCHAR(9) COLLATE utf8mb4_general_ci PRIMARY KEY, n INT)",
+                "INSERT INTO tags SELECT CONCAT('a', seq), 0 FROM seq_200_to_600",
                 "CREATE TABLE gate (id INT PRIMARY KEY)")
             try lab.waitUntilEqualPositions(from: lab.a)
             var holder = lab.b.nodes[0]
@@ -49,7 +50,7 @@ import Testing
                 for id in (round * 200)..<(round * 200 + 200) {
                     try writer.query("INSERT INTO files VALUES (\(100_000 + id), \(id + 10), 'late')")
                     try writer.query("DELETE FROM folders WHERE id = \(id)")
-                    try writer.query("INSERT INTO tags VALUES ('a\(id)', 0), ('A\(id - 20)', 1)")
+                    try writer.query("INSERT INTO tags VALUES ('A\(id - 20)', 1)")
                     try writer.query("DELETE FROM tags WHERE name = 'a\(id)'")
                 }
                 let blockers = try lab.b.nodes.map { try $0.administrator() }
@@ -83,9 +84,12 @@ import Testing
 
             // After an error of a parallel applier, replication continues with serial batches.
             try applyBehindLock(2) {
-                for worker in try workers(in: "Write_rows") { _ = try? holder.execute("KILL \(worker)") }
-                try Lab.eventually("the channel has stopped") {
-                    lab.tail(standby, lines: .max).contains("this site receives no transactions")
+                // The server repeats a batch after the first kill. It refreshes this view only after a pause.
+                try Lab.eventually("the channel has stopped", every: .milliseconds(300)) {
+                    let blocked = try holder.execute(
+                        "SELECT trx_mysql_thread_id FROM information_schema.INNODB_TRX WHERE trx_state = 'LOCK WAIT'")
+                    for worker in blocked.rows.compactMap({ $0[0] }) { try holder.execute("KILL \(worker)") }
+                    return lab.tail(standby, lines: .max).contains("this site receives no transactions")
                 }
             }
             #expect(try standby.metric("wolfscale_bridge_channel_parallel") == 0)

@@ -98,7 +98,7 @@ import Testing
             #expect(log.contains("the channel restarts with one applier") == (parallelThreads > 0))
             try Lab.eventually("the channel has the node's parallel mode") {
                 try lab.nodeInUse(lab.agentB)?.execute("SELECT @@GLOBAL.wolfscale.slave_parallel_mode").scalar
-                    == "optimistic"
+                    == (parallelThreads > 0 ? "optimistic" : "none")
             }
         }
     }

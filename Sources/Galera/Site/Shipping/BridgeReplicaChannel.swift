@@ -27,6 +27,7 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
     private var startedAt: ClusterCore.Instant?
     private(set) var stops = RepeatedReplicaErrorTracker()
     private var lagTracker: ReplicationLagTracker
+    private var pace: ApplierPace = ApplierPace()
     private var loadEstimator: ApplierLoadEstimator = ApplierLoadEstimator()
     /// The node's `slave_parallel_threads` when the channel started.
     private var startThreads: Int = 0
@@ -37,7 +38,6 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
     private nonisolated static let unreachableNodeDeadline = Duration.milliseconds(300)
     private static let firstSpareServerID: UInt32 = NativeReplication.agentServerIDs.upperBound
     private static let overstated: String = "a filtered native channel has advanced gtid_slave_pos"
-    private static let noticeableLagSeconds: Double = 10
     private static let pollInterval = Duration.milliseconds(20)
 
     init(_ comparator: SiteGTIDHistoryCheck, relayServer: any RelayListener) throws {
@@ -152,6 +152,7 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
         precondition(holder == nil, "a site must not have two channels (B1): \(site.state)")
         (holder, startedAt) = (endpoint.id, nil)
         startThreads = seen.appliers.threads
+        pace = ApplierPace()
         loadEstimator.channelWillStart(on: seen.appliers, isParallel: createSelects.allowsParallel)
         consensus.relay.batcher = makeBatcher(for: seen)
         try await changeMaster(at: endpoint, from: start, seen, mayBeParallel: createSelects.allowsParallel)
@@ -272,9 +273,9 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
 
     /// The settings that keep a site which is behind from applying faster, each with its remedy.
     var limitingSettings: [String] {
-        guard let holder, let seen = site[holder].observation, status?.isRunning == true, hasBacklog,
-            lagSeconds >= Self.noticeableLagSeconds
-        else { return [] }
+        guard let holder, let seen = site[holder].observation, status?.isRunning == true, pace.isBehind else {
+            return []
+        }
         let others: [ApplierSettings.Node] = site.usableNodes.filter { $0.id != holder }.compactMap { node in
             node.observation.map { (node.name, $0) }
         }
@@ -309,6 +310,7 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
         guard let channel = seen.channel else {
             return site.reconciler.handle(.channelLost(endpoint.id, reason: "\(endpoint.name) has no channel any more"))
         }
+        pace.observe(applied: applied, due: applyDelay.released, at: clock.now)
         loadEstimator.observe(seen.appliers, applied: applied, at: clock.now)
         consensus.relay.applierReached(seen.slavePosition, load: loadEstimator.load(at: clock.now))
         guard !channel.isApplying || channel.io == .stopped else { return restartForOtherAppliers(at: endpoint, seen) }

@@ -28,3 +28,21 @@ struct ReplicationLagTracker {
         return silence > Self.silenceMax ? silence : .zero
     }
 }
+
+/// Tells whether the applier is what keeps a site behind. A slow link adds to the lag too, but not to this.
+struct ApplierPace {
+    /// Whether the applier needs ten seconds or more for what this agent already has.
+    private(set) var isBehind: Bool = false
+    private var target: (lsn: LSN, since: ClusterCore.Instant)?
+
+    private static let delayMax: Duration = .seconds(10)
+
+    mutating func observe(applied: LSN, due: LSN, at now: ClusterCore.Instant) {
+        if let target, applied < min(target.lsn, due) {
+            isBehind = isBehind || now - target.since >= Self.delayMax
+            return
+        }
+        isBehind = isBehind && applied < due && target.map { now - $0.since >= Self.delayMax } == true
+        target = (due, now)
+    }
+}
