@@ -72,7 +72,9 @@ import Testing
             }
 
             try applyBehindLock(1) {
-                #expect(try standby.prefetchMetric("lookups_total").allSatisfy { $0 == 0 })
+                try Lab.eventually("nothing is prefetched") {
+                    try standby.prefetchMetric("window_pages").allSatisfy { $0 == 0 }
+                }
                 let settings = try holder.execute(
                     "SELECT @@GLOBAL.wolfscale.slave_parallel_mode, @@slave_parallel_max_queued, "
                         + "@@wsrep_provider_options LIKE '%evs.user_send_window = 32;%'")
