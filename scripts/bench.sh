@@ -17,7 +17,7 @@
 #   scripts/bench.sh copy     [--json] [--gigabytes N] [--clients N]
 #   scripts/bench.sh site-copy [--json] [--gigabytes N] [--nodes N] [--megabits N] [--cuts N] [--row-bytes N] [--resync ROWS] [--drill ROWS]
 #   scripts/bench.sh large-copy [--json] [--parts sql physical restore compare scale] [--rows N] [--gigabytes N]
-#                             compare: resync and verify on a slow disk, beside pt-table-checksum [--rounds N] [--beside PROGRAM]
+#                             compare: resync and verify on a slow disk, beside pt-table-checksum [--rounds N] [--beside PROGRAM] [--no-read-ahead]
 #                             scale: seed, verify, resync, drill and restore, with a tenth of the site and with all [--tables N]
 #   scripts/bench.sh site-backup [--json] [--gigabytes N] [--tables N] [--rounds N] [--single-site]
 #   scripts/bench.sh restore  [--json] [--gigabytes N] [--nodes N]
