@@ -121,6 +121,12 @@ import Testing
         #expect(batches.count == 15 && batches.allSatisfy { $0 == (256, false) })
     }
 
+    @Test func aRowThatTheNextTransactionChangesAgainIsNotHot() {
+        let transactions = (1...6_000).map { insert($0, key: $0.isMultiple(of: 10) ? $0 - 1 : $0) }
+        let batches = shapes(batch(transactions, load: Self.cold))
+        #expect(batches.count > 150 && batches.allSatisfy(\.isParallel))
+    }
+
     @Test func largeBatchesThatShareNoRowRunInParallel() {
         let batches = shapes(batch(changes(among: 1 << 40), load: ApplierLoad(threads: 32))).dropLast()
         #expect(batches.count == 23 && batches.allSatisfy { $0 == (256, true) })

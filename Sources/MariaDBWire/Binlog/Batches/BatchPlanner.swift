@@ -34,7 +34,7 @@ struct BatchPlanner {
     private var mustWait: Bool = false
 
     /// Each conflict shrinks ``independentSize`` by a tenth, and each other transaction adds a little.
-    private static let shrinkFactor: Double = 0.9
+    private static let shrinkShare: Double = 0.1
     private static let growthStep: Double = 0.016
     private static let sizes: ClosedRange<Double> = 0.1...Double(RowTransactionMerger.Limits.transactionsMax)
     /// A batch that reads fewer pages than this does not make up for its commit. Between the bounds, nothing changes.
@@ -51,18 +51,21 @@ struct BatchPlanner {
         defer { openSize += 1 }
         guard load.threads > 0 else { return }
         transaction &+= 1
-        var nearest: Int = mustWait ? 1 : .max
+        var nearest: Int = .max
         for key in keys {
             guard let distance = writers.record(key, writtenBy: transaction), distance > 0 else { continue }
             nearest = min(nearest, distance)
             if distance > openSize, distance <= openSize + earlierTotal { sharesRows = true }
         }
         self.mustWait = self.mustWait || mustWait
-        adapt(hasConflict: Double(nearest) <= max(1, Double(load.threads) * independentSize))
+        // A row of a very recent transaction is probably in the same batch, where it does no harm.
+        let isInFlight: Bool = Double(nearest) <= max(1, Double(load.threads) * independentSize)
+        adapt(conflict: mustWait ? 1 : isInFlight ? min(1, Double(nearest) / independentSize) : 0)
     }
 
-    private mutating func adapt(hasConflict: Bool) {
-        let size: Double = hasConflict ? independentSize * Self.shrinkFactor : independentSize + Self.growthStep
+    /// - Parameter conflict: The probability that the transaction depends on another batch in flight.
+    private mutating func adapt(conflict: Double) {
+        let size: Double = independentSize * (1 - conflict * Self.shrinkShare) + (1 - conflict) * Self.growthStep
         independentSize = min(max(size, Self.sizes.lowerBound), Self.sizes.upperBound)
         let needed: Double = overlapsReads ? Self.pageReadsToOverlap.lowerBound : Self.pageReadsToOverlap.upperBound
         overlapsReads = !load.isSerial && independentSize >= 1 && independentSize * load.pageReads >= needed
