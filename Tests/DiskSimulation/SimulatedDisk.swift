@@ -1,4 +1,5 @@
 import ClusterCore
+import Foundation
 import NIOCore
 import ReplicatedLog
 import Synchronization
@@ -326,6 +327,7 @@ extension [UInt8] {
     }
 
     fileprivate mutating func resize(_ size: Int) {
-        if size < count { removeLast(count - size) } else { append(contentsOf: repeatElement(0, count: size - count)) }
+        // Without optimisation, `repeatElement` would take several calls for each byte.
+        if size < count { removeLast(count - size) } else { append(contentsOf: Data(count: size - count)) }
     }
 }

@@ -57,6 +57,25 @@ import Testing
         }
     }
 
+    /// Such a seed also looks like a replica that has received everything.
+    @Test(.needs(.program("garbd")))
+    func aSeedOfASiteWithAnEmptyBinlogIsNotAdopted() throws {
+        let lab = try BridgeLab(name: "empty-seed", nodes: 1, timeouts: GaleraCluster.patient)
+        try BridgeTests.run(lab) {
+            try lab.a.start()
+            try lab.a.nodes[0].execute(
+                "SET wsrep_on = OFF, sql_log_bin = 0", "CREATE TABLE shop.t (id INT PRIMARY KEY)")
+            try lab.agentA.start(.bootstrap)
+            try lab.waitUntil(lab.agentA, is: "primary")
+            try lab.seed(lab.b, [lab.joinAddress])
+            try lab.startSeeded(lab.b)
+            try lab.agentB.start(.join(lab.joinAddress))
+            try lab.waitUntil(lab.agentB, is: "replica")
+            let log = lab.tail(lab.agentB, lines: 100_000)
+            #expect(log.contains("this site continues from its seed") && !log.contains("adopted"), "\(log)")
+        }
+    }
+
     @Test(.needs(.program("garbd")))
     func aSiteIsSeededFromAnOwnBackupAndAgainFromAStoredOne() throws {
         let store = try Lab.makeFolder("backups")

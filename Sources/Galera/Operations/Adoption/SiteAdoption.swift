@@ -39,8 +39,9 @@ final class SiteAdoption: SiteOperationSteps, GaleraSiteComponent {
 
     // MARK: Surveys
 
-    /// False for an empty site, which is loaded instead. Throws if an adoption would have to change a channel.
+    /// False for an empty or seeded site, which is loaded instead. Throws if an adoption would have to change a channel.
     func isPossibleWithoutCommand() async throws -> Bool {
+        if try await site.chosen?.connection.hasReloadMarker() == true { return false }
         let plan = try await plan(SiteAdoptionRequest())
         _ = try plan.catchUpChannel(isInLog: try await isInLog(plan))
         if let channel = (plan.inbound + plan.outbound).first {
