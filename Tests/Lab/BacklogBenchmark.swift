@@ -13,6 +13,8 @@ struct BacklogBenchmark {
         let agentShare: Double
         /// How many cores the standby site kept busy.
         let cores: Double
+        /// How many cores had nothing to do, neither for the standby site nor for the lab.
+        let idleCores: Double
     }
 
     private let standby: StandbyBenchmark
@@ -56,7 +58,7 @@ struct BacklogBenchmark {
             ("written_tps", median(\.written).rounded()), ("applied_tps", median(\.applied).rounded()),
             ("ratio_written", (median(\.applied) / median(\.written)).rounded(2)),
             ("agent_cpu_share", median(\.agentShare).rounded(2)), ("busy_cores", median(\.cores).rounded(2)),
-            ("agent_peak_mb", peak.rounded()),
+            ("idle_cores", median(\.idleCores).rounded(2)), ("agent_peak_mb", peak.rounded()),
         ]
         if let native {
             let samples = try (0..<rounds).map { _ in try [0, 16].map(native.rate) }
@@ -78,16 +80,18 @@ struct BacklogBenchmark {
         lab.setLink(isUp: false)
         let written = try standby.write(work)
         let processes = ([lab.agentB.agentPID] + lab.b.nodes.map(\.pid)).compactMap { $0 }
-        var (before, begun): ([Double], Double) = ([], 0)
+        var (before, idle, begun): ([Double], Double, Double) = ([], 0, 0)
         lab.setLink(isUp: true)
         let applied = try standby.applyRate(of: lab.b, secondsMax: .infinity) {
-            (before, begun) = (processes.map(ProcessUsage.cpuSeconds), Workload.now)
+            (before, idle, begun) = (processes.map(ProcessUsage.cpuSeconds), ProcessUsage.idleSeconds, Workload.now)
         }
         let used = zip(processes, before).map { ProcessUsage.cpuSeconds($0) - $1 }
         let total = used.reduce(0, +)
         let cores = total / (Workload.now - begun)
+        let idleCores = (ProcessUsage.idleSeconds - idle) / (Workload.now - begun)
         progress("written \(Int(written)), applied \(Int(applied)) a second, with \(cores.rounded(2)) cores")
-        return Round(written: written, applied: applied, agentShare: used[0] / total, cores: cores)
+        return Round(
+            written: written, applied: applied, agentShare: used[0] / total, cores: cores, idleCores: idleCores)
     }
 }
 

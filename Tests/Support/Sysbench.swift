@@ -83,6 +83,13 @@ public enum ProcessUsage {
         return (user + system) / 100
     }
 
+    /// For how many seconds the machine's cores have been idle, all together.
+    public static var idleSeconds: Double {
+        let text: Data = FileManager.default.contents(atPath: "/proc/stat") ?? Data()
+        let ticks: [Substring] = String(decoding: text, as: UTF8.self).split(separator: " ", maxSplits: 6)
+        return ticks.dropFirst(4).prefix(2).compactMap { Double($0) }.reduce(0, +) / 100
+    }
+
     /// The most memory that was ever resident, in MiB.
     public static func peakResidentMB(_ pid: Int32) -> Double { memoryMB(pid, "VmHWM:") }
 

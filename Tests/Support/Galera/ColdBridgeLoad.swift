@@ -26,7 +26,7 @@ public final class ColdBridgeLoad {
         connect = {
             try lab.primary().cluster.anyNode().client(readTimeout: .seconds(10), connectTimeout: .seconds(1))
         }
-        definitions = withDDL ? Self.alterTables(connect) : nil
+        definitions = withDDL ? Self.alterTables(at: lab, connect) : nil
         resumeRows()
     }
 
@@ -42,8 +42,13 @@ public final class ColdBridgeLoad {
         committed += load.count
     }
 
-    private static func alterTables(_ connect: @escaping @Sendable () throws -> SQLSession) -> TransactionLoad {
+    /// DDL pauses while a node of the primary site is missing. During an SST, it can damage the joiner's copy of the
+    /// table, with or without a bridge.
+    private static func alterTables(at lab: BridgeLab, _ connect: @escaping @Sendable () throws -> SQLSession)
+        -> TransactionLoad
+    {
         TransactionLoad(clients: 1, restMicroseconds: 3_000_000, connect: connect) {
+            guard try lab.primary().cluster.nodes.allSatisfy(\.isSynced) else { throw LabError("a node is missing") }
             let changes = [
                 "purchases ADD COLUMN IF NOT EXISTS extra INT FIRST", "purchases DROP COLUMN IF EXISTS extra",
                 "articles ADD INDEX IF NOT EXISTS by_stock (stock)", "articles DROP INDEX IF EXISTS by_stock",

@@ -140,7 +140,7 @@ public final class TransactionLoad: Sendable {
 
     public init(
         clients: Int, restMicroseconds: UInt32 = 0, connect: @escaping @Sendable () throws -> SQLSession,
-        transaction: @escaping @Sendable () -> [String]
+        transaction: @escaping @Sendable () throws -> [String]
     ) {
         for _ in 0..<clients {
             finished.enter()
@@ -150,7 +150,7 @@ public final class TransactionLoad: Sendable {
                     do {
                         let open = try session ?? connect()
                         session = open
-                        let statements = transaction()
+                        let statements = try transaction()
                         for statement in statements.count > 1 ? ["BEGIN"] + statements + ["COMMIT"] : statements {
                             try open.query(statement)
                         }
