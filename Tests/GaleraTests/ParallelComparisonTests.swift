@@ -106,6 +106,31 @@ import Testing
         }
     }
 
+    @Test func aTableThatIsDamagedInItsMiddleFailsOneAttemptAndIsThenCopiedWhole() async throws {
+        let schema: String = """
+            CREATE DATABASE shop; USE shop;
+            CREATE TABLE big (id INT PRIMARY KEY, v BLOB) SELECT seq AS id, REPEAT(MD5(seq), 30) AS v FROM seq_1_to_6000;
+            ANALYZE TABLE big
+            """
+        try await ResyncPair.with(schema) { pair in
+            await pair.site.stop()
+            let file: FileHandle = try FileHandle(
+                forUpdating: URL(fileURLWithPath: pair.site.dataDirectory + "/shop/big.ibd"))
+            try file.seek(toOffset: 200 * 16_384 + 1_000)
+            try file.write(contentsOf: Data(repeating: 7, count: 100))
+            try file.close()
+            try await pair.site.launch(options: ResyncPair.binlogOptions + ["--innodb-buffer-pool-load-at-startup=0"])
+
+            let failure = await #expect(throws: DataTransferError.self) { try await pair.resync() }
+            #expect("\(failure as Any)".contains("cannot read shop.big at this site, so it will be copied whole"))
+            let second: ResyncPair.Outcome = try await pair.resync()
+            #expect(second.progress.counts.copiedTables == 1)
+            #expect(second.leftOut.contains { $0.contains("the old rows of shop.big are unreadable") })
+            let checksum: String = "CHECKSUM TABLE shop.big"
+            #expect(try await pair.site.sql(checksum) == pair.primary.sql(checksum))
+        }
+    }
+
     @Test func aDrillsSnapshotKeepsItsFinishedTablesUnlessTheNodeHasChanged() async throws {
         try await MariaDBServer.withServer(id: 1, options: ResyncPair.binlogOptions) { server in
             try await server.sql(

@@ -274,7 +274,8 @@ extension SettingDefinition {
         ),
         .boolean(
             "galera.batch_ordinary_server", \.galera.batchOrdinaryServer,
-            "Whether `galera.batch_apply` also holds if this site is an ordinary server."),
+            "Whether an ordinary server gets batches too, while it is a standby. Readers of its binlog then miss most GTIDs."
+        ),
         .choice(
             "galera.row_check", \.galera.rowCheck,
             "repair: a standby site reads back the rows that it has applied, and repairs those that differ; report: it only reports them; off: it does not read them back."

@@ -55,7 +55,7 @@ package final class GaleraBackend: DatabaseBackend, GaleraSiteComponent {
             leadership, connector: connector, relayServer: relayServer,
             copies: LogicalCopyReceiver(leadership.environment, login: connector.login),
             drillSnapshots: FileDrillSnapshotStore(
-                leadership.configuration, login: connector.login, clock: leadership.clock),
+                leadership.configuration, login: connector.login, clock: leadership.clock, logger: leadership.logger),
             listensForDrills: true)
     }
 

@@ -113,6 +113,7 @@ enum ApplierSettings {
         if names.isEmpty { return nil }
         return
             "wsrep_slave_threads is below \(threadsMin) on \(names.joined(separator: ", ")), which can slow a standby "
-            + "site down. While the site is a standby, run there: SET GLOBAL wsrep_slave_threads = \(threads);"
+            + "site down. A higher value stays in effect after a switchover, so test your application with it. To apply "
+            + "it, run there: SET GLOBAL wsrep_slave_threads = \(threads);"
     }
 }

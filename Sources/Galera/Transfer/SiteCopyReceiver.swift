@@ -189,6 +189,7 @@ final class LogicalCopyReceiver: SiteCopyReceiver, NodeComponent {
             try record?.save()
             return try SiteResync(logins, writer: writer, options)
         }
+        logger.noteSessions(attempt.sessionCount, of: options.sessions)
         resync.running = attempt
         self.attempt = (clock.now, completesCopy)
         defer {

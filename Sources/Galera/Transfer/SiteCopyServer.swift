@@ -139,6 +139,7 @@ final class SiteCopyServer: GaleraSiteComponent {
                 let reader: SiteCopyReader = try await BlockingThread.run("site-copy") { [volatileTables] in
                     try SiteCopyReader(login, volatile: volatileTables, sessions: sessions)
                 }
+                logger.noteSessions(reader.snapshots.count, of: sessions)
                 if let inbox {
                     let origin: ResyncOrigin = ResyncOrigin(
                         position: GTIDState(reader.position.gtids), node: run, history: logHistory)

@@ -79,6 +79,7 @@ import Testing
                     "SELECT @@GLOBAL.wolfscale.slave_parallel_mode, @@slave_parallel_max_queued, "
                         + "@@wsrep_provider_options LIKE '%evs.user_send_window = 32;%'")
                 #expect(settings.rows == [["optimistic", "1048576", "1"]])
+                #expect(lab.tail(standby, lines: .max).contains("raised slave_parallel_max_queued to 1 MB"))
             }
             #expect(try counter("Slave_Transactional_Groups") < 200)
             #expect(try holder.execute("SHOW STATUS LIKE 'Slave_retried_transactions'").rows[0][1] != "0")

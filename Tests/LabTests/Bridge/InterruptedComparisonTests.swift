@@ -13,12 +13,12 @@ extension BridgeTests {
             try lab.a.nodes[0].execute(
                 "USE shop", "CREATE TABLE parent (id INT PRIMARY KEY) SELECT seq AS id FROM seq_1_to_3",
                 "CREATE TABLE child (id INT PRIMARY KEY REFERENCES parent (id) ON DELETE CASCADE) SELECT * FROM parent",
-                "CREATE TABLE archive (id INT PRIMARY KEY) SELECT * FROM parent",
+                "CREATE TABLE archive (id INT PRIMARY KEY, v BLOB) SELECT seq AS id, REPEAT('x', 999) AS v FROM seq_1_to_1500",
                 "CREATE TABLE swapped (id INT PRIMARY KEY) SELECT * FROM parent",
                 "CREATE TABLE orders (id INT PRIMARY KEY)", "CREATE TABLE audit (id INT PRIMARY KEY)",
                 "CREATE TRIGGER audited AFTER INSERT ON orders FOR EACH ROW INSERT INTO audit VALUES (NEW.id)",
-                "CREATE TABLE wide (id INT PRIMARY KEY, v BLOB) SELECT seq AS id, REPEAT('x', 999) AS v FROM seq_1_to_500",
-                "ANALYZE TABLE wide")
+                "CREATE TABLE wide (id INT PRIMARY KEY, v BLOB) SELECT seq AS id, REPEAT('x', 999) AS v FROM seq_1_to_5000",
+                "ANALYZE TABLE archive, wide")
             try lab.waitUntilEqualPositions(from: lab.a)
 
             try interruptResync(lab, expectingKept: 1) {
@@ -32,12 +32,29 @@ extension BridgeTests {
                 try lab.a.nodes[0].execute("DELETE FROM shop.archive WHERE id = 1")
                 try lab.a.expireBinlogs()
             }
+            try stallResync(lab, expectingKept: Self.smallTables.count) { lock in
+                try Lab.eventually("status shows the time left") {
+                    try lab.agentB.run("status", "--json").contains(/"seconds_left" ?: ?\d/)
+                }
+                try lock.query("ALTER TABLE wide ADD note INT")
+                lock.close()
+            }
             try interruptVerification(lab)
         }
     }
 
     /// Kills both agents, and calls `meanwhile` before they start again.
     private func interruptResync(_ lab: BridgeLab, expectingKept kept: Int, meanwhile: () throws -> Void) throws {
+        try stallResync(lab, expectingKept: kept) { lock in
+            for agent in lab.agents { agent.endAgent(SIGKILL) }
+            lock.close()
+            try meanwhile()
+            for agent in lab.agents { try agent.start(.again) }
+        }
+    }
+
+    /// - Parameter interrupt: Gets the session that holds the lock, and must close it.
+    private func stallResync(_ lab: BridgeLab, expectingKept kept: Int, interrupt: (SQLSession) throws -> Void) throws {
         let lock: SQLSession = try lab.a.nodes[0].client()
         try lock.query("LOCK TABLES wide WRITE")
         _ = try Lab.eventually("the resynchronisation begins") {
@@ -48,11 +65,8 @@ extension BridgeTests {
                 contentsOfFile: lab.agentB.dataDirectory + "/resync-tables.json", encoding: .utf8)
             return Self.smallTables.allSatisfy { record.contains("\"\($0)\"") }
         }
-        for agent in lab.agents { agent.endAgent(SIGKILL) }
-        lock.close()
-        try meanwhile()
         let before: Int = lab.resynchronisations
-        for agent in lab.agents { try agent.start(.again) }
+        try interrupt(lock)
         try Lab.eventually("the site is resynchronised") { lab.resynchronisations > before }
         try lab.waitUntil(lab.agentB, is: "replica")
         try lab.waitUntilEqualPositions(from: lab.a)

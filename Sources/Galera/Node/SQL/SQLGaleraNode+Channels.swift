@@ -1,4 +1,5 @@
 import ClusterCore
+import Logging
 import MariaDBClient
 import MariaDBWire
 import Platform
@@ -22,6 +23,7 @@ extension SQLGaleraNode {
             let message = "the host, user or password is too long for a replica channel; use a shorter one"
             throw SQLError(kind: .server, errno: error.errno, message: message)
         }
+        if source.parallelMode == .optimistic { try await raiseDefaultLimits() }
     }
 
     private func changeMaster(_ name: String, to source: ChannelSource) async throws(SQLError) {
@@ -46,28 +48,38 @@ extension SQLGaleraNode {
             switch source.parallelMode {
             case .inherited: break
             case .disabled: try session.query("\(mode) = 'none'")
-            case .optimistic:
-                try session.query("\(mode) = 'optimistic'")
-                try Self.raiseDefaultQueues(session)
+            case .optimistic: try session.query("\(mode) = 'optimistic'")
             }
         }
     }
 
     /// With their defaults, a parallel applier's queue holds less than one batch of wide rows, and Galera sends only
-    /// 128 KB in each round trip. A value that an administrator has chosen stays, and so does one that the server
-    /// refuses to change.
-    private nonisolated static func raiseDefaultQueues(_ session: SQLSession) throws(SQLError) {
-        try session.query(
-            """
-            BEGIN NOT ATOMIC
-              DECLARE CONTINUE HANDLER FOR SQLEXCEPTION BEGIN END;
-              IF @@GLOBAL.slave_parallel_max_queued = 131072 THEN SET GLOBAL slave_parallel_max_queued = 1048576; END IF;
-              IF @@GLOBAL.wsrep_provider_options LIKE '%evs.send_window = 4;%evs.user_send_window = 2;%' THEN
-                SET GLOBAL wsrep_provider_options = 'evs.send_window = 64';
-                SET GLOBAL wsrep_provider_options = 'evs.user_send_window = 32';
-              END IF;
-            END
-            """)
+    /// 128 KB in each round trip. A value that an administrator has chosen stays.
+    private func raiseDefaultLimits() async throws(SQLError) {
+        let limits: [(name: String, isDefault: SQL, changes: [SQL])] = [
+            (
+                "slave_parallel_max_queued to 1 MB", "@@GLOBAL.slave_parallel_max_queued = 131072",
+                ["slave_parallel_max_queued = 1048576"]
+            ),
+            (
+                "evs.send_window to 64 and evs.user_send_window to 32",
+                "@@GLOBAL.wsrep_provider_options LIKE '%evs.send_window = 4;%evs.user_send_window = 2;%'",
+                [
+                    "wsrep_provider_options = 'evs.send_window = 64'",
+                    "wsrep_provider_options = 'evs.user_send_window = 32'",
+                ]
+            ),
+        ]
+        for (name, isDefault, changes) in limits {
+            do throws(SQLError) {
+                guard try await control.query("SELECT \(isDefault)").scalar == "1" else { continue }
+                for change in changes { try await control.query("SET GLOBAL \(change)") }
+                logger.notice("raised \(name) on \(address), for parallel appliers")
+            } catch {
+                guard error.kind == .server else { throw error }
+                logger.warning("cannot raise \(name) on \(address), so wide rows are applied more slowly: \(error)")
+            }
+        }
     }
 
     package func startChannel(_ name: String) async throws(SQLError) {

@@ -16,7 +16,7 @@ import WANLink
 /// The ``SiteNode`` of a Galera node or an ordinary server: translates each request into SQL, or into a replication connection.
 @NodeLoop
 package final class SQLGaleraNode: SiteNode {
-    private let address: PeerAddress
+    let address: PeerAddress
     private let site: SQLSiteConnector
     private let login: SQLConfiguration
     /// The session for probes. Its deadline is short, so that a hung node is noticed quickly.
@@ -33,6 +33,8 @@ package final class SQLGaleraNode: SiteNode {
     /// How many probes in a row have logged in and then got no answer, and when the last one gave up.
     private var hungProbes: Int = 0
     private var probeHungAt: ClusterCore.Instant = .zero
+
+    var logger: Logger { site.logger }
 
     /// MariaDB's default limit for a temporary table in memory.
     private static let memoryTableBytes: Int = 16 << 20

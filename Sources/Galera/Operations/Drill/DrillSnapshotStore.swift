@@ -3,6 +3,7 @@ import ClusterCore
 import Config
 import DataTransfer
 import Jobs
+import Logging
 import MariaDBClient
 import Orphans
 import Platform
@@ -34,15 +35,17 @@ final class FileDrillSnapshotStore: DrillSnapshotStore {
     private let configuration: Configuration
     private let login: SQLLogin
     private let clock: any NodeClock
+    private let logger: Logger
     private var saving: (writer: DrillSnapshotWriter, since: ClusterCore.Instant)?
     private var distrusted: VolatileTables = VolatileTables()
 
     private var path: String { configuration.node.dataDirectory + "/drill.snapshot" }
 
-    init(_ configuration: Configuration, login: SQLLogin, clock: any NodeClock) {
+    init(_ configuration: Configuration, login: SQLLogin, clock: any NodeClock, logger: Logger) {
         self.configuration = configuration
         self.login = login
         self.clock = clock
+        self.logger = logger
     }
 
     var secondsLeft: Int? {
@@ -64,6 +67,7 @@ final class FileDrillSnapshotStore: DrillSnapshotStore {
             let reader: SiteCopyReader = try SiteCopyReader(login, sessions: configuration.galera.compareSessions)
             return (reader, try DrillSnapshotWriter(reader, at: version, to: path, keys: KeyRing(configuration)))
         }
+        logger.noteSessions(reader.snapshots.count, of: configuration.galera.compareSessions)
         saving = (writer, clock.now)
         defer { saving = nil }
         try await withTaskCancellationHandler {

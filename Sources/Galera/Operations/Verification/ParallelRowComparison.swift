@@ -1,6 +1,7 @@
 import APIModel
 import ClusterCore
 import DataTransfer
+import Logging
 import MariaDBClient
 import Platform
 import ReplicatedLog
@@ -69,6 +70,7 @@ final class ParallelRowComparison: GaleraSiteComponent {
     /// Closes the snapshots, and returns the tables whose rows differ.
     func run(startingWith first: ConsistentReadSession) async throws -> [TableChecksumQueries] {
         defer { verifier.status.secondsLeft = nil }
+        logger.noteSessions(first.sessionCount, of: options.sessions)
         await plan()
         let round: Duration = options.share < 1 ? Self.pacedRound : SiteComparison.roundMax
         var snapshot: ConsistentReadSession = first

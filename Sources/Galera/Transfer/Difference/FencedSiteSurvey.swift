@@ -67,6 +67,7 @@ final class FencedSiteSurvey: Sendable {
         workers = [try connect()] + (1..<sessions).compactMap { _ in try? connect() }
     }
 
+    var sessionCount: Int { workers.count }
     var progress: Progress { state.withLock { $0.progress } }
     /// The tables that no node can read to the end, each with the error.
     var unreadable: [TableName: String] { state.withLock { $0.unreadable } }

@@ -88,6 +88,8 @@ final class SiteResync: @unchecked Sendable {
         )
     }
 
+    var sessionCount: Int { site.sessionCount }
+
     var progress: Progress {
         var progress: Progress = state.withLock { $0 }
         let own: FencedSiteSurvey.Progress = site.progress
