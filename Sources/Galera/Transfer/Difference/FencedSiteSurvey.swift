@@ -63,8 +63,15 @@ final class FencedSiteSurvey: Sendable {
         tables = Dictionary(definitions.tablesWithRows.map { ($0.entry.tableName, $0) }) { first, _ in first }
         // A primary site of an earlier release needs the whole signature again after an outage.
         signature = try TransferSpoolFile(in: scratchDirectory, retainedBytes: .max / 2)
-        func connect() throws -> [SQLSession] { try readers.map { try SQLSession($0.configuration) } }
-        workers = [try connect()] + (1..<sessions).compactMap { _ in try? connect() }
+        workers = [try readers.map(Self.connect)] + (1..<sessions).compactMap { _ in try? readers.map(Self.connect) }
+    }
+
+    /// A fenced site does not change, so only the first statement waits for the node to catch up with its cluster.
+    private static func connect(like reader: SQLSession) throws(SQLError) -> SQLSession {
+        let session: SQLSession = try SQLSession(reader.configuration)
+        try session.query("SELECT 1")
+        try session.query("SET SESSION wsrep_sync_wait = 0")
+        return session
     }
 
     var sessionCount: Int { workers.count }
