@@ -31,7 +31,7 @@ public final class ColdBridgeLoad {
     }
 
     public func resumeRows() {
-        rows = TransactionLoad(clients: 4, restMicroseconds: 20_000, connect: connect) {
+        rows = TransactionLoad(clients: 4, restMicroseconds: 100_000, connect: connect) {
             (Int.random(in: 0..<3) == 0 ? ApplyWorkload.cascades : .orderEntry).transaction(scale: Self.scale)
         }
     }

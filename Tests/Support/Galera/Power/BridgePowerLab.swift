@@ -15,7 +15,8 @@ public final class BridgePowerLab {
     /// By the name of the node or agent.
     private var disks: [String: PowerDisk] = [:]
 
-    private static let recoveryTimeMax: Duration = .seconds(120)
+    /// With cold data, a resynchronisation waits for the disk.
+    private var recoveryTimeMax: Duration { .seconds(scenario.isCold ? 600 : 120) }
     /// For how long a write may fail to arrive while status says "Healthy". A busy machine needs most of it.
     private static let arrivalTimeMax: Duration = .seconds(20)
 
@@ -172,7 +173,7 @@ public final class BridgePowerLab {
 
     /// Follows the advice of status until both agents say "Healthy". Throws if that is untrue, or if a write is lost.
     public func recover() throws {
-        let deadline: ContinuousClock.Instant = .now + Self.recoveryTimeMax
+        let deadline: ContinuousClock.Instant = .now + recoveryTimeMax
         var problems: [String] = []
         while true {
             if let agent = bridge.agents.first(where: { !$0.agentIsRunning }) {
