@@ -69,6 +69,11 @@ import Testing
             changes.unchanged(among: tables, cascades: cascades).map(\.name).sorted().joined(separator: " ") == kept)
     }
 
+    @Test(arguments: [(-1, 1), (7, 1), (21, 1), (24, 3), (140, 4)])
+    func furtherSessionsLeaveConnectionsForApplications(free: Int, sessions: Int) {
+        #expect(ReadingSessions.count(wanted: 4, freeConnections: free) == sessions)
+    }
+
     @Test func equalTablesAreKeptOnlyWhileTheFencedSiteIsUnchanged() async throws {
         let schema: String = """
             CREATE DATABASE shop; USE shop;
@@ -98,7 +103,7 @@ import Testing
 
             #expect(try await record().origin != nil)
             #expect(try await record(job: "2").origin == nil)
-            try await pair.site.sql("INSERT INTO shop.a VALUES (1)")
+            try await pair.site.sql("SET sql_log_bin = 0; INSERT INTO shop.a VALUES (1)")
             let last: SiteResync.Progress = try await pair.resync(record: record(), unchanged: all).progress
             #expect(last.keptTables == 0 && last.counts.removedRows == 11)
             let checksums: String = "CHECKSUM TABLE shop.a, shop.b, shop.c, shop.big"

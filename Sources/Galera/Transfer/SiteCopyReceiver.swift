@@ -180,16 +180,17 @@ final class LogicalCopyReceiver: SiteCopyReceiver, NodeComponent {
                 EqualTablesRecord(in: directory, job: $0.job, before: $0.site, site: try FencedSiteVersion(logins))
             }
         }
+        let wanted: Int = configuration.galera.compareSessions
         let options: SiteResync.Options = SiteResync.Options(
             domain: cluster.membership[identity.number]?.galera?.domain, distrusted: distrusted,
-            scratchDirectory: directory, sessions: configuration.galera.compareSessions,
+            scratchDirectory: directory, sessions: try await ReadingSessions.count(wanted: wanted, at: logins),
             isConcurrent: isSourceConcurrent, equalTables: record, completesCopy: completesCopy)
         let attempt: SiteResync = try await run("reading the definitions") {
             // The record must name the site's new version, even if this attempt gets no further.
             try record?.save()
             return try SiteResync(logins, writer: writer, options)
         }
-        logger.noteSessions(attempt.sessionCount, of: options.sessions)
+        ReadingSessions.note(attempt.sessionCount, of: wanted, to: logger)
         resync.running = attempt
         self.attempt = (clock.now, completesCopy)
         defer {

@@ -126,7 +126,7 @@ final class SiteCopyServer: GaleraSiteComponent {
         let spool = try TransferSpoolFile(in: directory, unsentBytesMax: free / 2, retainedBytes: Self.inFlightBytesMax)
         let copy: OutgoingSiteCopy = OutgoingSiteCopy(id: request.id, spool: spool, inbox: inbox)
         copies[id] = Entry(copy: copy, since: clock.now, reportedAt: clock.now)
-        let sessions: Int = inbox?.isConcurrent == true ? configuration.galera.compareSessions : 1
+        let wanted: Int = inbox?.isConcurrent == true ? configuration.galera.compareSessions : 1
         let run: String = endpoint.observation?.nodeID ?? ""
         let logHistory: String = ResyncOriginCheck(site: site).history
         // Closing the copy ends this task.
@@ -136,10 +136,11 @@ final class SiteCopyServer: GaleraSiteComponent {
                 inbox?.close()
             }
             do {
+                let sessions: Int = try await ReadingSessions.count(wanted: wanted, at: [login])
                 let reader: SiteCopyReader = try await BlockingThread.run("site-copy") { [volatileTables] in
                     try SiteCopyReader(login, volatile: volatileTables, sessions: sessions)
                 }
-                logger.noteSessions(reader.snapshots.count, of: sessions)
+                ReadingSessions.note(reader.snapshots.count, of: wanted, to: logger)
                 if let inbox {
                     let origin: ResyncOrigin = ResyncOrigin(
                         position: GTIDState(reader.position.gtids), node: run, history: logHistory)

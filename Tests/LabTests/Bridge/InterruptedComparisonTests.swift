@@ -26,7 +26,7 @@ extension BridgeTests {
                     "USE shop", "DELETE FROM parent WHERE id = 1", "INSERT INTO orders VALUES (1)", "TRUNCATE swapped")
             }
             try interruptResync(lab, expectingKept: 0) {
-                try lab.b.nodes[0].execute("SET SESSION sql_log_bin = 0", "DELETE FROM shop.archive")
+                try lab.b.nodes[0].execute("SET SESSION wsrep_on = OFF, sql_log_bin = 0", "DELETE FROM shop.archive")
             }
             try interruptResync(lab, expectingKept: 0) {
                 try lab.a.nodes[0].execute("DELETE FROM shop.archive WHERE id = 1")
@@ -34,12 +34,16 @@ extension BridgeTests {
             }
             try stallResync(lab, expectingKept: Self.smallTables.count) { lock in
                 try Lab.eventually("status shows the time left") {
-                    try lab.agentB.run("status", "--json").contains(/"seconds_left" ?: ?\d/)
+                    try lab.agentB.run("status", "--json").contains(/about \d+ \w+ left/)
                 }
                 try lock.query("ALTER TABLE wide ADD note INT")
                 lock.close()
             }
             try interruptVerification(lab)
+
+            for node in lab.clusters.flatMap(\.nodes) { try node.execute("SET GLOBAL max_connections = 25") }
+            try lab.agentB.run("bridge", "resync", "--yes")
+            for agent in lab.agents { #expect(lab.tail(agent, lines: 100_000).contains("is read in 1 of 4 sessions")) }
         }
     }
 

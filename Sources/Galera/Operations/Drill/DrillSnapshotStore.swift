@@ -56,6 +56,8 @@ final class FileDrillSnapshotStore: DrillSnapshotStore {
 
     func save(from node: PeerAddress) async throws {
         distrusted = VolatileTables()
+        let wanted: Int = configuration.galera.compareSessions
+        let sessions: Int = try await ReadingSessions.count(wanted: wanted, at: [login.configuration(at: node)])
         let (reader, writer): (SiteCopyReader, DrillSnapshotWriter) = try await BlockingThread.run("drill") {
             [path, configuration, login = login.configuration(at: node)] in
             let session: SQLSession = try SQLSession(login)
@@ -64,10 +66,10 @@ final class FileDrillSnapshotStore: DrillSnapshotStore {
                 throw DataTransferError("\(node) has a prepared XA transaction; try again when that has ended")
             }
             let version: FencedSiteVersion = try FencedSiteVersion([login])
-            let reader: SiteCopyReader = try SiteCopyReader(login, sessions: configuration.galera.compareSessions)
+            let reader: SiteCopyReader = try SiteCopyReader(login, sessions: sessions)
             return (reader, try DrillSnapshotWriter(reader, at: version, to: path, keys: KeyRing(configuration)))
         }
-        logger.noteSessions(reader.snapshots.count, of: configuration.galera.compareSessions)
+        ReadingSessions.note(reader.snapshots.count, of: wanted, to: logger)
         saving = (writer, clock.now)
         defer { saving = nil }
         try await withTaskCancellationHandler {

@@ -70,7 +70,7 @@ final class ParallelRowComparison: GaleraSiteComponent {
     /// Closes the snapshots, and returns the tables whose rows differ.
     func run(startingWith first: ConsistentReadSession) async throws -> [TableChecksumQueries] {
         defer { verifier.status.secondsLeft = nil }
-        logger.noteSessions(first.sessionCount, of: options.sessions)
+        ReadingSessions.note(first.sessionCount, of: options.sessions, to: logger)
         await plan()
         let round: Duration = options.share < 1 ? Self.pacedRound : SiteComparison.roundMax
         var snapshot: ConsistentReadSession = first

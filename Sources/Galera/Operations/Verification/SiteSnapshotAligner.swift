@@ -83,7 +83,7 @@ final class SiteSnapshotAligner: GaleraSiteComponent {
                 logger.debug("the sites cannot be compared yet", metadata: ["reason": "\(reason)"])
             }
         }
-        throw AgentError("the two sites did not reach the same transaction in time: \(reason)")
+        throw AgentError("cannot take snapshots of the same transaction at both sites: \(reason)")
     }
 
     private func closeSnapshots(_ snapshot: ConsistentReadSession, _ other: Member) async {
@@ -109,6 +109,7 @@ final class SiteSnapshotAligner: GaleraSiteComponent {
         }
         let (endpoint, other): (MonitoredGaleraNode, Member) = (nodes.primaryNode ?? site[id], nodes.standby)
         try await endpoint.require(.verify)
+        let ownSessions: Int = try await ReadingSessions.count(wanted: sessions, at: [endpoint.login])
         let needsMarkerTable: Bool = try await markerTable.isNeeded(comparingWith: other)
         // A standby site that is only busy or behind asks to try later.
         do { _ = try await ask(.hold, other) } catch let refusal as ComparisonRefused {
@@ -120,7 +121,7 @@ final class SiteSnapshotAligner: GaleraSiteComponent {
         // The marker ensures that the log has a transaction after the point at which the standby has paused.
         try await site[id].connection.commit(.marker)
         if endpoint.id != id { _ = try await endpoint.observe(inSync: true) }
-        let snapshot = try await ConsistentReadSession(endpoint.login, sessions: sessions)
+        let snapshot = try await ConsistentReadSession(endpoint.login, sessions: ownSessions)
         do {
             guard let last = snapshot.position[domain] else {
                 throw AgentError("\(endpoint.name) does not report its binlog position; check that log_bin is on there")

@@ -59,11 +59,14 @@ final class StandbyChecksumResponder: GaleraSiteComponent {
             case .look(let lsn, let text, let wanted):
                 guard let gtid = GTID(text) else { return .refused(reason: "\(text) is not a GTID") }
                 defer { resumeApplier() }
-                let sessions: Int = max(1, min(wanted ?? 1, configuration.galera.compareSessions))
+                let sessions: Int = try await ReadingSessions.count(
+                    wanted: min(wanted ?? 1, configuration.galera.compareSessions),
+                    at: [node ?? site.channelHolder.map { site[$0] }].compactMap { $0?.login })
                 try await openSnapshot(through: lsn, gtid, sessions: node == nil ? sessions : 1)
                 if let node { try await moveSnapshot(to: node, sessions: sessions) }
             case .otherNodes:
-                let others: [MonitoredGaleraNode] = site.managedNodes.filter { $0.id != site.channelHolder }
+                let inUse: GaleraNodeID? = site.channelHolder ?? site.chosen?.id
+                let others: [MonitoredGaleraNode] = site.managedNodes.filter { $0.id != inUse }
                 return .checks(others.map { ChecksumResult([$0.name, $0.comparisonObstacle, nil]) })
             case .atNode(let name, let request):
                 guard node == nil, let other = site.managedNodes.first(where: { $0.name == name }) else {

@@ -61,7 +61,7 @@ final class EqualTablesRecord: Sendable {
     func save() throws { try content.withLock { try DurableFile.write(Array(try JSONEncoder().encode($0)), to: path) } }
 }
 
-/// A value that changes when a node of a fenced site restarts, commits or logs anything.
+/// A value that changes when a node of a fenced site restarts, commits, logs or writes anything.
 struct FencedSiteVersion: Codable, Equatable, Sendable {
     private struct Node: Codable, Equatable {
         var run: [String?]
@@ -69,6 +69,11 @@ struct FencedSiteVersion: Codable, Equatable, Sendable {
     }
 
     private let nodes: [Node]
+
+    /// These also count the writes that bypass both Galera and the binlog.
+    private static let writeCounters: SQL = """
+        'HANDLER_WRITE', 'HANDLER_UPDATE', 'HANDLER_DELETE', 'COM_TRUNCATE', 'COM_CREATE_TABLE', 'COM_RENAME_TABLE'
+        """
 
     /// Blocks.
     init(_ logins: [SQLConfiguration]) throws(SQLError) {
@@ -83,7 +88,9 @@ struct FencedSiteVersion: Codable, Equatable, Sendable {
             let row: [String?] = try session.query(
                 """
                 SELECT \(OrdinaryServerProbe.startTime), \(status("WSREP_GCOMM_UUID")), \
-                \(status("WSREP_LAST_COMMITTED")), @@gtid_binlog_state
+                \(status("WSREP_LAST_COMMITTED")), @@gtid_binlog_state, \
+                (SELECT SUM(VARIABLE_VALUE) FROM information_schema.GLOBAL_STATUS \
+                WHERE VARIABLE_NAME IN (\(Self.writeCounters)))
                 """
             ).rows[0]
             return Node(run: ["\(login.address)"] + row.prefix(2), position: Array(row.dropFirst(2)))
