@@ -21,6 +21,8 @@ enum PrimarySiteTable {
         return PrimarySiteRecord(primary: primary, since: Term(since), term: Term(term))
     }
 
+    /// ``FencedSiteVersion`` recognises this write by its statements.
+    ///
     /// - Parameter session: It must not be used again, because it no longer replicates.
     static func write(_ record: PrimarySiteRecord, of member: String, _ session: SQLSession) throws(SQLError) {
         try session.query("SET SESSION wsrep_on = OFF, sql_log_bin = 0, lock_wait_timeout = 2, autocommit = 1")

@@ -70,11 +70,6 @@ struct FencedSiteVersion: Codable, Equatable, Sendable {
 
     private let nodes: [Node]
 
-    /// These also count the writes that bypass both Galera and the binlog.
-    private static let writeCounters: SQL = """
-        'HANDLER_WRITE', 'HANDLER_UPDATE', 'HANDLER_DELETE', 'COM_TRUNCATE', 'COM_CREATE_TABLE', 'COM_RENAME_TABLE'
-        """
-
     /// Blocks.
     init(_ logins: [SQLConfiguration]) throws(SQLError) {
         nodes = try logins.map { login throws(SQLError) in
@@ -88,13 +83,28 @@ struct FencedSiteVersion: Codable, Equatable, Sendable {
             let row: [String?] = try session.query(
                 """
                 SELECT \(OrdinaryServerProbe.startTime), \(status("WSREP_GCOMM_UUID")), \
-                \(status("WSREP_LAST_COMMITTED")), @@gtid_binlog_state, \
-                (SELECT SUM(VARIABLE_VALUE) FROM information_schema.GLOBAL_STATUS \
-                WHERE VARIABLE_NAME IN (\(Self.writeCounters)))
+                \(status("WSREP_LAST_COMMITTED")), @@gtid_binlog_state
                 """
             ).rows[0]
-            return Node(run: ["\(login.address)"] + row.prefix(2), position: Array(row.dropFirst(2)))
+            return Node(
+                run: ["\(login.address)"] + row.prefix(2),
+                position: Array(row.dropFirst(2)) + [try Self.writeCounts(session)])
         }
+    }
+
+    /// Only the server's counters show a write that bypasses both Galera and the binlog.
+    ///
+    /// The agent makes such a write itself in each new term, to ``PrimarySiteTable``. That is one `CREATE TABLE`, and one
+    /// `REPLACE` that writes and updates a row, so the differences between those counters stay the same.
+    private static func writeCounts(_ session: SQLSession) throws(SQLError) -> String {
+        let rows: [[String?]] = try session.query(
+            "SHOW GLOBAL STATUS WHERE Variable_name RLIKE '^(Handler|Com)_'"
+        ).rows
+        func count(_ name: String) -> Int { rows.first { $0[0] == name }?[1].flatMap { Int($0) } ?? 0 }
+        let shared: [Int] = ["Com_create_table", "Handler_write", "Handler_update"].map {
+            count($0) - count("Com_replace")
+        }
+        return "\(shared + ["Handler_delete", "Com_truncate", "Com_rename_table"].map(count))"
     }
 
     func hasSameServers(as other: FencedSiteVersion) -> Bool { nodes.map(\.run) == other.nodes.map(\.run) }
