@@ -109,7 +109,6 @@ final class SiteSnapshotAligner: GaleraSiteComponent {
         }
         let (endpoint, other): (MonitoredGaleraNode, Member) = (nodes.primaryNode ?? site[id], nodes.standby)
         try await endpoint.require(.verify)
-        let ownSessions: Int = try await ReadingSessions.count(wanted: sessions, at: [endpoint.login])
         let needsMarkerTable: Bool = try await markerTable.isNeeded(comparingWith: other)
         // A standby site that is only busy or behind asks to try later.
         do { _ = try await ask(.hold, other) } catch let refusal as ComparisonRefused {
@@ -121,6 +120,7 @@ final class SiteSnapshotAligner: GaleraSiteComponent {
         // The marker ensures that the log has a transaction after the point at which the standby has paused.
         try await site[id].connection.commit(.marker)
         if endpoint.id != id { _ = try await endpoint.observe(inSync: true) }
+        let ownSessions: Int = try await ReadingSessions.count(wanted: sessions, at: [endpoint.login])
         let snapshot = try await ConsistentReadSession(endpoint.login, sessions: ownSessions)
         do {
             guard let last = snapshot.position[domain] else {
