@@ -77,7 +77,11 @@ extension SQLGaleraNode {
                 logger.notice("raised \(name) on \(address), for parallel appliers")
             } catch {
                 guard error.kind == .server else { throw error }
-                logger.warning("cannot raise \(name) on \(address), so wide rows are applied more slowly: \(error)")
+                logger.warning(
+                    """
+                    cannot raise \(name) on \(address), so wide rows are applied more slowly: \(error). Replication \
+                    continues; set that in the node's option file
+                    """)
             }
         }
     }
