@@ -56,6 +56,16 @@ extension SQLGaleraNode {
     /// With their defaults, a parallel applier's queue holds less than one batch of wide rows, and Galera sends only
     /// 128 KB in each round trip. A value that an administrator has chosen stays.
     private func raiseDefaultLimits() async throws(SQLError) {
+        // In MariaDB 11.8, a plugin has a variable for each of Galera's options, and forbids changing them as one text.
+        let hasPlugin: Bool = try await !control.query("SHOW GLOBAL VARIABLES LIKE 'wsrep_provider_evs_send_window'")
+            .rows.isEmpty
+        let windows: [SQL] =
+            hasPlugin
+            ? ["wsrep_provider_evs_send_window = 64", "wsrep_provider_evs_user_send_window = 32"]
+            : [
+                "wsrep_provider_options = 'evs.send_window = 64'",
+                "wsrep_provider_options = 'evs.user_send_window = 32'",
+            ]
         let limits: [(name: String, isDefault: SQL, changes: [SQL])] = [
             (
                 "slave_parallel_max_queued to 1 MB", "@@GLOBAL.slave_parallel_max_queued = 131072",
@@ -64,10 +74,7 @@ extension SQLGaleraNode {
             (
                 "evs.send_window to 64 and evs.user_send_window to 32",
                 "@@GLOBAL.wsrep_provider_options LIKE '%evs.send_window = 4;%evs.user_send_window = 2;%'",
-                [
-                    "wsrep_provider_options = 'evs.send_window = 64'",
-                    "wsrep_provider_options = 'evs.user_send_window = 32'",
-                ]
+                windows
             ),
         ]
         for (name, isDefault, changes) in limits {
