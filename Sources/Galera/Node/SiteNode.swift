@@ -106,6 +106,8 @@ package protocol NodeChannelControl: AnyObject, Sendable {
     func createChannel(_ name: String, from source: ChannelSource) async throws(SQLError)
     /// The bridge's channel applies without streaming replication, whatever the node's setting is.
     func startChannel(_ name: String) async throws(SQLError)
+    /// Raises `slave_parallel_max_queued` from its default, so that a parallel applier's queue holds a batch of wide rows.
+    func lengthenApplierQueues() async throws(SQLError)
     /// After this returns, the channel applies nothing. It need not exist.
     func stopChannel(_ name: String, deadline: Duration) async throws(SQLError)
     /// Deletes a stopped channel. It need not exist.

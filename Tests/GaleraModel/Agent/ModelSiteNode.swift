@@ -259,6 +259,8 @@ package final class ModelSiteNode: SiteNode {
         }
     }
 
+    package func lengthenApplierQueues() async throws(SQLError) { try await run { _ in } }
+
     package func stopChannel(_ name: String, deadline: Duration) async throws(SQLError) {
         try await run(deadline: deadline) { _ in if let channel = self.channel(name) { channel.stop() } }
     }

@@ -75,11 +75,13 @@ import Testing
                 try Lab.eventually("nothing is prefetched") {
                     try standby.prefetchMetric("window_pages").allSatisfy { $0 == 0 }
                 }
+                try Lab.eventually("the appliers' queues are longer") {
+                    lab.tail(standby, lines: .max).contains("raised slave_parallel_max_queued to 1 MB")
+                }
                 let settings = try holder.execute(
                     "SELECT @@GLOBAL.wolfscale.slave_parallel_mode, @@slave_parallel_max_queued, "
                         + "@@wsrep_provider_options LIKE '%evs.user_send_window = 32;%'")
                 #expect(settings.rows == [["optimistic", "1048576", "1"]])
-                #expect(lab.tail(standby, lines: .max).contains("raised slave_parallel_max_queued to 1 MB"))
             }
             #expect(try counter("Slave_Transactional_Groups") < 200)
             #expect(try holder.execute("SHOW STATUS LIKE 'Slave_retried_transactions'").rows[0][1] != "0")

@@ -23,7 +23,7 @@ extension SQLGaleraNode {
             let message = "the host, user or password is too long for a replica channel; use a shorter one"
             throw SQLError(kind: .server, errno: error.errno, message: message)
         }
-        if source.parallelMode == .optimistic { try await raiseDefaultLimits() }
+        if source.parallelMode == .optimistic { try await widenSendWindow() }
     }
 
     private func changeMaster(_ name: String, to source: ChannelSource) async throws(SQLError) {
@@ -53,9 +53,14 @@ extension SQLGaleraNode {
         }
     }
 
-    /// With their defaults, a parallel applier's queue holds less than one batch of wide rows, and Galera sends only
-    /// 128 KB in each round trip. A value that an administrator has chosen stays.
-    private func raiseDefaultLimits() async throws(SQLError) {
+    package func lengthenApplierQueues() async throws(SQLError) {
+        try await raise(
+            "slave_parallel_max_queued to 1 MB", if: "@@GLOBAL.slave_parallel_max_queued = 131072",
+            by: ["slave_parallel_max_queued = 1048576"])
+    }
+
+    /// With its default window, Galera sends only 128 KB in each round trip.
+    private func widenSendWindow() async throws(SQLError) {
         // In MariaDB 11.8, a plugin has a variable for each of Galera's options, and forbids changing them as one text.
         let hasPlugin: Bool = try await !control.query("SHOW GLOBAL VARIABLES LIKE 'wsrep_provider_evs_send_window'")
             .rows.isEmpty
@@ -66,30 +71,24 @@ extension SQLGaleraNode {
                 "wsrep_provider_options = 'evs.send_window = 64'",
                 "wsrep_provider_options = 'evs.user_send_window = 32'",
             ]
-        let limits: [(name: String, isDefault: SQL, changes: [SQL])] = [
-            (
-                "slave_parallel_max_queued to 1 MB", "@@GLOBAL.slave_parallel_max_queued = 131072",
-                ["slave_parallel_max_queued = 1048576"]
-            ),
-            (
-                "evs.send_window to 64 and evs.user_send_window to 32",
-                "@@GLOBAL.wsrep_provider_options LIKE '%evs.send_window = 4;%evs.user_send_window = 2;%'",
-                windows
-            ),
-        ]
-        for (name, isDefault, changes) in limits {
-            do throws(SQLError) {
-                guard try await control.query("SELECT \(isDefault)").scalar == "1" else { continue }
-                for change in changes { try await control.query("SET GLOBAL \(change)") }
-                logger.notice("raised \(name) on \(address), for parallel appliers")
-            } catch {
-                guard error.kind == .server else { throw error }
-                logger.warning(
-                    """
-                    cannot raise \(name) on \(address), so wide rows are applied more slowly: \(error). Replication \
-                    continues; set that in the node's option file
-                    """)
-            }
+        try await raise(
+            "evs.send_window to 64 and evs.user_send_window to 32",
+            if: "@@GLOBAL.wsrep_provider_options LIKE '%evs.send_window = 4;%evs.user_send_window = 2;%'", by: windows)
+    }
+
+    /// Raises a limit that has its default. A value that an administrator has chosen stays.
+    private func raise(_ limit: String, if isDefault: SQL, by changes: [SQL]) async throws(SQLError) {
+        do throws(SQLError) {
+            guard try await control.query("SELECT \(isDefault)").scalar == "1" else { return }
+            for change in changes { try await control.query("SET GLOBAL \(change)") }
+            logger.notice("raised \(limit) on \(address), for parallel appliers")
+        } catch {
+            guard error.kind == .server else { throw error }
+            logger.warning(
+                """
+                cannot raise \(limit) on \(address), so wide rows are applied more slowly: \(error). Replication \
+                continues; set that in the node's option file
+                """)
         }
     }
 

@@ -1,5 +1,6 @@
 import ClusterCore
 import Config
+import Jobs
 import Logging
 import MariaDBClient
 import MariaDBWire
@@ -31,6 +32,8 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
     private var loadEstimator: ApplierLoadEstimator = ApplierLoadEstimator()
     /// The node's `slave_parallel_threads` when the channel started.
     private var startThreads: Int = 0
+    private var hasLongQueues: Bool = false
+    private lazy var lengthening: Job = jobs.makeJob("raising slave_parallel_max_queued", backoff: .fixed(.seconds(5)))
     private var createSelects: CreateSelectSchedule = CreateSelectSchedule()
     /// Whether the last start was refused because only a resynchronisation can bring the rows of a transaction.
     private(set) var hasLostRows: Bool = false
@@ -151,7 +154,7 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
         precondition(site.policy == .closed, "a channel must not feed a writable site (B2): \(site.state)")
         precondition(holder == nil, "a site must not have two channels (B1): \(site.state)")
         (holder, startedAt) = (endpoint.id, nil)
-        startThreads = seen.appliers.threads
+        (startThreads, hasLongQueues) = (seen.appliers.threads, false)
         pace = ApplierPace()
         loadEstimator.channelWillStart(on: seen.appliers, isParallel: createSelects.allowsParallel)
         consensus.relay.batcher = makeBatcher(for: seen)
@@ -313,6 +316,7 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
         pace.observe(applied: applied, due: applyDelay.released, at: clock.now)
         loadEstimator.observe(seen.appliers, applied: applied, at: clock.now)
         consensus.relay.applierReached(seen.slavePosition, load: loadEstimator.load(at: clock.now))
+        lengthenQueuesForSmallBatches(at: endpoint)
         guard !channel.isApplying || channel.io == .stopped else { return restartForOtherAppliers(at: endpoint, seen) }
         self.startedAt = nil
         // The retry is serial, so that a failure of parallel apply does not stop replication.
@@ -324,6 +328,16 @@ final class BridgeReplicaChannel: GaleraSiteComponent {
         site.memory.isApplierStopped = true
         continuity.applierStopped(after: applied)
         site.reconciler.handle(.applierStopped(endpoint.id, reason: stop.reason))
+    }
+
+    /// A batch that exceeds its applier's queue holds up the batches for all other appliers. That is welcome with large
+    /// batches, which mostly run one after the other: the node would only spend time and memory on queuing them.
+    private func lengthenQueuesForSmallBatches(at endpoint: MonitoredGaleraNode) {
+        guard isParallel, !hasLongQueues else { return }
+        lengthening.startIfDue { [self] in
+            try await endpoint.connection.lengthenApplierQueues()
+            hasLongQueues = holder == endpoint.id
+        }
     }
 
     /// Only a new channel can have another `slave_parallel_mode`.
