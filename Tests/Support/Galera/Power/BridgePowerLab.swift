@@ -111,7 +111,8 @@ public final class BridgePowerLab {
     /// - Parameters:
     ///   - absent: A node whose host is still down.
     ///   - order: The site's nodes, in the order in which to prefer them if their seqnos are equal.
-    ///   - wasRunningDDL: Whether the cut may have interrupted DDL. The nodes then join a bootstrapped one by SST.
+    ///   - wasRunningDDL: Whether the cut may have interrupted DDL. The nodes then join a bootstrapped one by SST, as
+    ///     they do at a site with streaming replication.
     public func startNodes(
         of cluster: GaleraCluster, without absent: GaleraNode? = nil, order: [GaleraNode]? = nil,
         wasRunningDDL: Bool = false
@@ -120,11 +121,12 @@ public final class BridgePowerLab {
         if !cluster.nodes.contains(where: \.isRunning) {
             for site in bridge.clusters where !site.nodes.contains(where: \.isRunning) { audit.recordOutage(of: site) }
             for node in nodes where node.isSynced { try audit.recordSurvivors(on: node) }
+            let needsSST: Bool = wasRunningDDL || (cluster === bridge.a ? scenario.a : scenario.b).fragment != nil
             // The cut takes the gcache too. One that is ahead of InnoDB would break a state transfer.
-            if wasRunningDDL || absent != nil { for node in cluster.nodes { unlink(node.folder + "/galera.cache") } }
+            if needsSST || absent != nil { for node in cluster.nodes { unlink(node.folder + "/galera.cache") } }
             guard let first = try dba.bootstrap(oneOf: present, in: cluster) else { return }
             try audit.recordSurvivors(on: first)
-            if wasRunningDDL { for node in present where !node.isRunning { try startLateNode(node, of: cluster) } }
+            if needsSST { for node in present where !node.isRunning { try startLateNode(node, of: cluster) } }
         }
         for node in present where !node.isRunning { try dba.rejoin(node, to: cluster) }
     }
