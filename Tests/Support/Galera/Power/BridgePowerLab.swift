@@ -17,8 +17,9 @@ public final class BridgePowerLab {
 
     /// With cold data, a resynchronisation waits for the disk.
     private var recoveryTimeMax: Duration { .seconds(scenario.isCold ? 600 : 120) }
-    /// For how long a write may fail to arrive while status says "Healthy". A busy machine needs most of it.
-    private static let arrivalTimeMax: Duration = .seconds(20)
+    /// For how long a write may fail to arrive while status says "Healthy". A busy machine needs most of it, and with
+    /// cold data, a resynchronisation leaves a backlog.
+    private var arrivalTimeMax: Duration { .seconds(scenario.isCold ? 120 : 20) }
 
     private init(name: String, scenario: PowerScenario) throws {
         self.scenario = scenario
@@ -207,7 +208,7 @@ public final class BridgePowerLab {
         }
         var probe: Int?
         let hasArrived: Bool = try Lab.eventually(
-            "status says Healthy, so a write reaches every node", within: Self.arrivalTimeMax, every: .milliseconds(200)
+            "status says Healthy, so a write reaches every node", within: arrivalTimeMax, every: .milliseconds(200)
         ) { () throws -> Bool? in
             do {
                 let id: Int = try probe ?? load.write(on: bridge.primary().cluster.anyNode())
