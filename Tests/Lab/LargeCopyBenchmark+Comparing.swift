@@ -126,14 +126,15 @@ extension LargeCopyBenchmark {
         return figures + [("agents_mb", peak)]
     }
 
-    /// The table `big` gets half of the data, and the others share the rest. Half of each row can be compressed.
+    /// The table `big` gets most of the data, because InnoDB gives a table of 2 MB a file of 10 MB. Half of each row can
+    /// be compressed.
     private func fillSite(at node: GaleraNode, gigabytes: Double, tables: Int) throws {
         progress("writing \(gigabytes) GB into \(tables) tables")
         let session: SQLSession = try Self.unloggedSession(at: node)
         defer { session.close() }
-        try BigTable.fill(session, gigabytes: gigabytes / 2, rowBytes: 1_000)
+        try BigTable.fill(session, gigabytes: gigabytes * 0.9, rowBytes: 1_000)
         try session.query("ANALYZE TABLE big")
-        let rows: Int = Int(gigabytes / 2 * 1e6) / max(1, tables - 1)
+        let rows: Int = Int(gigabytes * 0.1 * 1e6) / max(1, tables - 1)
         for number in 1..<tables {
             try session.query("CREATE TABLE t\(number) LIKE big")
             try session.query("INSERT INTO t\(number) SELECT * FROM big WHERE id <= \(rows)")

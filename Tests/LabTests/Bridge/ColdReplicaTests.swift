@@ -26,6 +26,9 @@ import Testing
             try ColdData.slowDownDisks(in: lab.folder)
             try lab.start()
             let (source, standby) = (lab.a.nodes[0], lab.agentB)
+            // The queues stay short until the appliers wait for the disk.
+            try Lab.eventually("the channel is set up") { lab.tail(standby, lines: .max).contains("raised evs.send") }
+            #expect(!lab.tail(standby, lines: .max).contains("raised slave_parallel_max_queued"))
             try ApplyWorkload.cascades.prepare(source.client(), scale: Self.scale)
             try source.execute(
                 "USE shop", "CREATE TABLE tags (name VARCHAR(9) COLLATE utf8mb4_general_ci PRIMARY KEY, n INT)",
