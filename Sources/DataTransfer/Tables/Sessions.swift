@@ -153,7 +153,7 @@ package final class ConsistentReadSession: Sendable {
         -> GTIDPosition?
     {
         var values: [String: String] = [:]
-        for row in try session.query("SHOW STATUS LIKE 'binlog_snapshot_%'").rows {
+        for row in try SharedSnapshot.binlogStatus(of: session) {
             if let name = row[0]?.lowercased() { values[name] = row[1] }
         }
         guard let file = values["binlog_snapshot_file"],

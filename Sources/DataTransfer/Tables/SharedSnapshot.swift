@@ -19,21 +19,34 @@ package enum SharedSnapshot {
         }
         var attempt: Int = 0
         while true {
-            let threads: [OneShotThread<[[String?]]>] = sessions.map { session in
-                OneShotThread("snapshot") {
-                    try session.query(start)
-                    return try session.query("SHOW STATUS LIKE 'binlog_snapshot_%'").rows
+            let threads: [OneShotThread<Void>] = sessions.map { session in
+                OneShotThread("snapshot") { _ = try session.query(start) }
+            }
+            for result in threads.map({ thread in Result { try thread.join() } }) {
+                do { try result.get() } catch {
+                    throw error as? SQLError ?? SQLError(kind: .client, message: "\(error)")
                 }
             }
             var groups: [[[String?]]: [Int]] = [:]
-            for (index, result) in threads.map({ thread in Result { try thread.join() } }).enumerated() {
-                do { groups[try result.get(), default: []].append(index) } catch {
-                    throw error as? SQLError ?? SQLError(kind: .client, message: "\(error)")
-                }
+            for (index, session) in sessions.enumerated() {
+                groups[try binlogStatus(of: session), default: []].append(index)
             }
             let largest: [Int] = groups.values.max { $0.count < $1.count } ?? [0]
             if largest.count >= sessions.count - attempt / attemptsPerSession { return largest }
             attempt += 1
+        }
+    }
+
+    /// The status rows with the binlog file and offset of a session's snapshot.
+    ///
+    /// The server passes them through variables that all sessions share, so a `SHOW STATUS` of another session can
+    /// replace them. Ask one session at a time. Against other clients, an answer counts only once it has been repeated.
+    static func binlogStatus(of session: SQLSession) throws(SQLError) -> [[String?]] {
+        var previous: [[String?]]?
+        while true {
+            let rows: [[String?]] = try session.query("SHOW STATUS LIKE 'binlog_snapshot_%'").rows
+            if rows == previous { return rows }
+            previous = rows
         }
     }
 }
