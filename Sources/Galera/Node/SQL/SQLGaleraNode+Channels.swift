@@ -81,7 +81,11 @@ extension SQLGaleraNode {
         do throws(SQLError) {
             guard try await control.query("SELECT \(isDefault)").scalar == "1" else { return }
             for change in changes { try await control.query("SET GLOBAL \(change)") }
-            logger.notice("raised \(limit) on \(address), for parallel appliers")
+            logger.notice(
+                """
+                raised \(limit) on \(address), so that wide rows are applied faster. That lasts until the node \
+                restarts, and needs no action
+                """)
         } catch {
             guard error.kind == .server else { throw error }
             logger.warning(
