@@ -10,6 +10,7 @@ import Platform
 import Reconciler
 import ReplicatedLog
 import Replication
+import Synchronization
 import Testing
 import WANLink
 
@@ -90,6 +91,27 @@ import WANLink
         }
     }
 
+    /// DDL spoils a snapshot until its table has been read, so no other work may come first.
+    @Test func aLogicalBackupReadsItsSnapshotBeforeItWaitsForAnythingElse() async throws {
+        try await BackupHost.with { host in
+            let site = FakeSite()
+            host.database.site = site
+            await host.run(seconds: 2)
+            #expect(site.stepsBeforeTheDump.isEmpty)
+            let status = try #require(host.coordinator.status)
+            #expect(status.lastCopy != nil && status.restoreObstacle == "no server is installed")
+        }
+    }
+
+    @Test func aLogicalBackupStopsReadingWhenItsPositionCannotBeFound() async throws {
+        try await BackupHost.with { host in
+            host.database.site = FakeSite(positionFailure: "the log lacks a write")
+            await host.run(seconds: 2)
+            let status = try #require(host.coordinator.status)
+            #expect(status.lastCopy == nil && status.failure == "the log lacks a write")
+        }
+    }
+
     @Test func aRequestForABackupLastsUntilThereIsANewOne() async throws {
         try await TestCluster.with {
             $0.backup.destination = "/nonexistent"
@@ -127,10 +149,11 @@ import WANLink
     static func with(_ test: @NodeLoop (BackupHost) async throws -> Void) async throws {
         // In memory, because each stored object is synced.
         let folder = "/dev/shm/wolfscale-backups-\(UUID())"
-        try DurableFile.makeDirectory(folder)
+        try DurableFile.makeDirectory(folder + "/backups")
         defer { try? FileManager.default.removeItem(atPath: folder) }
         try await TestCluster.with(TestCluster.voters(1)) {
-            ($0.backup.destination, $0.backup.logIntervalSeconds) = (folder, 5)
+            ($0.backup.destination, $0.backup.logIntervalSeconds) = (folder + "/backups", 5)
+            $0.node.dataDirectory = folder
         } _: { cluster in
             let node = try await cluster.startServers()
             // The node stays leader without Raft's timer, whose ticks would take most of the test's time.
@@ -140,7 +163,8 @@ import WANLink
             coordinator.own = service
             try await test(
                 BackupHost(
-                    clock: cluster.clock, folder: folder, database: database, coordinator: coordinator, service: service
+                    clock: cluster.clock, folder: folder + "/backups", database: database, coordinator: coordinator,
+                    service: service
                 ))
         }
     }
@@ -159,7 +183,8 @@ import WANLink
 @NodeLoop private final class FakeJobDatabase: BackupCapableDatabase, PhysicalBackupSource {
     let isPrimary = true
     let isFitForBackup = true
-    var backupMethod: BackupMethod { .physical(self) }
+    var site: FakeSite?
+    var backupMethod: BackupMethod { site.map { .streamed($0) } ?? .physical(self) }
     let runner: SQLRunner? = nil
     let versionText: String? = "11.4.5"
     let disabledEvents: [String]? = []
@@ -182,5 +207,45 @@ import WANLink
             for message in messages { try donor.write(PhysicalCopyCodec.encode(message)) }
             return .socket(receiver.number)
         } catch { return .refused("\(error)") }
+    }
+}
+
+/// The source of one logical backup.
+@NodeLoop private final class FakeSite: StreamedBackupSource {
+    let unloggedWrites = ""
+    private(set) var stepsBeforeTheDump: [String] = []
+    /// With this error, the dump lasts until the stream is closed.
+    private let positionFailure: String?
+    private nonisolated let hasDumped = Atomic(false)
+
+    init(positionFailure: String? = nil) { self.positionFailure = positionFailure }
+
+    func openStream(containing lsn: LSN) async throws -> BackupStream {
+        let (dumping, closed) = (DispatchSemaphore(value: 0), DispatchSemaphore(value: 0))
+        return BackupStream(
+            isPhysical: false, dataBytes: 3, settings: [:],
+            dump: { [positionFailure] consume in
+                self.hasDumped.store(true, ordering: .relaxed)
+                dumping.signal()
+                try consume([1, 2, 3])
+                guard positionFailure != nil else { return }
+                closed.wait()
+                throw DataTransferError("the dump was interrupted")
+            },
+            end: { [positionFailure] in
+                _ = try await BlockingThread.run("test") { dumping.wait(timeout: .now() + 20) }
+                await self.record("waiting for the log")
+                if let positionFailure { throw DataTransferError(positionFailure) }
+                return lsn
+            }, close: { closed.signal() })
+    }
+
+    func restoreObstacle(settings: [String: String], isPhysical: Bool) async throws -> String? {
+        record("inspecting this host")
+        return "no server is installed"
+    }
+
+    private func record(_ step: String) {
+        if !hasDumped.load(ordering: .relaxed) { stepsBeforeTheDump.append(step) }
     }
 }

@@ -152,6 +152,8 @@ final class BaseBackupJob: NodeComponent {
     }
 
     /// Stores one copy. A physical one is unpacked meanwhile, and must agree with the log.
+    ///
+    /// DDL on an unread table fails a logical copy, so nothing slow may run between opening and reading the stream.
     private func copyOnce(
         _ source: any StreamedBackupSource, containing lsn: LSN, to stored: StoredBaseBackup,
         retryingFor limit: Duration
@@ -159,7 +161,6 @@ final class BaseBackupJob: NodeComponent {
         let (unloggedWrites, directory) = (source.unloggedWrites, configuration.node.dataDirectory)
         let stream: BackupStream = try await source.openStream(containing: lsn)
         defer { stream.close() }
-        try await assessRestore(of: source, settings: stream.settings, isPhysical: stream.isPhysical)
         var verdict: PositionProofProcess.Verdict?
         var process: PositionProofProcess?
         do {
@@ -180,6 +181,7 @@ final class BaseBackupJob: NodeComponent {
             try Task.checkCancellation()
             if case .contradicted(let reason)? = verdict { throw proof.rejection(reason) }
         }
+        try await assessRestore(of: source, settings: stream.settings, isPhysical: stream.isPhysical)
         var notes: [String] = stream.notes
         // A backup that this host cannot unpack is better than none.
         if case .unproven(let reason)? = verdict { notes.append("it was not compared with the log: \(reason)") }
@@ -196,7 +198,6 @@ final class BaseBackupJob: NodeComponent {
         _ stream: BackupStream, to stored: StoredBaseBackup, alsoTo process: PositionProofProcess?,
         spoolingIn directory: String, retryingFor limit: Duration
     ) async throws -> (size: StoredBaseBackup.Size, last: LogPoint) {
-        let knownEnd: LogPoint? = stream.isPhysical ? nil : try await end(of: stream)
         let spool = try await BlockingThread.run("backup") {
             try TransferSpoolFile(in: directory, unsentBytesMax: DiskSpace(of: directory).availableBytes / 2)
         }
@@ -207,12 +208,22 @@ final class BaseBackupJob: NodeComponent {
             stream.close()
         }
         @Sendable func dump() async throws -> LogPoint {
-            try await BlockingThread.run("backup-dump") { [stallLimit = Self.unspooledRetryLimit] in
+            async let read: Void = BlockingThread.run("backup-dump") { [stallLimit = Self.unspooledRetryLimit] in
                 defer { spool.complete() }
                 try stream.dump { try spool.append($0, stallLimit: stream.isPhysical ? stallLimit : nil) }
             }
-            if let knownEnd { return knownEnd }
-            return try await end(of: stream)
+            if stream.isPhysical {
+                try await read
+                return try await end(of: stream)
+            }
+            do {
+                let last: LogPoint = try await end(of: stream)
+                try await read
+                return last
+            } catch {
+                stream.close()
+                throw error
+            }
         }
         var (size, last): (StoredBaseBackup.Size, LogPoint) = try await withTaskCancellationHandler {
             async let dumped: LogPoint = dump()
