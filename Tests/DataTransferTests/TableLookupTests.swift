@@ -19,4 +19,18 @@ import Testing
             #expect(found == [table, table, [], lowerCaseTableNames == 1 ? table : []])
         }
     }
+
+    @Test func theCatalogOpensNoSystemViewAndKeepsSchemasOfSimilarNames() async throws {
+        try await MariaDBServer.withServer(id: 1) { server in
+            let (names, openedViews) = try await withSession(server.login()) { session throws(SQLError) in
+                for schema in ["SYS", "MySQL"] {
+                    try session.query("CREATE DATABASE \(identifier: schema)")
+                    try session.query("CREATE TABLE \(identifier: schema).t (id INT PRIMARY KEY)")
+                }
+                let names = try TableCatalogEntry.all(session).map(\.description)
+                return (names, try session.query("SHOW SESSION STATUS LIKE 'Opened_views'").rows.first?[1])
+            }
+            #expect(names == ["MySQL.t", "SYS.t"] && openedViews == "0")
+        }
+    }
 }

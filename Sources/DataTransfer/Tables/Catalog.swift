@@ -86,11 +86,12 @@ package struct TableCatalogEntry: Sendable {
 
     /// Lists everything outside the system databases, or only one table, sorted by name.
     package static func all(_ session: SQLSession, only: TableName? = nil) throws(SQLError) -> [TableCatalogEntry] {
-        let condition: SQL = only.map { " WHERE \(TableNameRange(only: .init($0)).condition())" } ?? ""
+        // Without a condition, the server would open its hundreds of system tables and views too.
+        let condition: SQL = TableNameRange(only: only.map { TableNameRange.Name($0) }).condition()
         return try session.query(
             """
             SELECT TABLE_SCHEMA, TABLE_NAME, DATA_LENGTH, ENGINE, TABLE_TYPE, CREATE_TIME \
-            FROM information_schema.TABLES\(condition) ORDER BY 1, 2
+            FROM information_schema.TABLES WHERE \(condition) ORDER BY 1, 2
             """
         ).rows.compactMap { row in
             guard let schema = row[0], let name = row[1], !SystemSchemasAndAccounts.isDatabase(schema) else {

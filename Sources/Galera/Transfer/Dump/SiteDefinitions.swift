@@ -160,6 +160,7 @@ struct StoredProgramName: Codable, Hashable, Sendable {
             FROM information_schema.TRIGGERS \
             UNION ALL SELECT ROUTINE_TYPE, ROUTINE_SCHEMA, SPECIFIC_NAME, NULL, NULL FROM information_schema.ROUTINES \
             UNION ALL SELECT 'VIEW', TABLE_SCHEMA, TABLE_NAME, NULL, NULL FROM information_schema.VIEWS \
+            WHERE TABLE_SCHEMA \(TableNameRange.isOrdinary) \
             UNION ALL SELECT 'EVENT', EVENT_SCHEMA, EVENT_NAME, NULL, NULL FROM information_schema.EVENTS \
             ORDER BY 1, 2, 3
             """
