@@ -112,6 +112,15 @@ import WANLink
         }
     }
 
+    @Test func aLogicalBackupWhoseDumpFailsIsNotKept() async throws {
+        try await BackupHost.with { host in
+            host.database.site = FakeSite(dumpFailure: "a table is damaged")
+            await host.run(seconds: 2)
+            let status = try #require(host.coordinator.status)
+            #expect(status.lastCopy == nil && status.failure == "a table is damaged")
+        }
+    }
+
     @Test func aRequestForABackupLastsUntilThereIsANewOne() async throws {
         try await TestCluster.with {
             $0.backup.destination = "/nonexistent"
@@ -216,18 +225,23 @@ import WANLink
     private(set) var stepsBeforeTheDump: [String] = []
     /// With this error, the dump lasts until the stream is closed.
     private let positionFailure: String?
+    private let dumpFailure: String?
     private nonisolated let hasDumped = Atomic(false)
 
-    init(positionFailure: String? = nil) { self.positionFailure = positionFailure }
+    init(positionFailure: String? = nil, dumpFailure: String? = nil) {
+        self.positionFailure = positionFailure
+        self.dumpFailure = dumpFailure
+    }
 
     func openStream(containing lsn: LSN) async throws -> BackupStream {
         let (dumping, closed) = (DispatchSemaphore(value: 0), DispatchSemaphore(value: 0))
         return BackupStream(
             isPhysical: false, dataBytes: 3, settings: [:],
-            dump: { [positionFailure] consume in
+            dump: { [positionFailure, dumpFailure] consume in
                 self.hasDumped.store(true, ordering: .relaxed)
                 dumping.signal()
                 try consume([1, 2, 3])
+                if let dumpFailure { throw DataTransferError(dumpFailure) }
                 guard positionFailure != nil else { return }
                 closed.wait()
                 throw DataTransferError("the dump was interrupted")
