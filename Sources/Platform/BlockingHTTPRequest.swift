@@ -13,8 +13,8 @@ package struct BlockingHTTPRequest {
     /// Whether the body of the response is dropped, so that it cannot fill the memory.
     package var discardsResponse: Bool = false
 
-    /// How long a request may stall before it is aborted.
-    private static let stallSeconds = 30
+    /// How long a request without `timeoutSeconds` may stall before it is aborted.
+    package var stallSeconds: Int = 30
 
     package init(_ method: String, _ url: String, body: [UInt8]? = nil) {
         (self.method, self.url, self.body) = (method, url, body)
@@ -64,8 +64,11 @@ package struct BlockingHTTPRequest {
         wolfscale_curl_number(curl, CURLOPT_TIMEOUT, timeoutSeconds)
         // Some servers never send `100 Continue`, so the wait for it is short.
         wolfscale_curl_number(curl, CURLOPT_EXPECT_100_TIMEOUT_MS, 200)
-        wolfscale_curl_number(curl, CURLOPT_LOW_SPEED_LIMIT, 1)
-        wolfscale_curl_number(curl, CURLOPT_LOW_SPEED_TIME, Self.stallSeconds)
+        // libcurl counts the wait for a slow server's response as a stall, which would cut the timeout short.
+        if timeoutSeconds == 0 {
+            wolfscale_curl_number(curl, CURLOPT_LOW_SPEED_LIMIT, 1)
+            wolfscale_curl_number(curl, CURLOPT_LOW_SPEED_TIME, stallSeconds)
+        }
         var list: UnsafeMutablePointer<curl_slist>?
         for (name, value) in headers { list = curl_slist_append(list, "\(name): \(value)") }
         defer { curl_slist_free_all(list) }
