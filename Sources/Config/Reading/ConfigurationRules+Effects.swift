@@ -26,13 +26,36 @@ extension ConfigurationRules {
         return mistakes.compactMap(\.self)
     }
 
-    static func missingHookPrograms(_ hooks: Configuration.Hooks) -> [String] {
-        [("hooks.command", hooks.command), ("hooks.fence_command", hooks.fenceCommand)].compactMap { key, command in
-            guard let program = command.first, !FileManager.default.isExecutableFile(atPath: program) else {
-                return nil
-            }
-            return "\(key) names \(program), which is missing or not executable: correct the path, or run chmod +x"
+    /// Finds hooks that would fail at every event.
+    static func unusableHooks(_ hooks: Configuration.Hooks) -> [String] {
+        var problems: [String?] = [
+            programProblem(hooks.command, "hooks.command"), programProblem(hooks.fenceCommand, "hooks.fence_command"),
+        ]
+        if let url = hooks.url {
+            problems.append(webhookProblem(url))
+            do { _ = try hooks.token() } catch { problems.append(error.description) }
         }
+        return problems.compactMap(\.self)
+    }
+
+    private static func programProblem(_ command: [String], _ key: String) -> String? {
+        guard let program = command.first else { return nil }
+        var isDirectory: ObjCBool = false
+        if FileManager.default.fileExists(atPath: program, isDirectory: &isDirectory), isDirectory.boolValue {
+            return "\(key) names \(program), which is a directory: write the path of a program"
+        }
+        if FileManager.default.isExecutableFile(atPath: program) { return nil }
+        return "\(key) names \(program), which is missing or not executable: correct the path, or run chmod +x"
+    }
+
+    /// The result never quotes the URL, because many services put their secret into it.
+    private static func webhookProblem(_ url: String) -> String? {
+        if url.contains(where: \.isWhitespace) { return "hooks.url has a space or a line break: write a space as %20" }
+        guard let parts = URLComponents(string: url), parts.host?.isEmpty == false else {
+            return "hooks.url lacks a valid host or port: write it as https://HOST/PATH or https://HOST:PORT/PATH"
+        }
+        guard parts.rangeOfPort?.isEmpty == false, !(1...65_535).contains(parts.port ?? 0) else { return nil }
+        return "hooks.url has an impossible port: write a number from 1 to 65535"
     }
 
     private static func hostProblem(_ host: String, _ key: String) -> String? {
@@ -121,5 +144,21 @@ extension ConfigurationRules {
             (!configuration.proxy.enabled, clients, "proxy.enabled is false"),
             (!configuration.api.enabled, ["api.tls", "api.rate_limit_"], "api.enabled is false"),
         ]
+    }
+}
+
+extension Configuration.Hooks {
+    /// Reads the webhook's bearer token. Returns nil if `hooks.token_file` is not set.
+    package func token() throws(AgentError) -> String? {
+        guard let tokenFile else { return nil }
+        guard let token = FileManager.default.text(atPath: tokenFile)?.split(whereSeparator: \.isWhitespace).first
+        else {
+            throw AgentError(
+                """
+                hooks.token_file (\(tokenFile)) is empty, or cannot be read; it must hold the webhook's token, and be \
+                readable by the agent's user
+                """)
+        }
+        return String(token)
     }
 }

@@ -26,7 +26,7 @@ struct ConfigurationRules {
             checkAPI()
             checkStandalone()
         case .node:
-            configuration.mistakes = Self.mistakes(configuration) + Self.missingHookPrograms(configuration.hooks)
+            configuration.mistakes = Self.mistakes(configuration) + Self.unusableHooks(configuration.hooks)
             if given.cluster.autoBootstrap, let problem = LocalHost.renameProblem(configuration) {
                 configuration.mistakes.append(problem)
             }

@@ -85,16 +85,7 @@ package final class EventHooks: NodeComponent {
         var request: BlockingHTTPRequest = BlockingHTTPRequest("POST", url, body: try event.encoded())
         (request.timeoutSeconds, request.discardsResponse) = (hooks.timeoutSeconds, true)
         request.headers["Content-Type"] = "application/json"
-        if let path = hooks.tokenFile {
-            guard let token = FileManager.default.text(atPath: path)?.split(whereSeparator: \.isWhitespace).first else {
-                throw AgentError(
-                    """
-                    hooks.token_file (\(path)) is empty, or cannot be read; it must hold the webhook's token, and be \
-                    readable by the agent's user
-                    """)
-            }
-            request.headers["Authorization"] = "Bearer \(token)"
-        }
+        if let token = try hooks.token() { request.headers["Authorization"] = "Bearer \(token)" }
         let response: BlockingHTTPRequest.Response = request.run()
         guard response.isSuccess else { throw AgentError(response.failure ?? "the server answered \(response.status)") }
     }

@@ -51,10 +51,22 @@ import Testing
             ),
             ("[proxy]\ntls_certificate = \"w.toml\"\ntls_private_key = \"w.toml\"", "holds no certificate"),
             ("[proxy]\ndatabase_tls = \"verify\"\ndatabase_tls_ca = \"none\"", "proxy.database_tls_ca"),
+            ("[hooks]\nfence_command = [\"/usr\"]", "hooks.fence_command names /usr, which is a directory"),
+            ("[hooks]\ncommand = [\"/usr\"]", "hooks.command names /usr, which is a directory"),
+            ("[hooks]\nurl = \"http://localhost/\"\ntoken_file = \"none\"", "hooks.token_file"),
+            ("[hooks]\nurl = \"http://localhost:99999/\"", "hooks.url has an impossible port"),
+            ("[hooks]\nurl = \"http://localhost:port/\"", "hooks.url lacks a valid host or port"),
+            ("[hooks]\nurl = \"http:///path\"", "hooks.url lacks a valid host or port"),
+            ("[hooks]\nurl = \"http://localhost/a b\"", "hooks.url has a space"),
         ] as [(String, String)])
     func whatCannotWorkFails(text: String, words: String) throws {
         let found = failures(try node(text))
         #expect(found.contains(words), "\(found)")
+    }
+
+    @Test(arguments: ["https://user:secret@localhost/a|b?c=d:e", "http://[::1]:8080", "http://my_host:65535/"])
+    func aUsableWebhookPasses(url: String) throws {
+        #expect(try node("[hooks]\nurl = \"\(url)\"\ntoken_file = \"w.toml\"").mistakes == [])
     }
 
     @Test func optionsMayBeWrittenAsInAnOptionFile() throws {
