@@ -58,7 +58,7 @@ struct MariaDBAdoption {
                         + "them in its option file, restart it, and run this command again")
             }
         }
-        throw CLIError("the server cannot be adopted:\n" + obstacles.map { "- \($0)" }.joined(separator: "\n"))
+        throw CLIError("the server cannot be adopted:\n" + obstacles.map { "- \($0)" }.joinedAsLines())
     }
 
     /// Reports the agent's ports that are in use. Skipped without the systemd service, since the administrator can then

@@ -92,6 +92,6 @@ struct BridgeCheckCommand: ParsableCommand {
     }
 
     private static func section(_ title: String, _ lines: [String]) -> String {
-        lines.isEmpty ? "\(title): none" : ([title + ":"] + lines).joined(separator: "\n  ")
+        lines.isEmpty ? "\(title): none" : ([title + ":"] + lines).joinedAsLines(indent: "  ")
     }
 }

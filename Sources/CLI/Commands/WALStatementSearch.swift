@@ -71,7 +71,7 @@ struct WALStatementSearch {
             if first.isEmpty { return nil }
             let more: [String] = count > first.count ? ["and \(count - first.count) more"] : []
             return (["warning: the statement may also be in a part of the log that cannot be searched:"] + first + more)
-                .joined(separator: "\n  ")
+                .joinedAsLines(indent: "  ")
         }
     }
 

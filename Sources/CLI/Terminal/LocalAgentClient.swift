@@ -51,7 +51,10 @@ struct LocalAgentClient: Sendable {
         _ method: Method, _ path: String, body: (any Encodable & Sendable)? = nil, timeout: Duration = .seconds(30)
     ) async throws(CLIError) -> Data {
         let bytes: ByteBuffer
-        do { bytes = try body.map { ByteBuffer(bytes: try JSONEncoder().encode($0)) } ?? ByteBuffer() } catch {
+        do {
+            let json: Data = try body.map { try JSONEncoder().encode($0) } ?? Data()
+            bytes = ByteBuffer(bytes: QuotedLineBreaks.restore(in: json))
+        } catch {
             throw CLIError(
                 "cannot encode the request: \(error). This is a bug in wolfscale; please report it with the command")
         }
@@ -93,8 +96,9 @@ struct LocalAgentClient: Sendable {
         "/cluster/members/" + (id.addingPercentEncoding(withAllowedCharacters: .urlPathAllowed) ?? id)
     }
 
+    /// A line break in the response's texts becomes ``String/quotedLineBreak``, so that it cannot start a line of output.
     func decode<Answer: Decodable>(_ type: Answer.Type, from body: Data) throws(CLIError) -> Answer {
-        do { return try JSONDecoder().decode(type, from: body) } catch {
+        do { return try JSONDecoder().decode(type, from: QuotedLineBreaks.mark(in: body)) } catch {
             throw CLIError(
                 """
                 \(base) answered in a way that this version does not understand: \(error). If you have upgraded \
@@ -148,7 +152,9 @@ struct LocalAgentClient: Sendable {
         if status == .unauthorized || status == .forbidden {
             reason += " Or run the command with sudo."
         }
-        return CLIError(reason, isOutcomeUnknown: status == .gatewayTimeout, isTemporary: status == .serviceUnavailable)
+        return CLIError(
+            reason.indentingLaterLines, isOutcomeUnknown: status == .gatewayTimeout,
+            isTemporary: status == .serviceUnavailable)
     }
 }
 

@@ -37,7 +37,9 @@ enum PasswordPrompt {
 }
 
 /// Replaces the standard library's function in this module, so that no command sends control characters to a terminal.
-func print(_ text: String = "", terminator: String = "\n") {
+/// The signature must be exactly that of `Swift.print`. With any other, the compiler prefers the original.
+func print(_ items: Any..., separator: String = " ", terminator: String = "\n") {
+    let text: String = items.map { "\($0)" }.joined(separator: separator)
     Swift.print(text.escapingControlCharacters(keepsLayout: true), terminator: terminator)
 }
 

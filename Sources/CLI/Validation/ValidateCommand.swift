@@ -48,7 +48,8 @@ struct ValidateCommand: AsyncParsableCommand {
             try ValidationReport(valid: isValid, checks: checks).printAsJSON(pretty: true)
         } else {
             for check in checks {
-                print("\(check.result.rawValue.padding(toLength: 8, withPad: " ", startingAt: 0))\(check.message)")
+                let result: String = check.result.rawValue.padding(toLength: 8, withPad: " ", startingAt: 0)
+                print(result + check.message.escapingControlCharacters())
             }
         }
         if !isValid { throw ExitCode.failure }

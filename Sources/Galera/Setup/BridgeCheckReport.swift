@@ -60,14 +60,14 @@ package struct BridgeCheckReport: Encodable {
             throw CLIError(
                 "cannot log in at \(address) as \(login.user): \(error.message). Check the address and --admin")
         }
-        guard let first = survey.nodes.first else { throw CLIError(survey.unreadable.joined(separator: "\n")) }
+        guard let first = survey.nodes.first else { throw CLIError(survey.unreadable.joinedAsLines()) }
         let session = survey[first].session
         let plan = PreparationPlan(survey.nodes, PreparationPlan.Numbering(number: number))
         try Self.requirePrivileges(session)
         if first.configuration.systemTableFailure != nil {
             // The server then refuses the queries for the rest of the report.
             let obstacles: [String] = survey.nodes.settingFindings().refusals.map(\.message)
-            throw CLIError(obstacles.joined(separator: "\n"))
+            throw CLIError(obstacles.joinedAsLines())
         }
         (cluster, clusterID, changesGtids) = (first.seen.clusterName, first.seen.stateID, plan.changesGTIDs)
         isOrdinaryServer = first.seen.isOrdinaryServer

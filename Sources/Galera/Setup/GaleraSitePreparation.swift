@@ -23,7 +23,7 @@ package struct GaleraSitePreparation {
     package init(configuration: Configuration, administrator: SQLLogin, say: @escaping (String) -> Void) {
         self.configuration = configuration
         self.administrator = administrator
-        self.say = say
+        self.say = { say($0.escapingControlCharacters()) }
     }
 
     package struct RemainingSetup {
@@ -169,8 +169,7 @@ package struct GaleraSitePreparation {
         let plan = PreparationPlan(nodes, numbering)
         guard plan.obstacles.isEmpty else {
             throw CLIError(
-                (plan.obstacles + ["No node was changed. Fix the above, and run this command again"]).joined(
-                    separator: "\n"))
+                (plan.obstacles + ["No node was changed"]).joinedAsLines())
         }
         return plan
     }

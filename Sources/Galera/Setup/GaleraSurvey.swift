@@ -125,7 +125,7 @@ struct GaleraSurvey {
     fileprivate func requirePrepared() throws {
         if let reason = sessions.otherProducts.first ?? mixedClusters { throw AgentError(reason) }
         if case let obstacles = nodes.settingFindings().obstacles, !obstacles.isEmpty {
-            throw AgentError(obstacles.joined(separator: "\n"))
+            throw AgentError(obstacles.joinedAsLines())
         }
         for node in nodes {
             let names: [String] = ["log_bin", "log_slave_updates"] + (node.hasGTIDMode ? [] : ["wsrep_gtid_mode"])

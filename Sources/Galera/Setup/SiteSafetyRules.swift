@@ -1,4 +1,5 @@
 import ClusterCore
+import Platform
 import Probes
 import ServerSettings
 
@@ -88,6 +89,6 @@ enum SiteSafetyRules {
     }
 
     private static func list(_ heading: String, _ items: [String]) -> String? {
-        items.isEmpty ? nil : ([heading] + items).joined(separator: "\n  ")
+        items.isEmpty ? nil : ([heading] + items).joinedAsLines(indent: "  ")
     }
 }
