@@ -105,7 +105,8 @@ let package = Package(
         .target(
             name: "API",
             dependencies: [
-                "APIModel", "CConsole", "CLinux", "Channels", "ClusterCore", "Cryptography", "MariaDBClient", "Probes",
+                "APIModel", "CConsole", "CLinux", "Channels", "ClusterCore", "Cryptography", "MariaDBClient",
+                "Platform", "Probes",
                 "Statements", "TLS", logging, nioCore, nioPosix, .product(name: "Hummingbird", package: "hummingbird"),
                 .product(name: "NIOHTTP1", package: "swift-nio"),
             ],

@@ -195,7 +195,7 @@ package struct APITokenFile: Sendable {
                 "\(path) is not a list of tokens (\(error)); restore a copy of another member's, or remove it")
         } catch {
             throw AgentError(
-                "\(path) cannot be read: \(error.localizedDescription); it must belong to the user that runs the agent")
+                "\(path) cannot be read: \(error.readableReason); it must belong to the user that runs the agent")
         }
     }
 

@@ -49,7 +49,7 @@ package enum TLSLoader {
     private static func text(_ path: String, _ key: String) throws(AgentError) -> String {
         do { return String(decoding: try Data(contentsOf: URL(filePath: path)), as: UTF8.self) } catch {
             throw AgentError(
-                "\(key): \(path) cannot be read (\(error.localizedDescription)). `wolfscale cert show` says what is there; "
+                "\(key): \(path) cannot be read (\(error.readableReason)). `wolfscale cert show` says what is there; "
                     + "the files must belong to the user that runs the agent")
         }
     }
@@ -80,7 +80,7 @@ extension TLSFiles {
         let key: String
         do { key = try String(contentsOfFile: caKey, encoding: .utf8) } catch {
             throw CLIError(
-                "the CA's key \(caKey) cannot be read (\(error.localizedDescription)): run this on the node where "
+                "the CA's key \(caKey) cannot be read (\(error.readableReason)): run this on the node where "
                     + "`wolfscale cert init` was run, as the agent's user or root")
         }
         let certificates = try trustedAuthorities()
@@ -94,7 +94,7 @@ extension TLSFiles {
         do { return try String(contentsOfFile: ca, encoding: .utf8) } catch {
             throw CLIError(
                 """
-                \(ca) cannot be read (\(error.localizedDescription)); check tls.ca, and run this as the agent's user \
+                \(ca) cannot be read (\(error.readableReason)); check tls.ca, and run this as the agent's user \
                 or root
                 """)
         }

@@ -1,6 +1,7 @@
 import ClusterCore
 import DataTransfer
 import MariaDBClient
+import Platform
 
 /// Applies the source's transactions on the leader, as an ordinary client.
 ///

@@ -3,6 +3,7 @@ import ClusterCore
 import DataTransfer
 import Dispatch
 import MariaDBClient
+import Platform
 
 /// The last steps of an import: compare the rows, make the source read-only, and apply its last transaction.
 struct ImportCutover {

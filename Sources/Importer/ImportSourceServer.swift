@@ -2,6 +2,7 @@ import ClusterCore
 import DataTransfer
 import Foundation
 import MariaDBClient
+import Platform
 import Probes
 
 /// A running server whose data moves into the cluster.

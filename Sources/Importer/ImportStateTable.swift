@@ -3,6 +3,7 @@ import ClusterCore
 import DataTransfer
 import Foundation
 import MariaDBClient
+import Platform
 
 /// The replicated one-row table that holds an import's state, so that a new leader can resume it.
 enum ImportStateTable {

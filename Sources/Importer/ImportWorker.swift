@@ -67,7 +67,7 @@ final class ImportWorker: Sendable {
         defer {
             programs.endAll()
             do { try FileManager.default.removeItem(atPath: programs.directory) } catch {
-                progress.note("cannot remove \(programs.directory): \(error.localizedDescription); remove it by hand")
+                progress.note("cannot remove \(programs.directory): \(error.readableReason); remove it by hand")
             }
         }
         try control.withLock { control in

@@ -72,7 +72,7 @@ package struct ClusterRestore {
             for path in [paths.data, paths.copy, log] where FileManager.default.fileExists(atPath: path) {
                 do { try FileManager.default.removeItem(atPath: path) } catch let second {
                     throw BackupError(
-                        "\(error). Remove \(path) by hand before you try again (\(second.localizedDescription))")
+                        "\(error). Remove \(path) by hand before you try again (\(second.readableReason))")
                 }
             }
             throw error

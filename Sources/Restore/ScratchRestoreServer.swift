@@ -66,7 +66,7 @@ package final class ScratchRestoreServer: Sendable {
                 FileHandle.standardError.write(
                     Data(
                         """
-                        cannot remove \(old): \(error.localizedDescription). It is left from an earlier restore; \
+                        cannot remove \(old): \(error.readableReason). It is left from an earlier restore; \
                         remove it by hand\n
                         """.utf8))
             }
@@ -125,7 +125,7 @@ package final class ScratchRestoreServer: Sendable {
             do { try files.removeItem(atPath: folder) } catch { failure = error }
         }
         guard files.fileExists(atPath: folder), let failure else { return }
-        let text = "cannot remove \(folder): \(failure.localizedDescription). Remove it by hand\n"
+        let text = "cannot remove \(folder): \(failure.readableReason). Remove it by hand\n"
         FileHandle.standardError.write(Data(text.utf8))
     }
 }

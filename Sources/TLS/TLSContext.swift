@@ -140,6 +140,7 @@ extension Certificate {
 
 private func text(of path: String) throws(CertificateError) -> String {
     do { return String(decoding: try Data(contentsOf: URL(filePath: path)), as: UTF8.self) } catch {
-        throw CertificateError("\(path) cannot be read (\(error.localizedDescription))")
+        let code: POSIXErrorCode = ((error as? CocoaError)?.underlying as? POSIXError)?.code ?? .EIO
+        throw CertificateError("\(path) cannot be read (\(String(cString: strerror(code.rawValue))))")
     }
 }

@@ -2,6 +2,7 @@ import ClusterCore
 import HTTPTypes
 import Hummingbird
 import Logging
+import Platform
 import Synchronization
 
 /// Gives each request an `X-Request-Id`, the client's own if it is valid. The ID appears in this node's log, in the

@@ -4,6 +4,7 @@ import Foundation
 import HTTPTypes
 import Logging
 import MariaDBClient
+import Platform
 
 /// A request's `Idempotency-Key`, with a fingerprint that detects reuse of the key for a different request.
 struct IdempotentRequest: Sendable, Hashable {

@@ -1,6 +1,7 @@
 import Cryptography
 import Dispatch
 import Jobs
+import Platform
 import Synchronization
 
 /// An object store for backups. Each object is written atomically. Calls block on the disk or the network.

@@ -114,7 +114,7 @@ final class S3CredentialProvider: Sendable {
         do { text = try String(contentsOfFile: path, encoding: .utf8) } catch {
             if let identity = try webIdentity({ environment["AWS_" + $0.uppercased()] }) { return identity }
             throw BackupError(
-                "the bucket needs credentials: write aws_access_key_id and aws_secret_access_key to \(path), readable for the agent's user (\(error.localizedDescription))"
+                "the bucket needs credentials: write aws_access_key_id and aws_secret_access_key to \(path), readable for the agent's user (\(error.readableReason))"
             )
         }
         let profile = environment["AWS_PROFILE"] ?? "default"
@@ -221,7 +221,7 @@ struct AWSWebIdentity {
         do { token = try String(contentsOfFile: tokenFile, encoding: .utf8) } catch {
             throw BackupError(
                 """
-                cannot read the web identity token \(tokenFile): \(error.localizedDescription). Check that the file \
+                cannot read the web identity token \(tokenFile): \(error.readableReason). Check that the file \
                 is mounted, and readable for the agent's user
                 """)
         }

@@ -210,7 +210,7 @@ struct CertInitCommand: ParsableCommand {
         do { old = try String(contentsOfFile: files.ca, encoding: .utf8) } catch {
             throw CLIError(
                 """
-                \(files.ca) cannot be read (\(error.localizedDescription)); there is no CA to replace here. Run this \
+                \(files.ca) cannot be read (\(error.readableReason)); there is no CA to replace here. Run this \
                 command with sudo on the host that has the CA
                 """)
         }

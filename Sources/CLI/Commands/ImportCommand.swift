@@ -36,7 +36,7 @@ struct ImportCommand: AsyncParsableCommand {
                 do { password = try String(contentsOfFile: passwordFile, encoding: .utf8) } catch {
                     throw CLIError(
                         """
-                        cannot read \(passwordFile): \(error.localizedDescription). Correct --password-file, or run \
+                        cannot read \(passwordFile): \(error.readableReason). Correct --password-file, or run \
                         this command with sudo
                         """)
                 }

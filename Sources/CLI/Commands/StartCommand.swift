@@ -3,6 +3,7 @@ import Agent
 import ArgumentParser
 import Config
 import Foundation
+import Platform
 import WANLink
 
 struct StartCommand: AsyncParsableCommand {

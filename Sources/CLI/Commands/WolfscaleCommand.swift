@@ -23,7 +23,8 @@ struct WolfscaleCommand: AsyncParsableCommand {
         do {
             var command: any ParsableCommand = try parseAsRoot()
             if var command = command as? any AsyncParsableCommand { try await command.run() } else { try command.run() }
-        } catch {
+        } catch let thrown {
+            let error: any Error = thrown.readable
             let message: String = fullMessage(for: error)
             guard message != message.escapingControlCharacters(keepsLayout: true) else { exit(withError: error) }
             printError(message)

@@ -1,5 +1,6 @@
 import Cryptography
 import Foundation
+import Platform
 
 /// A file with one key on each line. Empty lines and lines that begin with `#` are skipped.
 struct EncryptionKeyFile {
@@ -168,7 +169,7 @@ struct EncryptionKeyFile {
         do { return try Data(contentsOf: URL(fileURLWithPath: path)) } catch {
             throw ConfigurationError(
                 """
-                \(path) cannot be read: \(error.localizedDescription). Check the path, and that the agent's user may \
+                \(path) cannot be read: \(error.readableReason). Check the path, and that the agent's user may \
                 read the file
                 """)
         }

@@ -3,6 +3,7 @@ import Foundation
 import Logging
 import MariaDBClient
 import NIOCore
+import Platform
 import ReplicatedLog
 import WANLink
 
@@ -144,7 +145,7 @@ extension Configuration {
         do { text = try String(contentsOfFile: path, encoding: .utf8) } catch {
             throw ConfigurationError(
                 """
-                \(key): \(path) cannot be read: \(error.localizedDescription). Check the path, and that the agent's \
+                \(key): \(path) cannot be read: \(error.readableReason). Check the path, and that the agent's \
                 user may read the file
                 """)
         }

@@ -1,5 +1,6 @@
 import APIModel
 import Foundation
+import Platform
 import TOMLKit
 import WANLink
 
@@ -20,7 +21,7 @@ package struct ConfigurationReader {
         do { content = try Data(contentsOf: URL(filePath: path)) } catch {
             throw ConfigurationError(
                 """
-                \(path) cannot be read: \(error.localizedDescription). Check the path, and that this user may read \
+                \(path) cannot be read: \(error.readableReason). Check the path, and that this user may read \
                 the file
                 """)
         }

@@ -1,5 +1,6 @@
 import Foundation
 import NIOCore
+import Platform
 
 /// Passes the bytes of a channel to a blocking reader thread. Stops reading the channel while that thread is behind,
 /// which applies backpressure to the sender.

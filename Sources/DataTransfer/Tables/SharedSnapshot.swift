@@ -1,4 +1,5 @@
 import MariaDBClient
+import Platform
 
 /// Gives several sessions consistent snapshots of the same transaction, without a lock.
 ///

@@ -1,6 +1,7 @@
 import ClusterCore
 import Foundation
 import MariaDBClient
+import Platform
 import Synchronization
 
 /// Creates the tables of a copy, and writes their rows in several sessions.

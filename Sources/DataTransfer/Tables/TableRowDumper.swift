@@ -1,6 +1,7 @@
 import ClusterCore
 import MariaDBClient
 import MariaDBWire
+import Platform
 
 /// Reads all rows of a table, in the order in which they are stored, as statements that write them.
 package enum TableRowDumper {

@@ -1,5 +1,6 @@
 import ClusterCore
 import MariaDBClient
+import Platform
 import Probes
 
 /// Makes a cluster's nodes agree on its GTIDs, so that a reader can move from one node to another. Blocks.

@@ -65,7 +65,7 @@ extension MariaDBBackend: RoleActionExecutor {
     }
 
     package func failed(_ action: DatabaseAction, _ error: any Error) -> RoleActionResult {
-        let reason = error.conciseDescription
+        let reason = error.readableDescription
         logger.warning(
             "database: \(action) failed: \(reason)",
             metadata: [

@@ -35,7 +35,7 @@ final class OrphanExporter: UsesLocalDatabase {
             try await export()
             failures = nil
         } catch {
-            if !Task.isCancelled { failures = (count + 1, error.conciseDescription) }
+            if !Task.isCancelled { failures = (count + 1, error.readableDescription) }
             throw error
         }
     }

@@ -127,11 +127,3 @@ extension UsesLocalDatabase {
         return control
     }
 }
-
-extension Error {
-    /// The error as one line for a log or a status. Foundation's file errors would print all their internals.
-    var conciseDescription: String {
-        guard let failure = self as? CocoaError else { return "\(self)" }
-        return (failure.filePath.map { $0 + ": " } ?? "") + failure.localizedDescription
-    }
-}

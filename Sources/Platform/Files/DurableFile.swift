@@ -85,7 +85,7 @@ package enum DurableFile {
         let draft = path + ".new"
         try delete(draft)
         do { try FileManager.default.copyItem(atPath: source, toPath: draft) } catch {
-            throw CLIError("\(source) cannot be copied to \(path): \(error.localizedDescription). \(diskAdvice)")
+            throw CLIError("\(source) cannot be copied to \(path): \(error.readableReason). \(diskAdvice)")
         }
         try publish(draft, as: path)
     }
@@ -118,7 +118,7 @@ package enum DurableFile {
         case S_IFDIR:
             let names: [String]
             do { names = try FileManager.default.contentsOfDirectory(atPath: path) } catch {
-                throw CLIError("\(path) cannot be read: \(error.localizedDescription). \(diskAdvice)")
+                throw CLIError("\(path) cannot be read: \(error.readableReason). \(diskAdvice)")
             }
             for name in names { try syncTree("\(path)/\(name)") }
             try sync(path)
@@ -160,7 +160,7 @@ package enum DurableFile {
     private static func delete(_ path: String) throws(CLIError) {
         guard access(path, F_OK) == 0 else { return }
         do { try FileManager.default.removeItem(atPath: path) } catch {
-            throw CLIError("\(path) cannot be removed: \(error.localizedDescription). \(diskAdvice)")
+            throw CLIError("\(path) cannot be removed: \(error.readableReason). \(diskAdvice)")
         }
     }
 

@@ -41,7 +41,7 @@ extension FileManager {
         }
         closedir(directory)
         do { return try contentsOfDirectory(atPath: path) } catch {
-            throw AgentError("cannot read \(path): \(error.localizedDescription). Check its owner and its disk")
+            throw AgentError("cannot read \(path): \(error.readableReason). Check its owner and its disk")
         }
     }
 

@@ -131,7 +131,7 @@ extension LogBatch {
     public func membership() throws(WALError) -> Membership? {
         guard kind == .membership, let entry = try entries().first else { return nil }
         do { return try JSONDecoder().decode(Membership.self, from: Data(entry.body.readableBytesView)) } catch {
-            throw .invalidBatch(.payload("a membership that cannot be read: \(error)"))
+            throw .invalidBatch(.payload("a membership that is not in the format of this release"))
         }
     }
 

@@ -4,6 +4,7 @@ import DataTransfer
 import Foundation
 import MariaDBClient
 import NIOCore
+import Platform
 import Probes
 import ReplicatedLog
 

@@ -2,6 +2,7 @@ import Foundation
 import MariaDBClient
 import MariaDBWire
 import Orphans
+import Platform
 import RowCheck
 import Synchronization
 

@@ -1,5 +1,6 @@
 import ClusterCore
 import MariaDBWire
+import Platform
 import Probes
 
 /// Why a node's binlog does not continue the log.

@@ -2,6 +2,7 @@ import ClusterCore
 import DataTransfer
 import Foundation
 import MariaDBClient
+import Platform
 import Synchronization
 
 /// What a fenced site holds before it is resynchronised: its definitions, and the checksums of its rows.

@@ -3,6 +3,7 @@ import DataTransfer
 import Foundation
 import MariaDBClient
 import Orphans
+import Platform
 import Synchronization
 
 /// Reads all that a Galera node holds, as of one transaction, without locks.
