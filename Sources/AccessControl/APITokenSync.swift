@@ -138,7 +138,7 @@ package final class APITokenSync: NodeComponent {
         case .failure(let error):
             if lastError != "\(error)" {
                 logger.error(
-                    "cannot read the list of API tokens; the previous one stays in use. If this repeats, fix the error that follows",
+                    "cannot read the list of API tokens; the previous one stays in use",
                     metadata: ["reason": "\(error)"])
             }
             lastError = "\(error)"

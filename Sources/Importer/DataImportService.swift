@@ -55,7 +55,9 @@ package final class DataImportService: NodeComponent {
             if job.failure != previous {
                 logger.warning(
                     "the import has stopped, and is tried again: \(error)",
-                    metadata: ["advice": "fix the cause, and follow the import with `wolfscale import status`"])
+                    metadata: [
+                        "advice": "`wolfscale import status` shows the progress, and `wolfscale import abort` gives up"
+                    ])
             }
         }
     }

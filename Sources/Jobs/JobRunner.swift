@@ -144,7 +144,7 @@ package final class Job {
         if warns { nextWarning = clock.now + Self.warningInterval }
         logger.log(
             level: warns ? .warning : .debug,
-            "a background job has failed; if this repeats, fix the cause that `error` names",
+            "a background job has failed",
             metadata: ["job": "\(name)", "error": "\(error)", "failures": "\(consecutiveFailures)"])
     }
 

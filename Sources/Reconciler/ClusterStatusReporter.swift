@@ -160,7 +160,8 @@ package final class ClusterStatusReporter: NodeComponent {
                     """)
         case .refusal:
             let advice: String =
-                "correct what its refusal names. For a certificate, " + certificateAdvice("on \(identity.nodeID)")
+                "wait if that agent is starting; otherwise its log says why it refuses. For a certificate, "
+                + certificateAdvice("on \(identity.nodeID)")
             return Problem(.linkRefused, reason: reason, advice: advice)
         case .other, nil:
             return cluster.capabilities.outlivesAgent

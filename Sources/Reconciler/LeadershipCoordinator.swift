@@ -92,7 +92,7 @@ package final class LeadershipCoordinator: NodeComponent, LeaderCandidacy {
         logger.warning(
             """
             giving leadership up, because this member's database cannot serve writes. Check with `wolfscale status` \
-            that another member has taken over, and fix the cause here
+            that another member has taken over, and what this database needs
             """, metadata: ["reason": "\(reason)"])
         history.record("resigned", reason)
         transfer(to: nil)

@@ -113,7 +113,9 @@ package final class DataVerificationRunner {
     package func record(_ definitions: [DataVerificationStatus.SchemaDifference]) {
         let all = (status.definitions ?? []) + definitions
         if all.count > Self.listedMax {
-            skip("more definitions differ than are listed; correct those, and run `wolfscale verify` again")
+            skip(
+                "more definitions differ than are listed; `wolfscale verify` lists the others once the listed ones are equal"
+            )
         }
         status.definitions = Array(all.prefix(Self.listedMax))
     }
@@ -139,7 +141,9 @@ package final class DataVerificationRunner {
     ) {
         let keys: [String] = (takeDifference(in: table, at: id, endpoint: endpoint)?.keys ?? []) + keys
         guard status.differences.count < Self.listedMax else {
-            return skip("more tables differ than are listed; repair those, and run `wolfscale verify` again")
+            return skip(
+                "more tables differ than are listed; `wolfscale verify` lists the others once the listed ones are equal"
+            )
         }
         status.differences.append(
             .init(node: id, endpoint: endpoint, table: table.description, keys: Array(keys.prefix(Self.keysMax))))

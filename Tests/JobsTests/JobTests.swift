@@ -31,7 +31,7 @@ import Testing
         let job: Job = JobRunner(clock: clock, logger: log.logger).makeJob("purge", backoff: .fixed(.seconds(100)))
         job.start(attemptsMax: 5) { throw AgentError("EIO") }
         await clock.run(for: .seconds(500))
-        let message: String = "a background job has failed; if this repeats, fix the cause that `error` names"
+        let message: String = "a background job has failed"
         #expect(log.lines == [1, 4].map { "warning: \(message) error=EIO failures=\($0) job=purge" })
     }
 

@@ -77,11 +77,12 @@ final class ProblemCollector: NodeComponent {
                 Problem(
                     .definitionsDiffer,
                     reason: "the last comparison found that \(first.name) differs at \(first.node)\(more)",
-                    advice: "correct what `wolfscale verify` lists, and run it again"))
+                    advice: "run `wolfscale verify`, which lists each object that differs, and how to repair it"))
         }
         if let backup = backups.status {
             if let failure = backup.failure {
-                let advice: String = "run `wolfscale backup now` when the cause is fixed"
+                let advice: String =
+                    "check that backup.destination is reachable and has free space, and run `wolfscale backup now`"
                 problems.append(Problem(.backupFailed, reason: "the last backup failed: \(failure)", advice: advice))
             }
             problems.add(.backupDegraded, backup.warnings ?? [])
@@ -89,7 +90,9 @@ final class ProblemCollector: NodeComponent {
                 problems.append(
                     Problem(
                         .trialRestoreFailed, reason: "a backup could not be restored for a trial: \(failure)",
-                        advice: "run `wolfscale backup check` when the cause is fixed"))
+                        advice:
+                            "run `wolfscale backup check` to repeat the trial, or `wolfscale backup now` for a new backup"
+                    ))
             }
         }
         if cluster.leader == nil {

@@ -235,8 +235,7 @@ package final class BackupService: NodeComponent {
         if status.failure != reason {
             logger.error(
                 """
-                cannot make a backup: \(reason). The agent tries again; after you have fixed the cause, \
-                `wolfscale backup now` does so at once
+                cannot make a backup: \(reason). The agent tries again later; `wolfscale backup now` does so at once
                 """)
             history.record("backup", "cannot make a backup: \(reason)")
         }

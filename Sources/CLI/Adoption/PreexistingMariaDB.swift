@@ -103,7 +103,7 @@ struct PreexistingMariaDB {
         for (name, value) in values.sorted(by: { $0.key < $1.key })
         where value.hasPrefix("/") && URL(fileURLWithPath: value).resolvingSymlinksInPath().path != dataDirectory {
             obstacles.append(
-                "\(name) is \(value): all of its files must be in \(dataDirectory). Stop the server, move the files there, and correct that option"
+                "\(name) is \(value): all of its files must be in \(dataDirectory). Stop the server, move the files there, and set \(name) to that directory"
             )
         }
         return obstacles

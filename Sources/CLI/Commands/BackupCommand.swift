@@ -60,7 +60,7 @@ struct BackupCommand: AsyncParsableCommand {
                     Self.counts(failure, before: before.failure, hasBegun: hasBegun, after: .now - asked)
                 {
                     throw CLIError(
-                        failure.addingRemedy("When you have corrected that, run `wolfscale backup now` again"))
+                        failure.addingRemedy("The agent tries again later; `wolfscale backup now` does so at once"))
                 }
                 if !hasBegun, .now - asked > .seconds(60) {
                     throw CLIError(

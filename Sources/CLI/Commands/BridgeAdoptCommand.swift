@@ -71,7 +71,7 @@ struct BridgeAdoptCommand: AsyncParsableCommand {
         if json { try status.printAsJSON() }
         for channel in status.channels { follower.show("removed \(channel)") }
         guard status.state == .finished else {
-            let failure: String? = status.failure?.addingRemedy("Fix the cause, and run this command again")
+            let failure: String? = status.failure?.addingRemedy("It is safe to run `wolfscale bridge adopt` again")
             throw CLIError(failure ?? "the agent was restarted; run this command again")
         }
         follower.show("the bridge feeds this site now")
@@ -90,8 +90,8 @@ struct BridgeAdoptCommand: AsyncParsableCommand {
             if status.log.applied >= adopted.log.committed { return .ended(()) }
             guard ["replica", "recovering"].contains(status.database.state) else {
                 throw CLIError(
-                    "the sites were not compared, because this site is \(status.database.state). Fix what "
-                        + "`wolfscale status` reports, then run `wolfscale verify`")
+                    "the sites were not compared, because this site is \(status.database.state). Run "
+                        + "`wolfscale verify` when `wolfscale status` shows that it replicates")
             }
             return .running("applying the backlog")
         }

@@ -178,7 +178,7 @@ struct BridgeCommand: AsyncParsableCommand {
         case .failed:
             throw CLIError(
                 (status.failure ?? "the copy failed").addingRemedy(
-                    "Run this command again when you have corrected that. The error logs of the nodes and "
+                    "It is safe to run this command again. The error logs of the nodes and "
                         + "`journalctl -u wolfscale` at both sites have the details"))
         case .finished: return .ended(status)
         case .running: return .running(status.description + (status.failure.map { " (tried again: \($0))" } ?? ""))

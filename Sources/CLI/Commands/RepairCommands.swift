@@ -60,7 +60,8 @@ struct RebuildCommand: AsyncParsableCommand {
             if let failure = member.rebuild?.failure {
                 throw CLIError(
                     "\(node) keeps its database: \(failure)".addingRemedy(
-                        "Fix the cause, and run `wolfscale rebuild \(node)` again"))
+                        "`journalctl -u wolfscale` on \(node) has the details, and `wolfscale rebuild \(node)` tries again"
+                    ))
             }
             // A small database may be rebuilt entirely between two polls.
             let isCopied: Bool = member.copiedAt != nil && member.copiedAt != previous

@@ -96,7 +96,9 @@ struct VerifyCommand: AsyncParsableCommand {
         } else {
             for line in Self.findings(status) { print(line.escapingControlCharacters()) }
             if let failure = status.failure {
-                throw CLIError(failure.addingRemedy("Run `wolfscale verify` again when the cause is fixed"))
+                throw CLIError(
+                    failure.addingRemedy(
+                        "Run `wolfscale verify` again when `wolfscale status` shows all members as healthy"))
             }
             if !status.differs {
                 let isWhole = status.skipped.isEmpty

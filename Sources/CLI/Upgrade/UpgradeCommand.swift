@@ -116,7 +116,7 @@ struct HostUpgradeRunner {
                 guard obstacle.isTransient, ContinuousClock.now < deadline else {
                     throw CLIError(
                         "no host may be interrupted now. \(obstacle.member): \(obstacle.reason)".addingRemedy(
-                            "Run this command again when that is resolved"))
+                            "Run this command again when `wolfscale upgrade plan` lists no obstacle"))
                 }
                 return .running("waiting for \(obstacle.member): \(obstacle.reason)")
             }

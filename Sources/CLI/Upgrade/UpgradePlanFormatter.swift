@@ -12,7 +12,7 @@ enum UpgradePlanFormatter {
         }
         if !plan.obstacles.isEmpty {
             parts.append(
-                "Do not continue until this is resolved:\n"
+                "No host may be interrupted now:\n"
                     + plan.obstacles.map { "    \($0.member): \($0.reason)" }.joined(separator: "\n"))
         }
         if !plan.warnings.isEmpty { parts.append(plan.warnings.joined(separator: "\n")) }

@@ -154,7 +154,7 @@ struct HostPrerequisiteChecks {
                         "ports", .failed,
                         """
                         \(one.key): cannot listen on \(one.address): \(reason). Stop the program that has the port, \
-                        or correct that setting
+                        or change \(one.key)
                         """))
             }
         }

@@ -100,7 +100,7 @@ extension SiteOperations {
     }
 
     private static func adviceToRepeat(_ command: String) -> String {
-        "run `wolfscale bridge \(command)` there when you have corrected what the cause names. "
+        "run `wolfscale bridge \(command)` there to try again. "
             + "The error logs of the nodes and `journalctl -u wolfscale` at both sites have the details"
     }
 

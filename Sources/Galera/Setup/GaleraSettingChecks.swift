@@ -231,7 +231,7 @@ package struct GaleraSettingChecks {
                 .warning(
                     "tables outside InnoDB are not replicated by Galera, and not shipped: "
                         + foreign.map(\.description).joined(separator: ", ")
-                        + ". To fix that, \(SettingCatalog.conversionAdvice)"))
+                        + ". To replicate them, \(SettingCatalog.conversionAdvice)"))
         }
         return checks
     }

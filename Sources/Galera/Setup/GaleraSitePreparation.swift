@@ -194,7 +194,7 @@ package struct GaleraSitePreparation {
         say("\(node.name): \(isDryRun ? "would " : "")\(summary)")
         guard !isDryRun else { return }
         do { try node.runLocally(statements) } catch {
-            throw CLIError("cannot \(summary) on \(node.name): \(error). Fix the cause, and run this command again")
+            throw CLIError("cannot \(summary) on \(node.name): \(error). It is safe to run this command again")
         }
     }
 }

@@ -254,11 +254,12 @@ extension DatabaseNotice {
         case .fenced:
             "no action is needed: the agent starts the server again. A clean stop could confirm waiting commits"
         case .promotionFailed: "the agent retries, or lets another member lead; check with `wolfscale status`"
-        case .drainFailed: "this member still leads; fix the cause, and repeat `wolfscale switchover`"
+        case .drainFailed:
+            "this member still leads; look for a long transaction with SHOW PROCESSLIST, and repeat `wolfscale switchover`"
         case .diverged: "review the transactions that only this database has with `wolfscale orphans show`"
         case .needsProvision: "`wolfscale status` shows whether the copy starts automatically, or how to start it"
         case .guaranteeBroken: "see /usr/share/doc/wolfscale/docs/cluster/runbook.md#commits-without-a-quorum"
-        case .rebuildFailed: "fix the cause if this repeats; `wolfscale status` shows whether the agent retries"
+        case .rebuildFailed: "`wolfscale status` shows whether the agent retries"
         case .started, .adopted, .following, .promoted, .drained, .repairing, .rebuilding, .rebuilt, .restarting: nil
         }
     }

@@ -166,7 +166,7 @@ extension MariaDBBackend {
                 .databaseDown, reason: "the database does not start: \(reason)",
                 action: "starting it again every second",
                 advice:
-                    "correct what \(configuration.node.dataDirectory)/mariadbd.err names; if the database's own files are the cause, "
+                    "read the error in \(configuration.node.dataDirectory)/mariadbd.err. If it names an option, change database.server_options; if the database's own files are the cause, "
                     + "run `wolfscale rebuild \(identity.nodeID)`")
         case .restarting(let reason):
             return Problem(
@@ -181,7 +181,9 @@ extension MariaDBBackend {
                     .orphanExportFailed,
                     reason: "the database has diverged, and its own transactions cannot be exported: \(failure)",
                     action: "trying again every few minutes",
-                    advice: "correct that; or save its binary logs, and run `wolfscale rebuild \(identity.nodeID)`")
+                    advice:
+                        "check the free space and the owner of node.data_dir; or save its binary logs, and run `wolfscale rebuild \(identity.nodeID)`"
+                )
             }
             guard driver.hasExported else {
                 return Problem(

@@ -61,7 +61,7 @@ final class PhysicalCopyServer: UsesMariaDBSupervisor {
                     "could not send a copy of the database to \(id): \(error)",
                     metadata: [
                         "advice":
-                            "`wolfscale status` on \(id) shows whether it asks again; fix the cause if this repeats"
+                            "`wolfscale status` on \(id) shows whether it asks again; both hosts need mariadb-backup"
                     ])
             }
             self.donor = nil

@@ -117,13 +117,14 @@ struct RebuildCircuitBreaker: Sendable {
                 + "database.server_options, then run `wolfscale rebuild NODE`"
         }
         if unusable.count >= Self.unusableMax {
-            return "\(unusable.count) copies could not be prepared on this host (\(unusable.reason)). Correct that, "
+            return
+                "\(unusable.count) copies could not be prepared on this host (\(unusable.reason)). Check its free disk space and memory, "
                 + "then run `wolfscale rebuild NODE`"
         }
         if recurrences >= Self.recurrencesMax, reason.filter({ !$0.isNumber }) == problem {
             return
-                "\(recurrences) copies have not fixed this problem, so the other members may have it, too. Correct what the message "
-                + "names at the leader, then run `wolfscale rebuild NODE`"
+                "\(recurrences) copies have not fixed this problem, so the other members may have it, too. Look for the same error "
+                + "in the leader's mariadbd.err, and repair that database first. Then run `wolfscale rebuild NODE`"
         }
         return nil
     }

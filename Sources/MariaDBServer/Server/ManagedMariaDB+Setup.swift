@@ -78,8 +78,8 @@ extension ManagedMariaDB {
         {
             logger.error(
                 """
-                MariaDB cannot listen on database.socket: \(problem). It listens on \(paths.socket) instead; fix that \
-                or change database.socket, and restart the agent
+                MariaDB cannot listen on database.socket: \(problem). It listens on \(paths.socket) instead. Set \
+                database.socket to a free path that the agent's user may create, and restart the agent
                 """)
             options.socket = nil
         } else {
@@ -158,8 +158,8 @@ extension ManagedMariaDB {
             // A failed upgrade is not fatal: the server mostly works with older system tables.
             logger.error(
                 """
-                mariadb-upgrade has failed, and runs again at the next start of the database: \(error). Fix the cause, \
-                and run `wolfscale upgrade next`
+                mariadb-upgrade has failed, and runs again at the next start of the database: \(error). To run it \
+                now, use `wolfscale upgrade next`
                 """)
         }
     }

@@ -143,11 +143,12 @@ private final class HookQueue: NodeComponent {
             warning = nil
             return history.record("hook", "\(setting) ran for \(event.title)")
         }
-        logger.warning("\(failure)", metadata: ["advice": "fix the hook, and do by hand what it has missed"])
+        let advice: String = "test \(setting) as the agent's user, and do by hand what it has missed"
+        logger.warning("\(failure)", metadata: ["advice": "\(advice)"])
         history.record("hook", failure)
         warning = Problem(
             .hookFailed, reason: failure,
-            advice: "fix the hook, and do by hand what it has missed. This warning ends when it next succeeds")
+            advice: "\(advice). This warning ends when it next succeeds")
     }
 }
 

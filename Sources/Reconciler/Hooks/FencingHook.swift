@@ -68,12 +68,16 @@ package final class FencingHook: NodeComponent {
                 "this member takes no writes, because hooks.fence_command has not fenced \(former.id): \(error)"
             if problem == nil {
                 logger.error(
-                    "\(reason)", metadata: ["advice": "fix the command; the agent repeats it until it succeeds"])
+                    "\(reason)",
+                    metadata: [
+                        "advice": "test hooks.fence_command as the agent's user; the agent repeats it until it succeeds"
+                    ])
                 history.record("hook", reason)
             }
             problem = Problem(
                 .awaitingFence, reason: reason, action: "repeating the command",
-                advice: "fix the command. Or make sure yourself that \(former.id) takes no writes, remove "
+                advice:
+                    "test hooks.fence_command as the agent's user: it must exit with 0. Or make sure yourself that \(former.id) takes no writes, remove "
                     + "hooks.fence_command from the configuration of \(identity.nodeID), and restart its agent")
             return false
         }

@@ -79,7 +79,7 @@ extension WALError: CustomStringConvertible {
             "\(operation) \(path): the file system is full. Free or add space there (old segments are purged according to "
                 + "wal.retention_hours and wal.max_size_mb), then restart the agent"
         case .failed(let cause):
-            "the log stopped after an error and accepts nothing more. Correct the cause, then restart the agent. Cause: "
+            "the log stopped after an error and accepts nothing more. Check the disk of node.data_dir, then restart the agent. Cause: "
                 + "\(cause)"
         case .corruptCommitted(let segment, let offset, let lsn, let committed, let reason):
             "\(segment) at offset \(offset): LSN \(lsn) is damaged or missing (\(reason)), although everything up to "

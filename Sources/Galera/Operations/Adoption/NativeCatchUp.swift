@@ -29,7 +29,7 @@ struct NativeCatchUp {
         do { try await awaitMarker(channel.name, at: node) } catch {
             if !channel.isRunning { try await node.connection.stopChannel(channel.name, deadline: Self.stopDeadline) }
             throw AgentError(
-                "\(channel) does not deliver the primary site's writes: \(error). Fix or stop it, and run `wolfscale bridge "
+                "\(channel) does not deliver the primary site's writes: \(error). Restart or stop that channel, and run `wolfscale bridge "
                     + "adopt` again, or name another source with --from. If its binlogs are purged, run `wolfscale "
                     + "bridge reload`")
         }

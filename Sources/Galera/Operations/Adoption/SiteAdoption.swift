@@ -121,7 +121,7 @@ final class SiteAdoption: SiteOperationSteps, GaleraSiteComponent {
 
     func didFail(_ error: any Error) {
         let message: String = "this site is not adopted: \(error)".addingRemedy(
-            "When you have corrected that, run `wolfscale bridge adopt` again")
+            "It is safe to run `wolfscale bridge adopt` again")
         logger.error("\(message)")
         history.record("site.adoption", "failed: \(error)")
     }

@@ -253,7 +253,7 @@ final class SiteComparison: GaleraSiteComponent {
             try Task.checkCancellation()
             let reason: String = (error as? SQLError)?.redactedMessage ?? "\(error)"
             let failure: String =
-                "cannot repair \(table.description) at \(standby.id): \(reason). Fix the cause and try again, or run "
+                "cannot repair \(table.description) at \(standby.id): \(reason). If this repeats, run "
                 + "`wolfscale bridge reload` at that site"
             if !options.isRequested { logger.error("\(failure)") }
             verifier.status.failure = verifier.status.failure ?? failure

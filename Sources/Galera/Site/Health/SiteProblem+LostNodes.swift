@@ -65,7 +65,7 @@ extension SiteProblem {
                     + "node that is furthest ahead. If the wsrep-provider plugin is loaded, as on MariaDB 11.8, run "
                     + "`SET GLOBAL wsrep_provider_pc_bootstrap = ON` instead"
             } else if !view.quarantined.isEmpty {
-                "search each node's error log for \"Turning logging off\", and correct what it names, such as a full disk. "
+                "search each node's error log for \"Turning logging off\", and free or repair the disk that holds its binlogs. "
                     + "Then restart MariaDB on the nodes, and run `wolfscale bridge retry` at that site. "
                     + "Finally run `wolfscale verify`, and if the sites differ, `wolfscale bridge reload` at the standby site"
             } else if view.isOrdinaryServer {

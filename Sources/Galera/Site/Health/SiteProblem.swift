@@ -78,7 +78,8 @@ enum SiteProblem {
         case .following(.faulted(_, let reason)) where view.hasLostRows:
             return Problem(
                 .applierStopped, reason: "replication stopped at \(reason)",
-                advice: "fix the cause of the rollback, which is in that node's error log. Then run "
+                advice:
+                    "read in that node's error log why it rolled back, and raise the limit that it hit, such as wsrep_max_ws_rows. Then run "
                     + "`wolfscale bridge resync` there")
         case .following(.faulted(_, let reason)):
             return Problem(
@@ -155,7 +156,7 @@ enum SiteProblem {
             return Problem(
                 .binlogOff, reason: quarantineReason(view), action: "keeping it read-only",
                 advice:
-                    "fix the cause (see its error log) and save those writes. Stop it, delete its grastate.dat and start it, "
+                    "free or repair the disk of its binlogs (see its error log), and save those writes. Stop it, delete its grastate.dat and start it, "
                     + "for a full state transfer. Then run `wolfscale bridge retry` at that site")
         }
         if !view.inconsistent.isEmpty {

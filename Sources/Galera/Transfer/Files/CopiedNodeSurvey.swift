@@ -39,7 +39,7 @@ struct CopiedNodeSurvey: Sendable {
             : [
                 """
                 tables outside InnoDB are not replicated, so it has only the rows that \(server.address) had: \
-                \(names). To fix that, \(SettingCatalog.conversionAdvice)
+                \(names). To replicate them, \(SettingCatalog.conversionAdvice)
                 """
             ]
     }
