@@ -45,6 +45,7 @@ let package = Package(
         .systemLibrary(name: "COpenSSL", pkgConfig: "openssl", providers: [.apt(["libssl-dev"])]),
         .target(name: "CChecksum"),
         .target(name: "CLinux"),
+        .target(name: "CManual"),
         // The web console's files, which console.c puts into the program.
         .target(
             name: "CConsole",
@@ -90,7 +91,7 @@ let package = Package(
             swiftSettings: strict),
 
         // What the HTTP API is asked and answers. Most modules need these types, and not the server.
-        .target(name: "APIModel", dependencies: ["ClusterCore"], swiftSettings: strict),
+        .target(name: "APIModel", dependencies: ["CManual", "ClusterCore"], swiftSettings: strict),
 
         // What applications talk to.
         .target(name: "Statements", swiftSettings: strict),

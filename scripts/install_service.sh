@@ -30,7 +30,7 @@ remove_previous_installation() {
 }
 
 package=$root/wolfscale.deb
-if [ ! -e "$package" ] || [ -n "$(find "$root/Sources" "$root/packaging" "$root/Package.swift" -newer "$package" -print -quit)" ]; then
+if [ ! -e "$package" ] || [ -n "$(find "$root/Sources" "$root/docs" "$root/packaging" "$root/Package.swift" -newer "$package" -print -quit)" ]; then
     "$root/scripts/package.sh"
 fi
 say "installing $package"

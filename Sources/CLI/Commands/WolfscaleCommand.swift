@@ -8,7 +8,7 @@ struct WolfscaleCommand: AsyncParsableCommand {
         commandName: "wolfscale", abstract: "Replication agent for MariaDB and Galera.", version: AgentVersion.text,
         subcommands: [
             InitCommand.self, StartCommand.self, JoinCommand.self, StatusCommand.self, HealthCommand.self,
-            InfoCommand.self,
+            InfoCommand.self, ExplainCommand.self,
             ValidateCommand.self, MembersCommand.self, SwitchoverCommand.self, RebuildCommand.self, PauseCommand.self,
             ResumeCommand.self, DelayCommand.self, DrillCommand.self, BridgeCommand.self, WALCommand.self,
             BackupCommand.self,

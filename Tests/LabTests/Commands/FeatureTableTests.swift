@@ -135,6 +135,7 @@ private struct FeatureTour {
         for name in ["validate", "validate --production", "info", "status", "members list", "wal inspect"] {
             try column.command(name)
         }
+        try column.command("explain", "no_leader", takesConfiguration: false)
         for path in ["", "status", "cluster", "cluster/nodes", "events", "health", "metrics", "openapi.json"] {
             try column.route("GET /" + path)
         }
