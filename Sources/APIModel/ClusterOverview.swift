@@ -178,9 +178,10 @@ private struct RootCauseFinder {
                 "Wait. The agent of \(member) is \(action)"
             } else if problem.code.map(Self.symptoms.contains) == true {
                 "Wait a few seconds. If this lasts, read the log of \(member)"
+            } else if let explanation = problem.code.flatMap(ProblemExplanation.of) {
+                "On \(member): \(explanation.remedyWithManual)"
             } else {
-                "Do what this warning says, on \(member). For more, look up \(problem.code?.rawValue ?? "it") in "
-                    + "/usr/share/doc/wolfscale/docs/reference/problems.md"
+                "Run `wolfscale status` on \(member), and read its agent's log with `journalctl -u wolfscale`"
             }
         return ClusterOverview.Cause(member: member, code: problem.code, reason: problem.reason, nextStep: step + ".")
     }

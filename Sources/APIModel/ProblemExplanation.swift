@@ -18,6 +18,9 @@ public struct ProblemExplanation: Sendable, Hashable, Codable {
     /// Returns nil for a code of a later release.
     public static func of(_ code: ProblemCode) -> ProblemExplanation? { all.first { $0.code == code } }
 
+    /// The remedy and the first page that it refers to, without a final full stop.
+    var remedyWithManual: String { manual.first.map { "\(remedy) See \($0)" } ?? String(remedy.dropLast()) }
+
     /// The folder against which the page's links are resolved.
     private static let pageFolder: URL = URL(filePath: "/usr/share/doc/wolfscale/docs/reference/problems.md")
         .deletingLastPathComponent()

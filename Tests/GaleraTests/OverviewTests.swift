@@ -37,6 +37,19 @@ import Testing
         }
     }
 
+    @Test func aWarningWithoutAdviceGetsTheManualsRemedyAsItsNextStep() async throws {
+        try await ModelBridge.with { _, primary, _ in
+            func nextStep(_ code: ProblemCode) -> String? {
+                let details = ClusterOverview.MemberDetails(site: nil, warning: Problem(code, reason: "a warning"))
+                return ClusterOverview(primary.status, details: ["db1": details], backup: nil, failoverTime: .zero)
+                    .cause?.nextStep
+            }
+            #expect(nextStep(.diskFull) == "On db1: Free some space on the disk of `node.data_dir`, or enlarge it.")
+            #expect(nextStep(.weakSecret)?.hasSuffix("docs/run/security.md#weak-secrets.") == true)
+            #expect(nextStep(ProblemCode(rawValue: "of_a_later_release"))?.contains("journalctl") == true)
+        }
+    }
+
     /// After a power cut, nodes with reset settings wait as non-primary until the cluster has formed again.
     @Test func aNonPrimaryNodeGetsANextStepAndHasItsSettingsCheckedWhenItIsBack() async throws {
         try await ModelBridge.with(ModelBridge.Layout(sizes: [3, 1])) { bridge, primary, _ in
