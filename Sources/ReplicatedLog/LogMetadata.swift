@@ -110,7 +110,7 @@ package struct RaftMetadataFile: Sendable {
             throw .badMetadata(path: path, reason: "its checksum is wrong")
         }
         do { return try JSONDecoder().decode(LogMetadata.self, from: Data(body.readableBytesView)) } catch {
-            throw .badMetadata(path: path, reason: "\(error)")
+            throw .badMetadata(path: path, reason: "its content is not in the format of this release")
         }
     }
 }

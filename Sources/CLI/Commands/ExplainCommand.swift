@@ -1,6 +1,5 @@
 import APIModel
 import ArgumentParser
-import Config
 import Platform
 
 struct ExplainCommand: ParsableCommand {
