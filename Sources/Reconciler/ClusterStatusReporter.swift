@@ -207,7 +207,7 @@ package final class ClusterStatusReporter: NodeComponent {
         let suspension: String =
             cluster.report(of: next.number)?.delay?.state.isInForce == true ? "`wolfscale delay suspend` and then " : ""
         condition.advice? +=
-            ". If \(loss) is lost, run \(suspension)`wolfscale switchover --force` on \(next.id)"
+            ". If \(loss) is lost, run \(suspension)`wolfscale failover` on \(next.id)"
         return condition
     }
 

@@ -72,7 +72,7 @@ package final class QuorumLossRecovery: NodeComponent {
             throw .refused(
                 reason: cluster.isOnlyDatabase
                     ? "there is no other site; `wolfscale status` says how to restart this Galera cluster"
-                    : "a site of a Galera bridge takes over by: wolfscale switchover --force")
+                    : "a site of a Galera bridge takes over by: wolfscale failover")
         }
         guard configuration.node.role.hasDatabase else {
             throw .refused(reason: "this node has no database; run the command on one that has")

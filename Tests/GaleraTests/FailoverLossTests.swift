@@ -33,7 +33,7 @@ import Testing
         #expect(try await !bridge.clock.wait(upTo: .seconds(60)) { b.isWritable })
         for agent in bridge.agents where agent.isResponsive {
             let overview = try #require(agent.status.overview)
-            #expect(overview.cause?.nextStep.contains("`wolfscale switchover --force` on db2") == true, "\(overview)")
+            #expect(overview.cause?.nextStep.contains("`wolfscale failover` on db2") == true, "\(overview)")
             #expect(overview.takeover.hasPrefix("Manual, because site b would lack"), "\(overview)")
         }
     }

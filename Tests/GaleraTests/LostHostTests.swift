@@ -97,7 +97,7 @@ import Testing
             a.galera.bootstrap(withNewUUID: true)
             try replaceHost(of: a)
             try await bridge.wait("the join says what to do") {
-                a.admission?.obstacles.contains { $0.contains("`wolfscale switchover --force` on db2") } == true
+                a.admission?.obstacles.contains { $0.contains("`wolfscale failover` on db2") } == true
             }
             try await bridge.switchOver(SwitchoverRequest(force: true), at: b)
             try await bridge.insertWhenWritable(2, at: b)
@@ -182,7 +182,7 @@ import Testing
             a.galera.restore(backup)
             try a.start()
             try await bridge.wait("the site needs a copy") { a.isRunning && a.backend.problem?.code == .needsCopy }
-            #expect(a.backend.problem?.advice == "run `wolfscale bridge resync` there")
+            #expect(a.backend.problem?.advice == "run `wolfscale repair \(a.id)` to resynchronise that site")
         }
     }
 

@@ -30,10 +30,10 @@ import Testing
             try await bridge.clock.sleep(for: .seconds(30))
             let (here, there) = (try Self.overview(at: primary), try Self.overview(at: standby))
             #expect(here.writes.hasPrefix("At site a") && here.atRisk.hasPrefix("The last 3"), "\(here)")
-            #expect(here.cause?.member == standby.id && here.cause?.nextStep.contains("--force") == false)
+            #expect(here.cause?.member == standby.id && here.cause?.nextStep.contains("wolfscale failover") == false)
             #expect(there.writes.hasPrefix("Unknown") && there.takeover.hasPrefix("Manual"), "\(there)")
             #expect(there.cause?.nextStep.contains("firewall") == true)
-            #expect(there.cause?.nextStep.hasSuffix("`wolfscale switchover --force` on db2.") == true)
+            #expect(there.cause?.nextStep.hasSuffix("`wolfscale failover` on db2.") == true)
         }
     }
 
@@ -106,7 +106,8 @@ import Testing
             #expect(try Self.overview(at: primary).writes.hasPrefix("Not at site a"))
             #expect(try Self.overview(at: primary).cause?.code == .agentOffline)
             let advice = bridge.agents.flatMap { $0.status.members.compactMap { $0.condition?.advice } }
-            #expect(advice.filter { $0.contains("--force") }.map { $0.hasSuffix("on " + standby.id) } == [true])
+            #expect(
+                advice.filter { $0.contains("wolfscale failover") }.map { $0.hasSuffix("on " + standby.id) } == [true])
         }
     }
 
@@ -133,7 +134,7 @@ import Testing
             for agent in bridge.agents { try agent.start() }
             try await bridge.clock.sleep(for: .seconds(20))
             let step = try #require(try Self.overview(at: bridge.sites[1]).cause?.nextStep)
-            #expect(step.contains("firewall") && !step.contains("--force"), "\(step)")
+            #expect(step.contains("firewall") && !step.contains("wolfscale failover"), "\(step)")
         }
     }
 
@@ -168,7 +169,7 @@ import Testing
             try await bridge.wait("status names the standby site") { a.status.overview?.cause?.member == b.id }
             b.galera.bootstrap()
             try await bridge.wait("status names the switchover") {
-                a.status.overview?.cause?.nextStep.contains("switchover --to db2") == true
+                a.status.overview?.cause?.nextStep.contains("`wolfscale switchover db2`") == true
             }
         }
     }

@@ -90,7 +90,7 @@ extension PowerCutTests {
             let refusal = await #expect(throws: (any Error).self) {
                 try await a.backend.retryBridge(acceptingOrphans: true)
             }
-            #expect(String(describing: refusal).contains("`wolfscale switchover --force` on \(b.id)"))
+            #expect(String(describing: refusal).contains("`wolfscale failover` on \(b.id)"))
 
             try await bridge.switchOver(SwitchoverRequest(force: true), at: b)
             try await bridge.wait("the other site is the primary") {

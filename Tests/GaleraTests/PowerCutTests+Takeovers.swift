@@ -162,7 +162,7 @@ extension PowerCutTests {
 
             _ = try await a.discardOrphans()
             try await bridge.wait("status names the switchover") {
-                a.backend.problem?.advice == "run `wolfscale switchover --to db2` there"
+                a.backend.problem?.advice == "run `wolfscale switchover db2`"
             }
             await bridge.expectRefusal("If neither site can be repaired", SwitchoverRequest(), at: a)
             b.kill()
@@ -232,7 +232,7 @@ extension PowerCutTests {
 extension ModelBridge {
     fileprivate func takeOverAsAdvised(at site: ModelSite) async throws {
         try await wait("status advises a forced takeover") {
-            site.backend.problem?.advice?.contains("`wolfscale switchover --force` on \(site.id)") == true
+            site.backend.problem?.advice?.contains("`wolfscale failover` on \(site.id)") == true
         }
         #expect(!site.isWritable)
         try await switchOver(SwitchoverRequest(force: true), at: site)

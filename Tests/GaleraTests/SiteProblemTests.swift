@@ -23,17 +23,36 @@ import Testing
         #expect(find(fed, isSource: false) == nil)
     }
 
+    @Test func repairIsAdvisedOnlyForAStandbySite() {
+        func advice(isSource: Bool) -> String? {
+            find(isSource ? running : fed, isSource: isSource) {
+                $0.member = "bridge-a"
+                $0.noNodeReason = "a1 is mismatched"
+                $0.otherCluster = ["a1"]
+            }?.advice
+        }
+        #expect(advice(isSource: false)?.hasPrefix("run `wolfscale repair bridge-a` to resume") == true)
+        #expect(advice(isSource: true)?.hasPrefix("run `wolfscale bridge retry` there") == true)
+        let stray: Problem? = find(fed, isSource: false) {
+            $0.member = "bridge-a"
+            $0.strayWrite = GTID("2-1-7")
+        }
+        #expect(stray?.advice?.hasPrefix("run `wolfscale repair bridge-a` to export") == true)
+    }
+
     @Test func lostDatabasesAreNamedWithTheCommandThatMovesTheWrites() throws {
         let searching = BridgeRoleState.sourcing(.searching(reason: "a1 is unreachable"), term: Term(2))
         let lost = try #require(find(searching, isSource: true) { $0.noNodeReason = "a1 is unreachable" })
         #expect(lost.reason.hasPrefix("applications cannot write") && lost.reason.hasSuffix("a1 is unreachable"))
-        #expect(lost.advice?.contains("`wolfscale switchover --force` on bridge-b") == true)
+        #expect(lost.advice?.contains("`wolfscale failover` on bridge-b") == true)
         let witnessed = find(searching, isSource: true) {
             ($0.noNodeReason, $0.hasWitness) = ("a1 is unreachable", true)
         }
         #expect(witnessed?.action == "handing over to bridge-b")
         let other = find(fed, isSource: false) { $0.noNodeReason = "a1 is unreachable" }
-        #expect(other?.reason.hasPrefix("nothing arrives") == true && other?.advice?.contains("--force") == false)
+        #expect(
+            other?.reason.hasPrefix("nothing arrives") == true && other?.advice?.contains("wolfscale failover") == false
+        )
     }
 
     @Test(arguments: [

@@ -129,7 +129,7 @@ struct VerifyCommand: AsyncParsableCommand {
     }
 
     private static let nodeAdvice: String = """
-        a node differs from its own cluster. At a standby site, `wolfscale verify --repair` corrects it. At the primary \
+        a node differs from its own cluster. At a standby site, `wolfscale repair` corrects it. At the primary \
         site, save what only that node has, and give it an SST: stop it, remove its grastate.dat, and start it
         """
 
@@ -138,7 +138,7 @@ struct VerifyCommand: AsyncParsableCommand {
             let rows =
                 isRepairing
                 ? ""
-                : "check which site is right, because `wolfscale verify --repair` gives the standby site the primary site's rows; "
+                : "check which site is right, because `wolfscale repair` gives the standby site the primary site's rows; "
             return rows + "to correct an account or a definition, connect to each node of the standby site as an "
                 + "administrator, and begin with `SET SESSION wsrep_on = OFF, sql_log_bin = 0`. "
                 + "`wolfscale bridge reload` there replaces all its data, and saves none of its rows"

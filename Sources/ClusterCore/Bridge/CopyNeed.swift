@@ -26,8 +26,7 @@ public enum CopyNeed: Sendable, Hashable, CustomStringConvertible {
         case .unproven: "this site must be compared with the primary site before it follows"
         case .behindBaseline(let gtid):
             "this site lacks data that the other one had before the bridge began or across a gap in its log (through "
-                + "\(gtid)). If it is empty, the agent loads it now. If not, `wolfscale bridge resync` here replaces "
-                + "what differs, and `wolfscale bridge reload` all databases"
+                + "\(gtid)). If it is empty, the agent loads it now. If not, `wolfscale repair` replaces what differs"
         case .logPurged(let detail), .lostOwnWrites(let detail): detail
         }
     }

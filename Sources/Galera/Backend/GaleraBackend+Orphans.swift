@@ -47,7 +47,7 @@ extension GaleraBackend {
         if answers == true { return }
         throw .refused(
             reason: "the primary site's agent does not answer, so nothing was changed. Start it, or restore the link. "
-                + "If that site is lost, first run `wolfscale switchover --force` here")
+                + "If that site is lost, first run `wolfscale failover` here")
     }
 
     /// Keeps the site's data as it is. Orphans that the primary has applied are undone first, if they are still here:

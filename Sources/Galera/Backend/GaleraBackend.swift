@@ -195,7 +195,7 @@ package final class GaleraBackend: DatabaseBackend, GaleraSiteComponent {
 
     package func obstacle(toRemoving id: String) -> String? {
         guard cluster.resumingPrimary?.id == id else { return leaseObstacle(toRemoving: id) }
-        return "the site of \(id) is still the primary. If it is lost, first run `wolfscale switchover --force`"
+        return "the site of \(id) is still the primary. If it is lost, first run `wolfscale failover`"
     }
 
     package func prepareToAdmit(_ applicant: PeerRequest.JoinRequest) async -> PeerAnswer? {

@@ -113,7 +113,7 @@ final class AutomaticOperations: GaleraSiteComponent {
         if try await site.summary().contents.isEmpty { return hasJustJoined ? transfer(.copy) : nil }
         warning =
             "this site's Galera cluster was rebuilt and has tables, so it is not loaded automatically. To "
-            + "replace them with the primary site's data, run `wolfscale bridge reload` here"
+            + "replace them with the primary site's data, run `wolfscale repair \(identity.nodeID)`"
         return nil
     }
 }

@@ -27,10 +27,10 @@ extension SiteOperations {
         if policy.facts.hasTransferFailed, let failure = reload.progress.failure {
             return Problem(
                 .needsCopy, reason: "the other site's data could not be loaded: \(failure)",
-                advice: Self.adviceToRepeat(reload.command))
+                advice: adviceToRepeat(reload.command == "reload" ? .reload : .resync))
         }
         if policy.transferObstacle == nil, let failure = automatic.failure(of: .load) {
-            return Problem(.needsCopy, reason: "this site cannot be loaded yet: \(failure)")
+            return Problem(.needsCopy, reason: "this site cannot be loaded yet: \(failure.replacing("\n", with: " "))")
         }
         // Without advice here, status names what keeps the other site from being the primary.
         if !cluster.isLeader, case .answers(let id, let state) = policy.facts.primary, state != .primary {
@@ -38,8 +38,8 @@ extension SiteOperations {
                 problem.code, reason: problem.reason, action: "waiting until the site of \(id) is the primary")
         }
         guard site.awaitsAdoption else { return problem }
-        return Problem(
-            .awaitingAdoption, reason: automatic.failure(of: .adopt) ?? adoption.progress.failure ?? need.description)
+        let reason: String = automatic.failure(of: .adopt) ?? adoption.progress.failure ?? need.description
+        return Problem(.awaitingAdoption, reason: reason.replacing("\n", with: " "))
     }
 
     var resyncProblem: Problem? {
@@ -48,11 +48,12 @@ extension SiteOperations {
         guard facts.hasUsableNode, facts.isReadyForResync || site.state.isRunning else { return nil }
         if !facts.needsResync, facts.hasLeftoverOrphans, !cluster.isLeader {
             return Problem(
-                .diverged, reason: "this site cannot undo its orphans", advice: "run `wolfscale bridge resync` there")
+                .diverged, reason: "this site cannot undo its orphans",
+                advice: RepairAdvice.resync.text(for: identity.nodeID))
         }
         if facts.hasLeftoverOrphans, cluster.isLeader, let other = cluster.succession.nextSite {
             let reason: String = "this site cannot undo its orphans, and can be resynchronised only as a standby"
-            let move: String = "run `wolfscale switchover --to \(other.id)` there"
+            let move: String = "run `wolfscale switchover \(other.id)`"
             guard cluster.recentReport(of: other.number) == nil else {
                 return Problem(.diverged, reason: reason, advice: move)
             }
@@ -65,7 +66,7 @@ extension SiteOperations {
                 .needsResync, reason: "this site must be compared with the primary site, whose agent does not answer",
                 action: "waiting for that agent",
                 advice:
-                    "start it, or restore the link; if that site is lost, run `wolfscale switchover --force` on \(identity.nodeID)"
+                    "start it, or restore the link; if that site is lost, run `wolfscale failover` on \(identity.nodeID)"
             )
         }
         guard let reason = reasonToResync(facts) else { return nil }
@@ -99,9 +100,9 @@ extension SiteOperations {
             ? "this site is being compared with the primary site" : nil
     }
 
-    private static func adviceToRepeat(_ command: String) -> String {
-        "run `wolfscale bridge \(command)` there to try again. "
-            + "The error logs of the nodes and `journalctl -u wolfscale` at both sites have the details"
+    private func adviceToRepeat(_ repair: RepairAdvice) -> String {
+        repair.text(for: identity.nodeID)
+            + ". The error logs of the nodes and `journalctl -u wolfscale` at both sites have the details"
     }
 
     /// The sentence that ends the reason, if the agent has given up or keeps failing.
@@ -129,7 +130,7 @@ extension SiteOperations {
         let id: String = identity.nodeID
         let isRunning: Bool = reload.progress.outcome == .running
         if isRunning, policy.continuation == .proceed {
-            if lastingFailure(policy) != nil { return ("trying again", Self.adviceToRepeat("resync")) }
+            if lastingFailure(policy) != nil { return ("trying again", adviceToRepeat(.resync)) }
             return ("resynchronising" + (reload.progress.failure.map { " again, after: \($0)" } ?? ""), nil)
         }
         if policy.facts.delay == .held || policy.facts.delay == .scheduled && !isRunning {
@@ -143,21 +144,23 @@ extension SiteOperations {
             return (
                 "waiting, because no site can take over as it is",
                 "choose the site whose data you keep. For this one, stop the other sites' agents, and run "
-                    + "`wolfscale switchover --force` on \(id)"
+                    + "`wolfscale failover` on \(id)"
             )
         }
         if let obstacle = policy.sourceObstacle { return ("waiting, because \(obstacle)", nil) }
-        if lastingFailure(policy) != nil { return (nil, Self.adviceToRepeat("resync")) }
+        if lastingFailure(policy) != nil { return (nil, adviceToRepeat(.resync)) }
         if case let tables = policy.facts.tablesInDoubtAtPrimary, !tables.isEmpty {
             return (
                 "postponing the resynchronisation, because the primary site may have wrong rows",
                 "save \(SiteDifferences.list(tables)) from a node of \(id) with mariadb-dump, because that site may have "
-                    + "the only good copy of some rows. Then run `wolfscale bridge resync` on \(id), which replaces "
+                    + "the only good copy of some rows. Then \(RepairAdvice.resync.text(for: id)), which replaces "
                     + "that site's rows with the primary site's. Finally, copy any rows that production needs from the "
                     + "dump to the primary site"
             )
         }
         guard policy.facts.isPaused else { return ("preparing to resynchronise", nil) }
-        return ("waiting, because repairs are paused", "run `wolfscale resume`, or `wolfscale bridge resync` on \(id)")
+        return (
+            "waiting, because repairs are paused", "run `wolfscale resume`, or \(RepairAdvice.resync.text(for: id))"
+        )
     }
 }

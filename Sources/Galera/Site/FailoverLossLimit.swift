@@ -49,7 +49,7 @@ final class FailoverLossLimit: GaleraSiteComponent {
             .failoverLossLimit, reason: "this site does not take over automatically, because it would lack \(loss)",
             advice:
                 "bring the site of \(primary.id) back, by starting its agent and its nodes. It then resumes with all "
-                + "its writes. To continue without them, run `wolfscale switchover --force` on \(identity.nodeID)")
+                + "its writes. To continue without them, run `wolfscale failover` on \(identity.nodeID)")
     }
 
     /// Returns when a majority has reported, and this site may take over. An election can overtake the reports.

@@ -87,7 +87,7 @@ final class NodeQuarantine: GaleraSiteComponent {
         if let other = cluster.sourceSite, cluster.recentReport(of: other.number)?.database != .primary {
             throw AgentError(
                 "\(endpoint.name) may lack confirmed writes, so the other site must be the primary first. Run "
-                    + "`wolfscale switchover --force` on \(other.id), and repeat this command. If that site is lost for good, "
+                    + "`wolfscale failover` on \(other.id), and repeat this command. If that site is lost for good, "
                     + "run `wolfscale members remove \(other.id)` instead")
         }
         continuity.markUnproven("\(endpoint.name) is its only node, and differs from the nodes that the agent has used")

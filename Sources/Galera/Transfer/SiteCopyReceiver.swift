@@ -239,8 +239,8 @@ final class LogicalCopyReceiver: SiteCopyReceiver, NodeComponent {
         if let path = export.orphans {
             logger.critical(
                 """
-                this site holds rows that the primary site never received; they are exported. Review them with \
-                `wolfscale orphans show`, then run `wolfscale orphans apply` or `wolfscale orphans discard`
+                this site holds rows that the primary site never received; they are exported. Run \
+                `wolfscale repair` to review them, and to apply or discard them
                 """,
                 metadata: ["path": "\(path)"])
         }

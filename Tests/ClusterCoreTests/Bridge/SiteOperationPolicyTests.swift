@@ -56,7 +56,7 @@ import Testing
     @Test(arguments: [SiteOperation.reload(.optional), .resync(.optional)])
     func aCancellationDoesNotMakeAnElectedSiteThePrimary(running: SiteOperation) {
         let elected = policy(during: running) { $0.authority = .elected }
-        #expect("\(elected.decide(.cancel))".contains("switchover --force"))
+        #expect("\(elected.decide(.cancel))".contains("wolfscale failover"))
         #expect(elected.decide(.takeOver) == .replace)
     }
 

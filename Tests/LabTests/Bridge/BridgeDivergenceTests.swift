@@ -118,7 +118,7 @@ struct BridgeDivergenceTests {
             // The site is checked again for each node that joins.
             try Lab.eventually("status names the cause and the remedy") {
                 let trouble = try lab.site(lab.agentA)["trouble"] as? String ?? ""
-                return trouble.contains("older backup") && trouble.contains("switchover --to")
+                return trouble.contains("older backup") && trouble.contains("wolfscale switchover")
             }
             for node in lab.a.nodes {
                 try Lab.eventually("\(node.name) takes no writes") {

@@ -48,7 +48,7 @@ struct BridgeMoveTests {
             for agent in [lab.agentA, lab.agentB] {
                 try Lab.eventually("\(agent.id) names it", within: .seconds(5)) {
                     let text = try Self.words(agent)
-                    guard text.hasPrefix("No writes"), text.contains("`wolfscale switchover --force` on agent-b") else {
+                    guard text.hasPrefix("No writes"), text.contains("`wolfscale failover` on agent-b") else {
                         throw LabError(text)
                     }
                     return true

@@ -264,7 +264,7 @@ struct BridgeRowCheckTests {
 
             try lab.a.nodes[0].execute("RESET MASTER")
             try scene.client.query("INSERT INTO t VALUES (2, 2)")
-            try scene.waitForStatus("Save shop.t from a node of agent-b", "wolfscale bridge resync")
+            try scene.waitForStatus("Save shop.t from a node of agent-b", "wolfscale repair agent-b")
             #expect(try lab.b.nodes[0].execute("SELECT COUNT(*) FROM shop.t WHERE id = 100").scalar == "1")
             try scene.run(lab.agentB, "bridge", "resync", "--yes")
             try scene.waitUntilRepaired()

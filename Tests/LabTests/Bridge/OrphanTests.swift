@@ -123,7 +123,7 @@ struct OrphanTests {
         lab.agentA.endAgent(SIGKILL)
         try Lab.eventually("site B misses the primary") { try Self.command(lab.agentB, "status").hasPrefix("No ") }
         #expect(
-            try Self.command(lab.agentB, "orphans", "discard", "--yes", expecting: 1).contains("switchover --force"))
+            try Self.command(lab.agentB, "orphans", "discard", "--yes", expecting: 1).contains("wolfscale failover"))
         #expect(try rows() == "100000")
         #expect(try Self.command(lab.agentB, "switchover", "--force", "--yes").contains("takes no writes until"))
         #expect(try Self.command(lab.agentB, "orphans", "apply").contains(": 1 applied"))

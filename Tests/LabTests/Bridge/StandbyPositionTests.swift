@@ -160,7 +160,7 @@ import Testing
 
                 _ = try run("bridge", "retry")
                 try Lab.eventually("status advises a resynchronisation") {
-                    try run("status").contains("`wolfscale bridge resync`")
+                    try run("status").contains("`wolfscale repair \(lab.agentB.id)` to resynchronise")
                 }
                 _ = try run("bridge", "resync", "--yes")
                 try source.execute("INSERT INTO shop.t (n) VALUES (2)")

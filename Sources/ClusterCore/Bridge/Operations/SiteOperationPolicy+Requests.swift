@@ -41,7 +41,7 @@ extension SiteOperationPolicy {
             if phase == .optional, facts.authority.leadsForOwnSite {
                 return .refuse(
                     "the primary site is offline, so without \(running.name) this site would take over. If you want that, "
-                        + "run `wolfscale switchover --force`; otherwise start the primary site's agent")
+                        + "run `wolfscale failover`; otherwise start the primary site's agent")
             }
             guard phase != .optional else { return .replace }
             let reason: String =

@@ -27,7 +27,7 @@ struct DifferenceAdvice {
         if doubt.isDefinition {
             let advice: String =
                 affectsAllNodes
-                ? "run `wolfscale bridge resync` on \(member)"
+                ? RepairAdvice.resync.text(for: member)
                 : "give each of those nodes an SST: \(Self.stateTransfer)"
             return (nil, advice)
         }
@@ -48,7 +48,7 @@ struct DifferenceAdvice {
     /// A repair gives the standby site the primary site's rows, which may be the wrong ones.
     private var repairCommand: String {
         "find out which site is right: `wolfscale verify --table \(doubt.table) --all-nodes` shows the difference. Only if "
-            + "the primary site is right, add --repair; otherwise see \(Self.manual)"
+            + "the primary site is right, run `wolfscale repair \(member)`; otherwise see \(Self.manual)"
     }
 
     private var adviceAtPrimary: String {

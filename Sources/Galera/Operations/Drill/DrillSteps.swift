@@ -105,7 +105,7 @@ final class DrillSteps: GaleraSiteComponent {
             throw AgentError(
                 """
                 transaction \(own) was written at this site, although only the primary site takes writes. Run \
-                `wolfscale bridge retry` here to export it, before you start a drill
+                `wolfscale repair` here to export it, before you start a drill
                 """)
         }
         try await site.syncToDisk(target.nodes)
@@ -128,7 +128,7 @@ final class DrillSteps: GaleraSiteComponent {
         try await clock.wait(upTo: .seconds(5)) { site.chosen != nil }
         let target: SiteDataReloadTarget = try await SiteDataReloadTarget.find(channel)
         guard !target.isNew else {
-            throw AgentError("this site's cluster has a new UUID; run `wolfscale bridge retry`")
+            throw AgentError("this site's cluster has a new UUID; run `wolfscale repair` here")
         }
         return target
     }
@@ -290,7 +290,7 @@ final class DrillSteps: GaleraSiteComponent {
         let shown: String = "`wolfscale verify` shows the differences"
         if places.isEmpty { return shown + ", which are between the nodes of the primary site" }
         return
-            "\(shown). If the primary site's rows are the right ones, `wolfscale bridge resync` \(places.joined(separator: " and ")) removes them"
+            "\(shown). If the primary site's rows are the right ones, `wolfscale repair` \(places.joined(separator: " and ")) removes them"
     }
 
     func fail(_ reason: String) throws {

@@ -231,7 +231,7 @@ final class SiteDrill: SiteOperationSteps, GaleraSiteComponent {
         guard isStuck, let failure else { return nil }
         return Problem(
             .drill, reason: "the drill's writes cannot be discarded: \(failure)", action: "trying again",
-            advice: "run `wolfscale bridge resync` there to take the primary site's data instead")
+            advice: RepairAdvice.resync.text(for: identity.nodeID) + " instead")
     }
 
     var warning: Problem? {

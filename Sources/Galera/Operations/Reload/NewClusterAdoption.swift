@@ -76,5 +76,5 @@ final class NewClusterAdoption: GaleraSiteComponent {
     private static let unrelatedHistory =
         "this cluster has a new UUID, and its GTIDs do not continue the log, so its new writes cannot be shipped. "
         + "To export them and get the other site's data, run `wolfscale bridge resync` or `wolfscale bridge reload`; if this site leads, first run "
-        + "`wolfscale switchover --force` at the other one. To export them and keep this site's data, add --accept-orphans"
+        + "`wolfscale failover` at the other one. To export them and keep this site's data, add --accept-orphans"
 }

@@ -107,7 +107,7 @@ final class SiteMonitor: GaleraSiteComponent {
             hasLostRows: channel.hasLostRows,
             hasSharedData: continuity.record.hasLed || continuity.record.standby != nil
                 || site.galeraIdentity?.baseline.isEmpty == false || !held.restricted(to: site.otherDomains).isEmpty,
-            isOrdinaryServer: site.galeraIdentity?.isOrdinaryServer == true)
+            isOrdinaryServer: site.galeraIdentity?.isOrdinaryServer == true, member: identity.nodeID)
     }
 
     /// The nodes that answer from the primary component of this site's cluster, whether or not they can be used.

@@ -60,6 +60,8 @@ extension SiteProblem {
         /// Whether the site has had the bridge's data, so that comparing is cheaper than copying.
         var hasSharedData: Bool = false
         var isOrdinaryServer: Bool = false
+        /// The `node.id` of this site's agent.
+        var member: String = ""
     }
 
     enum ReplicationStall: Sendable, Equatable {

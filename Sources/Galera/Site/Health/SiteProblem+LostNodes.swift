@@ -67,7 +67,7 @@ extension SiteProblem {
             } else if !view.quarantined.isEmpty {
                 "search each node's error log for \"Turning logging off\", and free or repair the disk that holds its binlogs. "
                     + "Then restart MariaDB on the nodes, and run `wolfscale bridge retry` at that site. "
-                    + "Finally run `wolfscale verify`, and if the sites differ, `wolfscale bridge reload` at the standby site"
+                    + "Finally run `wolfscale verify`, and if the sites differ, `wolfscale repair`"
             } else if view.isOrdinaryServer {
                 "start MariaDB on this site's server, or restore the network to it"
             } else {
@@ -81,7 +81,7 @@ extension SiteProblem {
                 advice: repair)
         }
         if view.mayTakeUnseenWrites, !view.hasNonPrimaryNode {
-            let force: String = "stop the applications there, and run `wolfscale switchover --force` on \(view.other)"
+            let force: String = "stop the applications there, and run `wolfscale failover` on \(view.other)"
             return Problem(
                 .noUsableNode,
                 reason:
@@ -99,7 +99,7 @@ extension SiteProblem {
         return Problem(
             .noUsableNode, reason: reason,
             advice: repair
-                + ". To let the other site take the writes, run `wolfscale switchover --force` on \(view.other)")
+                + ". To let the other site take the writes, run `wolfscale failover` on \(view.other)")
     }
 
     /// An unreachable node may still run, and may have committed more since the last poll. So the advice always has the
@@ -116,7 +116,7 @@ extension SiteProblem {
     }
 
     static func lostBinlogs(_ view: HealthFacts) -> Problem {
-        let resync: String = "run `wolfscale bridge resync` on \(view.other)"
+        let resync: String = RepairAdvice.resync.text(for: view.other)
         return Problem(
             .captureInterrupted,
             reason: "what is written at this site does not reach \(view.other)"

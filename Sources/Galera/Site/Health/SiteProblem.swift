@@ -29,14 +29,14 @@ enum SiteProblem {
             return Problem(
                 .clusterUUIDChanged,
                 reason: "this site's server has a new id, as after it was rebuilt, so nothing crosses the bridge",
-                advice: "run `wolfscale bridge retry` there; it discards no writes")
+                advice: newClusterAdvice(view))
         }
         if view.noNodeReason != nil, !view.otherCluster.isEmpty {
             return Problem(
                 .clusterUUIDChanged,
                 reason:
                     "the Galera cluster has a new UUID, as after a bootstrap without grastate.dat, so nothing crosses the bridge",
-                advice: "run `wolfscale bridge retry` there; it discards no writes")
+                advice: newClusterAdvice(view))
         }
         if view.noNodeReason != nil, !view.unprepared.isEmpty { return lostSettings(view) }
         if let noNodeReason = view.noNodeReason { return lostDatabases(noNodeReason, view) }
@@ -79,8 +79,8 @@ enum SiteProblem {
             return Problem(
                 .applierStopped, reason: "replication stopped at \(reason)",
                 advice:
-                    "read in that node's error log why it rolled back, and raise the limit that it hit, such as wsrep_max_ws_rows. Then run "
-                    + "`wolfscale bridge resync` there")
+                    "read in that node's error log why it rolled back, and raise the limit that it hit, such as wsrep_max_ws_rows. Then "
+                    + RepairAdvice.resync.text(for: view.member))
         case .following(.faulted(_, let reason)):
             return Problem(
                 .applierStopped, reason: "replication stopped at \(reason)",
@@ -100,9 +100,7 @@ enum SiteProblem {
         case .diverged(let reason):
             return Problem(
                 .diverged, reason: reason,
-                advice:
-                    "run `wolfscale orphans show` there, then `wolfscale orphans apply` or `wolfscale orphans discard`"
-            )
+                advice: RepairAdvice.reviewOrphans.text(for: view.member))
         // Without advice here, status names the other site's problem as the next step.
         case .needsCopy(let need) where view.isSource && view.isOtherDown:
             return Problem(
@@ -111,12 +109,12 @@ enum SiteProblem {
             return Problem(
                 .needsCopy, reason: need.description,
                 advice:
-                    "check this site's stopped nodes first. If all nodes run, run `wolfscale switchover --to \(view.other)` there"
+                    "check this site's stopped nodes first. If all nodes run, run `wolfscale switchover \(view.other)`"
             )
         case .needsCopy(let need):
             return Problem(
                 .needsCopy, reason: need.description,
-                advice: "run `wolfscale bridge \(view.hasSharedData ? "resync" : "reload")` there")
+                advice: (view.hasSharedData ? RepairAdvice.resync : .reload).text(for: view.member))
         case .sourcing(.connecting, _):
             return Problem(
                 .captureInterrupted, reason: "what is written at this site does not reach \(view.other) yet",
@@ -135,6 +133,12 @@ enum SiteProblem {
         }
     }
 
+    private static func newClusterAdvice(_ view: HealthFacts) -> String {
+        let step: String =
+            view.isSource ? "run `wolfscale bridge retry` there" : RepairAdvice.resume.text(for: view.member)
+        return step + "; it discards no writes"
+    }
+
     private static func twoPrimaries(with rival: String) -> Problem {
         Problem(
             .twoPrimaries, reason: "this site and the site of \(rival) both claim to be the primary",
@@ -144,7 +148,6 @@ enum SiteProblem {
 
     /// Finds a cause for which committed writes do not reach the other site although replication runs.
     private static func alarm(_ view: HealthFacts) -> Problem? {
-        let reload = "`wolfscale bridge reload` at the standby site"
         if !view.otherCluster.isEmpty {
             return Problem(
                 .splitCluster,
@@ -173,16 +176,16 @@ enum SiteProblem {
         if let filter = view.filters.first {
             return Problem(
                 .replicationFilter, reason: "on \(filter.node), \(filter.setting.effect)",
-                advice: "\(filter.setting.remedy). Then run `wolfscale verify`, and if the sites differ, \(reload)")
+                advice:
+                    "\(filter.setting.remedy). Then run `wolfscale verify`, and if the sites differ, `wolfscale repair`"
+            )
         }
         if let gtid = view.strayWrite {
             return Problem(
                 .standbyWrite,
                 reason:
                     "transaction \(gtid) was written at this site, but only the other site takes writes, and lacks it",
-                advice:
-                    "run `wolfscale bridge retry` there to export it, then `wolfscale orphans show`. read_only does not "
-                    + "stop administrators")
+                advice: RepairAdvice.exportWrite.text(for: view.member) + ". read_only does not stop administrators")
         }
         guard !view.unshipped.isEmpty else { return nil }
         return Problem(
@@ -192,7 +195,8 @@ enum SiteProblem {
                 + "them (through \(view.unshipped.map(\.description).joined(separator: ", "))). They come from "
                 + "another replica channel; see SHOW ALL SLAVES STATUS on the nodes",
             advice:
-                "stop that channel and run \(reload). To keep the channel, let both sites replicate from its source")
+                "stop that channel and run `wolfscale bridge reload` at the standby site. To keep the channel, let both sites replicate from its source"
+        )
     }
 
     static func quarantineReason(_ view: HealthFacts) -> String {

@@ -217,15 +217,15 @@ final class SiteOrphanExporter: GaleraSiteComponent {
     private func report(_ folder: OrphanExportFolder, isIncomplete: Bool) {
         logger.critical(
             """
-            this cluster holds transactions that the log lacks; they are exported. Review them with \
-            `wolfscale orphans show`, then run `wolfscale orphans apply` or `wolfscale orphans discard`
+            this cluster holds transactions that the log lacks; they are exported. Run \
+            `wolfscale repair` to review them, and to apply or discard them
             """,
             metadata: ["path": "\(folder.directory)"])
         guard isIncomplete else { return }
         logger.error(
             """
-            the export in \(folder.directory) lacks transactions whose binary logs were purged. Apply the rest with \
-            `wolfscale orphans apply`, then run `wolfscale bridge resync` here, which exports their rows
+            the export in \(folder.directory) lacks transactions whose binary logs were purged. Run \
+            `wolfscale repair` to apply the rest, and to resynchronise this site, which exports their rows
             """)
     }
 

@@ -24,8 +24,8 @@ final class CaptureStarter: GaleraSiteComponent {
     private static let nodeWaitWithoutWritesMax: Duration = .seconds(10)
 
     private static let stuckAdvice: String =
-        "If another node of this site is down, start it: it may have the missing binlogs. Otherwise run `wolfscale bridge resync` "
-        + "at the other site. That gives up any commit that only those binlogs have"
+        "If another node of this site is down, start it: it may have the missing binlogs. Otherwise run `wolfscale repair` "
+        + "for the other site. That gives up any commit that only those binlogs have"
 
     init(_ capture: BridgeBinlogCapture, _ channel: BridgeReplicaChannel) {
         self.capture = capture

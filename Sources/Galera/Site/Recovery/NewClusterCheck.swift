@@ -26,7 +26,7 @@ struct NewClusterCheck {
         else { return }
         throw AgentError(
             "this cluster has a new UUID, and \(finding), so it must not be the primary site. If a stopped node still has "
-                + "the data, stop the others, and bootstrap that one. Otherwise run `wolfscale switchover --force` on \(other.id), "
+                + "the data, stop the others, and bootstrap that one. Otherwise run `wolfscale failover` on \(other.id), "
                 + "and then `wolfscale bridge resync` here. If that site is lost for good, run "
                 + "`wolfscale members remove \(other.id)`, and repeat this command")
     }

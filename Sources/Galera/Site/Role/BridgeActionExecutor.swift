@@ -302,7 +302,7 @@ extension BridgeNotice {
             """
         case .drainFailed: "Check both sites with `wolfscale status`, and repeat the switchover"
         case .fenced: "Unless another site has taken over, check the other agents and the link with `wolfscale status`"
-        case .diverged: "Run `wolfscale orphans show` here to review the writes that the primary site lacks"
+        case .diverged: "Run `wolfscale repair` here to review the writes that the primary site lacks"
         case .needsCopy: "`wolfscale status` shows whether the agent does that automatically, or which command to run"
         case .noEndpoint: "Check that the nodes run and can be reached; `wolfscale status` has the steps"
         }

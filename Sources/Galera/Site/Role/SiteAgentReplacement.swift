@@ -31,7 +31,7 @@ final class SiteAgentReplacement: NodeComponent {
     var warning: String? {
         cluster.resumingPrimary.map {
             "the new agent \($0.id) is fetching the log, and ships its site's writes afterwards. If that site is lost, "
-                + "run `wolfscale switchover --force` at another one"
+                + "run `wolfscale failover` at another one"
         }
     }
 
@@ -84,7 +84,7 @@ final class SiteAgentReplacement: NodeComponent {
             let step: String =
                 cluster.membership[identity.number]?.galera?.awaitsAdoption == true
                 ? "\(identity.nodeID) was never adopted, and cannot take over. Remove the bridge, and set it up again"
-                : "If the old cluster is lost, run `wolfscale switchover --force` on \(identity.nodeID)"
+                : "If the old cluster is lost, run `wolfscale failover` on \(identity.nodeID)"
                     + (reconciler.machine.state.serving == .provisioning ? Self.lastResort : "")
             return .tryLater(reason: "\(old.id) is the primary site, but its Galera cluster has a new UUID. \(step)")
         }
@@ -171,11 +171,11 @@ final class SiteAgentReplacement: NodeComponent {
                 reason:
                     "no member has the log since the forced failover. If applications write at the site of \(lost.id), "
                     + "remove the bridge, and set it up again from there. To turn those writes into orphans instead, "
-                    + "restart the agent of \(best), and run `wolfscale switchover --force` on \(best)")
+                    + "restart the agent of \(best), and run `wolfscale failover` on \(best)")
         }
         return .tryLater(
             reason: "the bridge has no leader, although all other agents answer. If that lasts for a minute, run "
-                + "`wolfscale switchover --force` on \(best)")
+                + "`wolfscale failover` on \(best)")
     }
 
     private func handOver(to primary: Member) {

@@ -23,7 +23,7 @@ final class SiteGTIDHistoryCheck: GaleraSiteComponent {
         + "If the node that you bootstrapped has stopped, start it. If a "
         + "stopped node has a higher seqno, do not start it: stop the others, bootstrap from that one, and delete "
         + "their grastate.dat before you start them. Otherwise this site must be resynchronised; if it "
-        + "still leads, first run `wolfscale switchover --to NODE`"
+        + "still leads, first run `wolfscale switchover SITE`"
 
     init(_ site: GaleraSite) { self.site = site }
 

@@ -131,10 +131,7 @@ public final class PowerOperator {
             try removeStrayTablespace(namedIn: warnings)
             if warnings.contains("mysql.proc is damaged") { try restoreRoutineTables() }
         }
-        let command: String? =
-            problem?.firstMatch(of: /`wolfscale (orphans|bridge (?:conflict|re(?:try|sync|load))[^`]*)/).map {
-                String($0.1)
-            }
+        let command: String? = problem.flatMap(Self.advisedCommand)
         guard let command, let known = advice[agent.id], known.command == command else {
             advice[agent.id] = (command, .now)
             return problem
@@ -153,6 +150,19 @@ public final class PowerOperator {
         default: throw LabError("\(agent.id) advises a full reload: \(problem ?? "")")
         }
         return problem
+    }
+
+    /// The first command that a problem names. For `wolfscale repair`, it is the step that the advice announces, so that
+    /// the lab can count the steps, and refuse a reload.
+    private static func advisedCommand(in problem: String) -> String? {
+        let pattern = /`wolfscale (?:(orphans|bridge (?:conflict|re(?:try|sync|load))[^`]*)|repair [^`]+` to (\w+))/
+        guard let match = problem.firstMatch(of: pattern) else { return nil }
+        if let command = match.1 { return String(command) }
+        let steps: [Substring: String] = [
+            "resume": "bridge retry", "export": "bridge retry", "review": "orphans", "resynchronise": "bridge resync",
+            "reload": "bridge reload",
+        ]
+        return match.2.flatMap { steps[$0] }
     }
 
     /// A resynchronised site is healthy while status still lists its export.
