@@ -11,7 +11,7 @@ extension Error {
 
     /// ``readableDescription`` without the file's path, for a message that names the file itself.
     package var readableReason: String {
-        switch self {
+        switch self as any Error {
         case let error as CocoaError: error.phrase
         case let error as POSIXError: String(cString: strerror(error.code.rawValue))
         case let error as DecodingError: error.phrase
