@@ -39,9 +39,10 @@ import Testing
 
     @Test func aWarningWithoutAdviceGetsTheManualsRemedyAsItsNextStep() async throws {
         try await ModelBridge.with { _, primary, _ in
+            let status: ClusterStatus = primary.status
             func nextStep(_ code: ProblemCode) -> String? {
                 let details = ClusterOverview.MemberDetails(site: nil, warning: Problem(code, reason: "a warning"))
-                return ClusterOverview(primary.status, details: ["db1": details], backup: nil, failoverTime: .zero)
+                return ClusterOverview(status, details: ["db1": details], backup: nil, failoverTime: .zero)
                     .cause?.nextStep
             }
             #expect(nextStep(.diskFull) == "On db1: Free some space on the disk of `node.data_dir`, or enlarge it.")
