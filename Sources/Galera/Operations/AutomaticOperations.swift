@@ -3,6 +3,7 @@ import ClusterCore
 import Jobs
 import Platform
 import Probes
+import ReplicatedLog
 import Replication
 
 /// Surveys the sites for each ``AutomaticOperation`` that is due, and starts it if it still applies and is still due.
