@@ -12,6 +12,9 @@ extension Error {
     /// ``readableDescription`` without the file's path, for a message that names the file itself.
     package var readableReason: String {
         switch self as any Error {
+        // An NSError of any domain can be cast to CocoaError, so the domain comes first.
+        case let error as NSError where error.domain == NSPOSIXErrorDomain:
+            String(cString: strerror(Int32(clamping: error.code)))
         case let error as CocoaError: error.phrase
         case let error as POSIXError: String(cString: strerror(error.code.rawValue))
         case let error as DecodingError: error.phrase
