@@ -45,7 +45,7 @@ package final class PrefetchService: NodeComponent {
                 logger.warning(
                     """
                     a table cannot be prefetched, because the agent's account may not read it. Replication continues, \
-                    but is slower while that table is not in memory. Grant that account SELECT on it at this server
+                    but is slower while that table is not in memory. To speed it up, grant SELECT on it at this server
                     """,
                     metadata: ["server": "\(address)", "reason": "\(denial)"])
             }

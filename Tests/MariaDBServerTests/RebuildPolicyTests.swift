@@ -110,7 +110,7 @@ import Testing
             copies.replaced(because: reason(number), at: start + .seconds(30 * number))
             copies.follows()
         }
-        #expect(copies.obstacle(for: reason(9))?.contains("at the leader") == true)
+        #expect(copies.obstacle(for: reason(9))?.contains("in the leader's") == true)
         #expect(copies.obstacle(for: "error 1146: no such table") == nil)
         copies.replaced(because: reason(4), at: start + .seconds(3_600))
         copies.follows()

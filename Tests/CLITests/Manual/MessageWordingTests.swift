@@ -26,7 +26,8 @@ import Testing
             #"\b(cause|that|this) is (fixed|resolved|corrected)"#,
         ]
         let pages: [String] = ["docs/reference/problems.md", "docs/reference/messages.md"]
-        #expect(try files(matching: fillers.joined(separator: "|"), among: sources + pages) == [])
+        let found: [String] = try files(matching: fillers.joined(separator: "|"), among: sources + pages)
+        #expect(found == [])
     }
 
     /// `"\(error)"` is readable only where `Platform` is imported. The modules that do not use it catch their own errors.
