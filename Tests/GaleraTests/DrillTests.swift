@@ -40,8 +40,8 @@ import Testing
     }
 
     @Test(arguments: [
-        (["b"], "resync` here removes them"), (["c"], "resync` at c removes them"),
-        (["a", "b", "c"], "resync` here and at c removes them"), (["a"], "between the nodes of the primary site"),
+        (["b"], "repair` here removes them"), (["c"], "repair` at c removes them"),
+        (["a", "b", "c"], "repair` here and at c removes them"), (["a"], "between the nodes of the primary site"),
     ])
     func theAdviceNamesTheSitesThatDiffer(members: [String], ending: String) {
         let result = DataVerificationStatus(differences: members.map { .init(node: $0, table: "shop.t", keys: []) })

@@ -45,7 +45,7 @@ import Testing
             try await bridge.insertWhenWritable(1, at: a)
             try await loseBinlog(ofRow: 2, at: a, in: bridge)
             try await bridge.wait("status names the command") {
-                a.status.overview?.cause?.nextStep.hasPrefix("Run `wolfscale repair db2` to resynchronise") == true
+                a.status.overview?.cause?.nextStep.hasPrefix("Run `wolfscale bridge resync` on db2") == true
             }
         }
     }

@@ -170,7 +170,7 @@ struct ProductionChecks {
         }
         guard sites > 1 else { return DiagnosticCheck("hosts", .skipped, "failover: there is no other site") }
         let isAutomatic = voters > 2 && !configuration.cluster.disableAutoElection
-        let failover = isAutomatic ? "is automatic" : "needs `wolfscale failover`"
+        let failover = isAutomatic ? "is automatic" : "is manual, with `wolfscale failover`"
         return DiagnosticCheck("hosts", .ok, "\(sites) sites are active, and a failover \(failover)")
     }
 

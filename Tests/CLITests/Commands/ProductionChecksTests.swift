@@ -55,7 +55,7 @@ import Testing
     @Test func aBridgeIsCheckedForFailover() throws {
         let checks = try checks(bridge)
         #expect(checks.sites([member("a")]).result == .skipped)
-        #expect(checks.sites([member("a"), member("b", .learner)]).message.hasSuffix("--force`"))
+        #expect(checks.sites([member("a"), member("b", .learner)]).message.hasSuffix("`wolfscale failover`"))
         #expect(checks.sites([member("a"), member("b"), member("w", .witness)]).message.hasSuffix("is automatic"))
         #expect(checks.sites([member("a"), member("b")]).result == .warning)
         #expect(

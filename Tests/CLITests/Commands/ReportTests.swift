@@ -147,7 +147,7 @@ import Testing
     }
 
     @Test func aComparisonOfABridgeNamesWhatWorksThere() {
-        #expect(VerifyCommand.advice(isRepairing: false, ofBridge: true).contains("--repair"))
+        #expect(VerifyCommand.advice(isRepairing: false, ofBridge: true).contains("`wolfscale repair`"))
         #expect(VerifyCommand.advice(isRepairing: true, ofBridge: true).hasPrefix("to correct an account"))
         #expect(VerifyCommand.advice(isRepairing: false, ofBridge: false).contains("--repair"))
     }
