@@ -65,7 +65,7 @@ struct TextTable {
     private let rightAligned: Set<Int>
 
     init(_ header: [String], rightAligned: Set<Int> = []) {
-        rows = [header]
+        rows = [header.map { $0.escapingControlCharacters() }]
         self.rightAligned = rightAligned
     }
 

@@ -46,7 +46,8 @@ import Testing
         }
     }
 
-    @Test func listsAndRefusalsCannotBeForged() {
+    @Test func tablesListsAndRefusalsCannotBeForged() {
+        #expect(TextTable(["node", "a\nb"]).render() == #"node  a\u000ab"#)
         #expect(["tables:", "t\nu"].joinedAsLines(indent: "  ") == "tables:\n  t\\u000au")
         #expect("no:\n  t\nAll is well".indentingLaterLines == "no:\n  t\n  All is well")
     }
