@@ -1,3 +1,4 @@
+import APIModel
 import CLinux
 import Foundation
 import Glibc
@@ -18,6 +19,7 @@ struct APIRequestContext: RequestContext {
     var mayReadRows: Bool = false
     /// The Unix user of a caller on this host.
     private(set) var localUser: SocketPeerUser?
+    let dryRun: DryRunMarker = DryRunMarker()
     let channel: any Channel
 
     init(source: ApplicationRequestContextSource) {
@@ -45,6 +47,20 @@ struct APIRequestContext: RequestContext {
                 peer = .remote
             }
         }
+    }
+}
+
+/// Tells the audit log that a request only asked what would happen. It is a class, because each middleware passes on a
+/// copy of the context.
+final class DryRunMarker: Sendable {
+    private let flag: Mutex<Bool> = Mutex(false)
+
+    var isSet: Bool { flag.withLock { $0 } }
+
+    /// - Parameter body: A body that its route has accepted.
+    func read(from body: ByteBuffer) {
+        let request: DryRunRequest? = try? JSONDecoder().decode(DryRunRequest.self, from: Data(body.readableBytesView))
+        flag.withLock { $0 = request?.dryRun == true }
     }
 }
 

@@ -80,10 +80,10 @@ final class APIAuditLog: Sendable {
         since begun: ContinuousClock.Instant
     ) {
         lazy var caller = Self.caller(context)
+        let isDryRun: Bool = context.dryRun.isSet
         if permission == .administer {
-            journal(
-                "\(request.method) \(request.uri.path.prefix(200)) by \(caller) from \(Self.origin(request, context)): \(status)"
-            )
+            let action: String = (isDryRun ? "dry run of " : "") + "\(request.method) \(request.uri.path.prefix(200))"
+            journal("\(action) by \(caller) from \(Self.origin(request, context)): \(status)")
         }
         let level: Logger.Level =
             switch permission {
@@ -92,11 +92,12 @@ final class APIAuditLog: Sendable {
             case .administer: .notice
             }
         guard context.logger.logLevel <= level else { return }
-        let metadata: Logger.Metadata = [
+        var metadata: Logger.Metadata = [
             "method": "\(request.method)", "path": "\(request.uri.path.prefix(200))",
             "from": "\(Self.origin(request, context))", "by": "\(caller)", "status": "\(status)",
             "ms": "\((ContinuousClock.now - begun) / .milliseconds(1))",
         ]
+        if isDryRun { metadata["dry_run"] = "true" }
         context.logger.log(level: level, "api", metadata: metadata)
     }
 

@@ -126,6 +126,7 @@ struct AdministrationRoutes {
         let route: OpenAPIOperation = OpenAPIOperation(serving: request, context)
         return try await intake.receive(request, needsBody: route.body != nil && route.needsBody) { body in
             let command = try makeCommand(route.decode(Body.self, from: body))
+            context.dryRun.read(from: body)
             try validate(command)
             do throws(AdministrationError) {
                 let result = try await administration.perform(command)

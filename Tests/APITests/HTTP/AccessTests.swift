@@ -152,6 +152,21 @@ import Testing
         #expect(found[2].contains("refused POST /cluster/switchover") && found[2].contains("401"))
     }
 
+    @Test("The history tells a dry run from the real thing")
+    func dryRun() async throws {
+        let lines = Mutex<[String]>([])
+        var configuration = HTTPAPIConfiguration()
+        configuration.journal = { line in lines.withLock { $0.append(line) } }
+        try await withAPI(configuration) { client in
+            for body in [#"{"dry_run": true}"#, #"{"dry_run": false}"#, "{}"] {
+                let answer = try await client.post("/cluster/switchover", body)
+                #expect(answer.status == .ok)
+            }
+        }
+        let actions: [String] = lines.withLock { $0 }.map { String($0.prefix { $0 != "/" }) }
+        #expect(actions == ["dry run of POST ", "POST ", "POST "])
+    }
+
     @Test(
         "Each role may do what it includes; an expired, revoked or unknown token nothing", arguments: APIRole.allCases)
     func roles(_ role: APIRole) async throws {
