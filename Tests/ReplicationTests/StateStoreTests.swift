@@ -131,6 +131,19 @@ import Testing
         #expect(try store.events(last: 1) == [event])
     }
 
+    @Test @NodeLoop func auditRecordsAreKeptButDoNotDisplaceTheTimeline() async throws {
+        let store = try NodeStateStore(path: path)
+        let history = NodeEventAndStateWriter(store, logger: Logger(label: "test"))
+        history.record("cluster", "db2 stopped answering")
+        for _ in 0..<60 { history.record("access", "POST /backup") }
+        #expect(history.recent.map(\.kind) == ["cluster"])
+        let all: [NodeHistoryEvent] = await history.events(last: 100)
+        let timeline: [NodeHistoryEvent] = await history.events(last: 1, excluding: "access")
+        #expect(all.count == 61 && timeline.map(\.kind) == ["cluster"])
+        let restarted = NodeEventAndStateWriter(store, logger: Logger(label: "test"))
+        #expect(restarted.recent.map(\.kind) == ["cluster"])
+    }
+
     @Test func durableAndRelaxedWritesShareOneConnection() throws {
         let store = try NodeStateStore(path: path)
         try store.save(AppliedPosition(lsn: LSN(5)))

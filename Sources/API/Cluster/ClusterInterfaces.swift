@@ -13,8 +13,8 @@ public protocol APIClusterStateProvider: RemoteDurabilityWaiter {
     func readiness() async -> NodeRoleHealth
     /// Whether the database has the role that a load balancer asks for; nil if the query names an unknown endpoint.
     func health(for query: RoleHealthQuery) async -> NodeRoleHealth?
-    /// Up to `limit` recent cluster events, newest first.
-    func events(limit: Int) async -> [ClusterEventRecord]
+    /// Up to `limit` recent cluster events, newest first, without those of the given kind.
+    func events(limit: Int, excluding kind: String?) async -> [ClusterEventRecord]
     /// The health of each Galera node. Empty unless this node is part of a Galera bridge.
     func galeraEndpoints() async -> [GaleraNodeHealthSummary]
 
@@ -28,6 +28,10 @@ public protocol APIClusterStateProvider: RemoteDurabilityWaiter {
 
     /// The traffic counters that each member reports, keyed by `node.id`. Unreachable members are omitted.
     func traffic() async -> [String: MemberTrafficCounters]
+    /// The age of the oldest write that only a bridge's primary site has; nil unless that site's agent reports it.
+    func atRiskSeconds() async -> Double?
+    /// The running and past jobs of all members.
+    func jobs() async -> [JobStatus]
 
     /// Decides where a write runs. If that is here, a switchover waits until the caller has called ``endWrite()``.
     ///

@@ -1,3 +1,4 @@
+import APIModel
 import CConsole
 import Foundation
 import Hummingbird
@@ -77,29 +78,43 @@ actor WebConsoleFeed: Service {
     /// The charts keep one hour of points.
     static let pointsMax = 360
     static let listenersMax = 500
+    /// How much of the charts a crash may lose.
+    private static let saveInterval: Duration = .seconds(60)
 
     private let cluster: any APIClusterStateProvider
+    private let store: WebConsoleChartStore
+    private var savedAt: ContinuousClock.Instant = .now
     private let logger: Logger
     private var listeners: [AsyncStream<ByteBuffer>.Continuation] = []
-    private var points: [WebConsoleChartPoint] = []
+    private var points: [WebConsoleChartPoint]
     private var pointAt: ContinuousClock.Instant?
     /// Counter readings from the last ten seconds. Rates are averaged over this window to smooth them.
     private var counters: [ClusterTrafficSample] = []
     private var last: (snapshot: WebConsoleSnapshot, event: ByteBuffer)?
 
-    init(cluster: any APIClusterStateProvider, logger: Logger) {
+    init(cluster: any APIClusterStateProvider, store: WebConsoleChartStore, logger: Logger) {
         self.cluster = cluster
+        self.store = store
         self.logger = logger
+        // Charts that cannot be read start empty.
+        points = store.saved.flatMap { try? JSONDecoder().decode([WebConsoleChartPoint].self, from: Data($0)) } ?? []
     }
 
     func run() async {
         await cancelWhenGracefulShutdown { await self.refreshPeriodically() }
+        await savePoints()
+    }
+
+    private func savePoints() async {
+        savedAt = .now
+        do { await store.save([UInt8](try JSONEncoder().encode(points))) } catch { report(error) }
     }
 
     private func refreshPeriodically() async {
         while !Task.isCancelled {
             let isPointDue = pointAt.map { ContinuousClock.now - $0 >= Self.pointInterval } ?? true
             if isPointDue || !listeners.isEmpty { await refresh() }
+            if ContinuousClock.now - savedAt >= Self.saveInterval { await savePoints() }
             do { try await Task.sleep(for: Self.interval) } catch { return }
         }
     }
@@ -125,17 +140,21 @@ actor WebConsoleFeed: Service {
 
     private func refresh() async {
         let (status, members, traffic) = await (cluster.status(), cluster.cluster(), cluster.traffic())
+        let atRiskSeconds: Double? = await cluster.atRiskSeconds()
+        let jobs: [JobStatus] = await cluster.jobs()
         let now = ContinuousClock.now
         let present = ClusterTrafficSample(at: now, members: traffic)
         counters.append(present)
         while counters.count > 2, now - counters[1].at >= Self.pointInterval { counters.removeFirst() }
         let rates = present.rates(since: counters[0])
+        let point = WebConsoleChartPoint(rates, of: members, atRiskSeconds: atRiskSeconds, at: Date())
         if pointAt.map({ now - $0 >= Self.pointInterval }) ?? true {
             pointAt = now
-            if points.count == Self.pointsMax { points.removeFirst() }
-            points.append(WebConsoleChartPoint(rates, at: Date()))
+            points = points.lastHour(before: point.time) + [point]
         }
-        send(WebConsoleSnapshot(cluster: members, status: status, rates: rates, point: points.last))
+        send(
+            WebConsoleSnapshot(
+                cluster: members, status: status, rates: rates, point: points.last, present: point, jobs: jobs))
     }
 
     private func send(_ snapshot: WebConsoleSnapshot) {

@@ -12,13 +12,23 @@ struct WebConsoleSnapshot: Sendable, Equatable, Encodable {
     var rates: WebConsoleTrafficRates
     /// The most recent chart point.
     var point: WebConsoleChartPoint?
+    /// The charts' present values.
+    var present: WebConsoleChartPoint
+    var jobs: [JobStatus]
 
-    init(cluster: ClusterStatus, status: NodeStatus, rates: WebConsoleTrafficRates, point: WebConsoleChartPoint?) {
+    init(
+        cluster: ClusterStatus, status: NodeStatus, rates: WebConsoleTrafficRates, point: WebConsoleChartPoint?,
+        present: WebConsoleChartPoint, jobs: [JobStatus]
+    ) {
         summary = [cluster.summary, cluster.sites].compactMap(\.self).joined(separator: " ")
         self.cluster = cluster
         self.status = status
         self.rates = rates
         self.point = point
+        self.present = present
+        // The passing of time alone must not make a snapshot differ from the last.
+        self.present.time = 0
+        self.jobs = jobs
         // All viewers get the same snapshot, whatever their roles.
         self.status.verification?.hideRowValues()
         // Blank out recent contact times and round-trip times: their jitter would make every snapshot differ.
@@ -28,34 +38,6 @@ struct WebConsoleSnapshot: Sendable, Equatable, Encodable {
             }
         }
         for index in self.status.links.indices { self.status.links[index].rttMS = nil }
-    }
-}
-
-/// One point of the web console's charts, covering ten seconds.
-struct WebConsoleChartPoint: Sendable, Equatable, Encodable {
-    /// Unix time in seconds.
-    var time: Int
-    var commitsPerSecond: Double
-    var commitMS: Double?
-    /// The highest replication lag of any member.
-    var lagSeconds: Double
-    /// The combined throughput of all peer links.
-    var bytesPerSecond: Double
-
-    enum CodingKeys: String, CodingKey {
-        case time
-        case commitsPerSecond = "commits_per_s"
-        case commitMS = "commit_ms"
-        case lagSeconds = "lag_s"
-        case bytesPerSecond = "bytes_per_s"
-    }
-
-    init(_ rates: WebConsoleTrafficRates, at time: Date) {
-        self.time = Int(time.timeIntervalSince1970)
-        commitsPerSecond = rates.commitsPerSecond
-        commitMS = rates.commitMS
-        lagSeconds = rates.lagSeconds.values.max() ?? 0
-        bytesPerSecond = rates.flows.reduce(0) { $0 + $1.bytesPerSecond }
     }
 }
 

@@ -146,7 +146,10 @@ extension OpenAPIOperation {
             parameters: [
                 Parameter(
                     name: "limit", location: .query, description: "The maximum number of events.",
-                    schema: #"{"type":"integer","minimum":1,"maximum":1000,"default":100}"#)
+                    schema: #"{"type":"integer","minimum":1,"maximum":1000,"default":100}"#),
+                Parameter(
+                    name: "exclude", location: .query, description: "A kind of event to omit, such as `access`.",
+                    schema: #"{"type":"string"}"#),
             ], response: "Events"),
         OpenAPIOperation(
             method: "GET", path: "/metrics", access: .status, summary: "Metrics in Prometheus' text format"),

@@ -38,7 +38,8 @@ struct StatusRoutes {
                 }
                 limit = min(number, StatusRoutes.eventsMax)
             }
-            return JSONResponseBuilder.json(await cluster.events(limit: limit))
+            let kind: String? = request.uri.queryParameters["exclude"].map { String($0) }
+            return JSONResponseBuilder.json(await cluster.events(limit: limit, excluding: kind))
         }
     }
 }

@@ -22,7 +22,7 @@ public struct HTTPAPI: Service, CustomStringConvertible {
         listener = APIListener(configuration: configuration, group: group, logger: logger, onListening: onListening)
         self.cluster = cluster
         self.administration = administration
-        consoleFeed = WebConsoleFeed(cluster: cluster, logger: logger)
+        consoleFeed = WebConsoleFeed(cluster: cluster, store: configuration.charts, logger: logger)
     }
 
     /// - Throws: ``APIListenError`` when the address cannot be bound.
@@ -125,6 +125,7 @@ public struct HTTPAPIConfiguration: Sendable {
     public var data = APIReadWriteSettings()
     /// Records a line in the node's history for each administrative request, and for denied requests.
     public var journal: @Sendable (String) -> Void = { _ in }
+    public var charts: WebConsoleChartStore = WebConsoleChartStore()
 
     var accessPolicy: APIAccessPolicy {
         APIAccessPolicy(

@@ -160,6 +160,7 @@ extension AgentBuilder {
         settings.data.queryTimeout = .milliseconds(configuration.api.queryTimeoutMs)
         settings.data.idempotencyHours = configuration.api.idempotencyHours
         settings.journal = await node.history.accessLog
+        settings.charts = await chartStore(node.history)
         let adapter = try await NodeAPIAdapter(
             node: node, pools: APISessionPools(node.backend), durability: RemoteDurabilityTracker(node.backend),
             secret: secret, proxy: proxy)
@@ -167,6 +168,14 @@ extension AgentBuilder {
             settings, cluster: adapter, administration: await AdminAPIHandler(node: node, secret: secret),
             group: MultiThreadedEventLoopGroup.singleton, logger: logger
         ) { _ in readiness.reached(.api) }
+    }
+
+    @NodeLoop private func chartStore(_ history: NodeEventAndStateWriter) -> WebConsoleChartStore {
+        let key: String = "console_charts"
+        // Charts that cannot be read start empty.
+        return WebConsoleChartStore(saved: try? history.store.value(key)) { bytes in
+            await history.later { try $0.set(key, to: bytes, durably: false) }
+        }
     }
 
     /// Creates the node's MySQL proxy, and subscribes it to changes in the cluster.

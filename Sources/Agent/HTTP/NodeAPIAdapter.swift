@@ -39,12 +39,12 @@ final class NodeAPIAdapter: APIClusterStateProvider {
         node.router.health(for: query, lagSeconds: node.health.lagSeconds)
     }
 
-    func events(limit: Int) async -> [ClusterEventRecord] {
+    func events(limit: Int, excluding kind: String?) async -> [ClusterEventRecord] {
         // The stored history cannot be read while its disk hangs.
         guard await !node.environment.logDisk.isSuspect else {
-            return await Array(node.history.recent.suffix(limit)).records
+            return await Array(node.history.recent.filter { $0.kind != kind }.suffix(limit)).records
         }
-        return await node.history.events(last: limit).records
+        return await node.history.events(last: limit, excluding: kind).records
     }
 
     func galeraEndpoints() async -> [GaleraNodeHealthSummary] { await node.ownStatus.galeraEndpoints }
@@ -59,6 +59,11 @@ final class NodeAPIAdapter: APIClusterStateProvider {
     }
 
     func traffic() async -> [String: MemberTrafficCounters] { await node.links.traffic }
+    func jobs() async -> [JobStatus] { await node.jobReporter.all }
+
+    @NodeLoop func atRiskSeconds() async -> Double? {
+        node.cluster.leader.flatMap { node.cluster.report(of: $0) }?.atRiskSeconds
+    }
 
     @NodeLoop func beginWrite(isHousekeeping: Bool) async -> APIWriteDestination {
         switch node.router.writeTarget {

@@ -61,6 +61,8 @@ final class Node: NodeComponent {
         environment, backend: backend, health: health, links: links, members: consensus.members, locator: locator,
         raftLog: raftLog, credentials: credentials, settings: settings, backups: backupCoordinator,
         comparison: backend.comparison, importer: importer, hooks: hooks)
+    private(set) lazy var jobReporter: JobReporter = JobReporter(
+        environment, features: backend, backups: backupCoordinator)
     private lazy var problemLog: ProblemLog = ProblemLog(logger)
     private(set) lazy var ownStatus: NodeStatusReporter = NodeStatusReporter(
         environment, backend: backend, health: health, links: links, problems: problems, credentials: credentials,
@@ -79,7 +81,7 @@ final class Node: NodeComponent {
         environment, backend: backend, dispatcher: dispatcher, health: health, links: links, leadership: leadership,
         flow: flow,
         credentials: credentials, timeline: timeline, settings: settings, orphans: orphanService,
-        backups: backupCoordinator, comparison: backend.comparison)
+        backups: backupCoordinator, comparison: backend.comparison, jobReporter: jobReporter)
     private(set) lazy var dispatcher: PeerRequestDispatcher = PeerRequestDispatcher(
         environment, backend: backend, consensus: consensus, locator: locator, credentials: credentials,
         permits: permits, orphans: orphanService)
@@ -182,6 +184,7 @@ final class Node: NodeComponent {
         restoreAccounts?.reconcile()
         orphanService.runPeriodicTasks()
         backupCoordinator.runPeriodicTasks(verification: backend.comparison?.status)
+        jobReporter.update()
         permits.resendRequests()
         peers.sendReport()
         cluster.routingChanged()

@@ -26,6 +26,7 @@ final class PeerReportExchange: NodeComponent, PeerMessengerDelegate {
     private let orphans: OrphanTransactionService
     private let backups: BackupCoordinator
     private let comparison: (any DataVerificationBackend)?
+    private let jobReporter: JobReporter
     /// The first of this node's warnings, which the node updates periodically.
     var warning: Problem?
 
@@ -34,7 +35,8 @@ final class PeerReportExchange: NodeComponent, PeerMessengerDelegate {
         health: NodeHealthCheck,
         links: LinkStatusReporter, leadership: LeadershipCoordinator, flow: CommitFlowControl,
         credentials: NodeCredentials, timeline: ClusterEventRecorder, settings: SettingsDriftDetector,
-        orphans: OrphanTransactionService, backups: BackupCoordinator, comparison: (any DataVerificationBackend)?
+        orphans: OrphanTransactionService, backups: BackupCoordinator, comparison: (any DataVerificationBackend)?,
+        jobReporter: JobReporter
     ) {
         self.environment = environment
         self.backend = backend
@@ -49,6 +51,7 @@ final class PeerReportExchange: NodeComponent, PeerMessengerDelegate {
         self.orphans = orphans
         self.backups = backups
         self.comparison = comparison
+        self.jobReporter = jobReporter
     }
 
     func answer(_ request: PeerRequest) async -> PeerAnswer { await dispatcher.answer(request) }
@@ -76,6 +79,7 @@ final class PeerReportExchange: NodeComponent, PeerMessengerDelegate {
         backend.fill(&report)
         settings.fill(&report)
         backups.fill(&report)
+        jobReporter.fill(&report)
         return report
     }
 
@@ -83,6 +87,7 @@ final class PeerReportExchange: NodeComponent, PeerMessengerDelegate {
         let now = clock.now
         timeline.merge((report.story ?? []) + (report.troubles ?? []))
         timeline.observe(report, of: peer, at: now)
+        jobReporter.received(report, from: peer)
         credentials.passes.received(report.apiKey, from: peer.rawValue, isLinked: report.apiByLink == true)
         if let renewed = report.renewedKeys { credentials.learn(renewedKeys: renewed) }
         if peer == cluster.leader { settings.received(report) }

@@ -15,10 +15,11 @@ package final class NodeEventAndStateWriter {
     private let logger: Logger
     private let queue = DispatchQueue(label: "history")
     private var pending = 0
-    /// The newest events, oldest first.
+    /// The newest events, oldest first. Audit records are left out, so that they cannot displace the timeline.
     package private(set) var recent: [NodeHistoryEvent] = []
 
     private static let recentMax = 50
+    private nonisolated static let auditKind: String = "access"
     /// The limit of queued writes. While the disk is stalled, further writes are dropped.
     private static let pendingMax = 10_000
 
@@ -30,18 +31,18 @@ package final class NodeEventAndStateWriter {
         self.position = position
         self.store = store
         self.logger = logger
-        recent = read(last: Self.recentMax)
+        recent = read(last: Self.recentMax, excluding: Self.auditKind)
     }
 
     /// Records who did what, or was refused. The closure may be called from any thread.
     package nonisolated var accessLog: @Sendable (String) -> Void {
-        { line in NodeLoop.enqueue { self.record("access", line) } }
+        { line in NodeLoop.enqueue { self.record(Self.auditKind, line) } }
     }
 
     package func record(_ kind: String, _ reason: String, at time: Date? = nil) {
         let event = NodeHistoryEvent(
             time: time ?? clock.date, kind: kind, reason: reason, term: position().term, lsn: position().lsn)
-        recent = recent.suffix(Self.recentMax - 1) + [event]
+        if kind != Self.auditKind { recent = recent.suffix(Self.recentMax - 1) + [event] }
         later { try $0.record(event) }
     }
 
@@ -62,12 +63,14 @@ package final class NodeEventAndStateWriter {
     package func flush() { queue.sync {} }
 
     /// Reads the latest stored events, oldest first.
-    package nonisolated func events(last count: Int) async -> [NodeHistoryEvent] {
-        await withCheckedContinuation { answer in queue.async { answer.resume(returning: self.read(last: count)) } }
+    package nonisolated func events(last count: Int, excluding kind: String? = nil) async -> [NodeHistoryEvent] {
+        await withCheckedContinuation { answer in
+            queue.async { answer.resume(returning: self.read(last: count, excluding: kind)) }
+        }
     }
 
-    private nonisolated func read(last count: Int) -> [NodeHistoryEvent] {
-        do { return try store.events(last: count) } catch {
+    private nonisolated func read(last count: Int, excluding kind: String?) -> [NodeHistoryEvent] {
+        do { return try store.events(last: count, excluding: kind) } catch {
             logger.warning(
                 """
                 cannot read the event history from \(store.path), so status shows no events. If this repeats, check \

@@ -124,6 +124,8 @@ package struct PeerStatusReport: Codable, Sendable {
     package var drained: UInt32?
     /// Nil unless the sender has a delay or a hold.
     package var delay: ApplyDelayStatus?
+    /// The sender's running and past jobs. Most reports omit them.
+    package var jobs: [JobStatus]?
 }
 
 /// Evidence that at `time`, a bridge's primary site held exactly the log through `position`.

@@ -243,12 +243,14 @@ extension NodeStateStore {
         }
     }
 
-    /// The newest `count` events, oldest first.
-    package func events(last count: Int) throws(NodeStateStoreError) -> [NodeHistoryEvent] {
+    /// The newest `count` events, oldest first, without those of the given kind.
+    package func events(last count: Int, excluding kind: String? = nil) throws(NodeStateStoreError)
+        -> [NodeHistoryEvent]
+    {
         try read { db in
             let rows = try db.run(
-                "SELECT time_ms, kind, reason, term, lsn FROM event ORDER BY id DESC LIMIT ?",
-                [.integer(Int64(min(count, Self.eventsMax)))])
+                "SELECT time_ms, kind, reason, term, lsn FROM event WHERE kind <> ? ORDER BY id DESC LIMIT ?",
+                [.text(kind ?? ""), .integer(Int64(min(count, Self.eventsMax)))])
             return rows.reversed().map { row in
                 NodeHistoryEvent(
                     time: Date(timeIntervalSince1970: Double(row[0].integer ?? 0) / 1000), kind: row[1].text ?? "",

@@ -4,6 +4,7 @@ import Foundation
 import HTTPTypes
 import NIOCore
 import NIOHTTP1
+import Synchronization
 import Testing
 
 @testable import API
@@ -97,6 +98,48 @@ import Testing
                 uri: "/console/events", method: .get, headers: [.authorization: "Bearer wrong"])
             #expect(wrong.status == .unauthorized)
         }
+    }
+
+    @Test("The charts of the last hour survive a restart")
+    func restart() async throws {
+        let now = Int(Date().timeIntervalSince1970)
+        let old: String = """
+            [{"time": \(now - 4_000), "bytes_per_s": 1}, {"time": \(now - 600), "bytes_per_s": 2, "at_risk_s": 90}]
+            """
+        let saved = Mutex<[UInt8]>([])
+        var configuration = HTTPAPIConfiguration(port: 0)
+        configuration.charts = WebConsoleChartStore(saved: Array(old.utf8)) { bytes in saved.withLock { $0 = bytes } }
+        try await withService(configuration, FakeCluster()) { port in
+            // A page makes the feed add a point.
+            try await APIClient.stream(port: port, uri: "/console/events", method: .get) { _, body in
+                _ = try await body.next()
+            }
+        }
+        let points = try JSONDecoder().decode([WebConsoleChartPoint].self, from: Data(saved.withLock { $0 }))
+        try #require(points.count >= 2)
+        #expect(points[0].atRiskSeconds == 90 && points[1].time >= now)
+    }
+
+    @Test("A site that does not answer leaves a gap in the charts, and its writes are at risk")
+    func offlineSite() {
+        func point(offline: String?, atRiskSeconds: Double?) -> WebConsoleChartPoint {
+            let sites: [Member] = [
+                Member(id: "a", number: NodeNumber(1), role: .voter, address: "a:1"),
+                Member(id: "b", number: NodeNumber(2), role: .learner, address: "b:1"),
+            ]
+            let members: [MemberStatus] = sites.map {
+                MemberStatus($0, state: $0.id == offline ? .offline : .active, lastContactMS: 30_400)
+            }
+            let bridge = ClusterStatus(leaderID: nil, term: Term(1), members: members, bridge: true)
+            return WebConsoleChartPoint(WebConsoleTrafficRates(), of: bridge, atRiskSeconds: atRiskSeconds, at: Date())
+        }
+        let healthy: WebConsoleChartPoint = point(offline: nil, atRiskSeconds: 0.2)
+        #expect(healthy.lagSeconds == 0 && healthy.atRiskSeconds == 0)
+        let standbyDown: WebConsoleChartPoint = point(offline: "b", atRiskSeconds: 25.7)
+        #expect(standbyDown.lagSeconds == nil && standbyDown.atRiskSeconds == 25)
+        #expect(standbyDown.commitsPerSecond == 0)
+        let primaryDown: WebConsoleChartPoint = point(offline: "a", atRiskSeconds: nil)
+        #expect(primaryDown.commitsPerSecond == nil && primaryDown.atRiskSeconds == 30)
     }
 
     @Test("Rates come from counters, and an agent that starts anew does not count backwards")

@@ -68,14 +68,18 @@ final class FakeCluster: APIClusterStateProvider {
         return query.endpoint == "unknown" ? nil : query.health(of: replica, lagSeconds: 7)
     }
     func readiness() async -> NodeRoleHealth { state.withLock { $0.readiness } }
-    func events(limit: Int) async -> [ClusterEventRecord] {
-        (0..<min(limit, 3)).map { ClusterEventRecord(time: "2026-01-02T03:04:05Z", kind: "k\($0)", message: "m") }
+    func events(limit: Int, excluding kind: String?) async -> [ClusterEventRecord] {
+        ["k0", "k1", "k2"].filter { $0 != kind }.prefix(limit).map {
+            ClusterEventRecord(time: "2026-01-02T03:04:05Z", kind: $0, message: "m")
+        }
     }
     func galeraEndpoints() async -> [GaleraNodeHealthSummary] { state.withLock { $0.endpoints } }
     func route() async -> NodeRoutingInfo? { nil }
     func proxyPolled(_ proxy: UInt32, drained: UInt32) async {}
     func metrics() async -> [MetricFamily] { [] }
     func traffic() async -> [String: MemberTrafficCounters] { [:] }
+    func atRiskSeconds() async -> Double? { nil }
+    func jobs() async -> [JobStatus] { [] }
     func endWrite() async { state.withLock { $0.endedWrites += 1 } }
     func durabilityOptions() async -> APIDurabilityOptions { state.withLock { $0.durability } }
     func waitForRemoteSite(toStore position: GTIDPosition, timeout: Duration) async -> RemoteConfirmation {

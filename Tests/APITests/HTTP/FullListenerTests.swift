@@ -44,8 +44,10 @@ import Testing
         try await withAPI(HTTPAPIConfiguration(loopbackRole: role), cluster: cluster) { client in
             let status = try await client.execute(uri: "/status", method: .get).text
             #expect(status.contains("shop.users") && status.contains("ann@") == (role == .read))
+            let present = WebConsoleChartPoint(.init(), of: await cluster.cluster(), atRiskSeconds: nil, at: Date())
             let snapshot = WebConsoleSnapshot(
-                cluster: await cluster.cluster(), status: await cluster.status(), rates: .init(), point: nil)
+                cluster: await cluster.cluster(), status: await cluster.status(), rates: .init(), point: nil,
+                present: present, jobs: [])
             #expect(snapshot.status.verification?.differences.map(\.keys) == [[]])
         }
     }

@@ -47,6 +47,8 @@ import Testing
         try await withAPI { client in
             let two = try await client.execute(uri: "/events?limit=2", method: .get)
             #expect(try two.decoded([ClusterEventRecord].self).map(\.kind) == ["k0", "k1"])
+            let others = try await client.execute(uri: "/events?limit=2&exclude=k0", method: .get)
+            #expect(try others.decoded([ClusterEventRecord].self).map(\.kind) == ["k1", "k2"])
             let wrong = try await client.execute(uri: "/events?limit=-1", method: .get)
             #expect(wrong.status == .badRequest)
             #expect(try wrong.problem.detail.contains("limit"))

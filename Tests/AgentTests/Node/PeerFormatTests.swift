@@ -60,6 +60,11 @@ import Testing
         "verification": {"tables": 1, "skipped": [], "differences": [], "complete_at": "", "differed_at": ""},
         "software": {"agent": "0.1.0", "mode": "managed", "mariadb": "10.11.19", "installed": "11.4.2", "tables": "10.11.19"}}
         """,
+        """
+        {"applied": 4, "last": 5, "database": "replica", "mayLead": false, "jobs": [{"kind": "resync", "id": "j",
+        "member": "b", "state": "running", "detail": "comparing", "started_at": "2026-12-17T14:05:00Z",
+        "finished_at": "2026-12-17T14:06:00Z", "percent": 40, "seconds_left": 9}]}
+        """,
     ]
     @Test(arguments: reports) func aReport(recorded: String) throws {
         try Recorded.check(PeerStatusReport.self, json: recorded)
