@@ -5,6 +5,10 @@ import {duration} from './format.js';
 import {token} from './token.js';
 
 const dialog = document.getElementById('action');
+let shown; // The action in the dialog.
+
+// An action with a `check` is only a dry run until the reader has seen its risk.
+const needsCheck = action => action.check && action.risk == null;
 
 const actions = {
   switchover: member => ({
@@ -19,16 +23,28 @@ const actions = {
       + (answer.pause_ms == null ? '' : ` Writes paused for ${duration(answer.pause_ms / 1000)}.`),
   }),
   // In a bridge between Galera clusters, a site takes the writes instead of a host.
-  moveSite: member => ({
-    title: `Let the site of ${member} take the writes?`,
+  moveSite: (member, site) => ({
+    title: `Make ${site} the primary site?`,
     text: 'The present site becomes read-only, and the other one applies what is left. Then it takes the writes. '
       + 'Applications that bypass the proxy must connect there. Nothing is lost. If this cannot finish, the present '
       + 'site continues.',
-    button: 'Move the writes',
-    command: `sudo wolfscale switchover --to ${member}`,
+    button: 'Switch over',
+    command: `sudo wolfscale switchover ${site}`,
     path: 'cluster/switchover',
     body: {to: member},
-    done: answer => `${answer.leader_id} leads, and its site takes the writes.`,
+    done: () => `The primary site is ${site} now.`,
+  }),
+  failover: (member, site) => ({
+    title: `Fail over to ${site}?`,
+    text: 'Writes that the primary site has not shipped will be missing. First make sure that the primary site is '
+      + 'really down. If only its agent or the link has failed, its nodes still take writes, and then both sites do.',
+    check: 'Show what would be lost',
+    button: 'Fail over',
+    command: 'sudo wolfscale failover',
+    commandHost: member,
+    path: 'cluster/switchover',
+    body: {to: member, force: true},
+    done: () => `The failover to ${site} has begun. The line "Writes" shows when that site takes them.`,
   }),
   rebuild: member => ({
     title: `Replace the database of ${member}?`,
@@ -60,10 +76,12 @@ const actions = {
   }),
 };
 
-export function askForAction(name, member) {
-  const action = actions[name](member);
+export function askForAction(name, member, site) {
+  const action = actions[name](member, site);
+  shown = action;
   draw(action, {});
   dialog.showModal();
+  if (action.check) run(action, token.get());
   dialog.onclick = event => {
     if (event.target.value === 'cancel') dialog.close();
   };
@@ -75,17 +93,19 @@ export function askForAction(name, member) {
 }
 
 async function run(action, secret) {
+  const isDryRun = needsCheck(action);
   draw(action, {isRunning: true});
   try {
     const response = await fetch(action.path, {
       method: 'POST',
       headers: {'Content-Type': 'application/json', ...token.headers(secret)},
-      body: JSON.stringify(action.body),
+      body: JSON.stringify(isDryRun ? {...action.body, dry_run: true} : action.body),
     });
     const answer = await response.json();
     if (response.ok) {
       if (secret) token.set(secret);
-      draw(action, {result: action.done(answer)});
+      if (isDryRun) action.risk = answer.risk ?? 'Both sites answer, so no write would be lost.';
+      draw(action, isDryRun ? {} : {result: action.done(answer)});
       dialog.querySelector('button').focus();
     } else {
       const needsToken = response.status === 401 || response.status === 403;
@@ -99,10 +119,13 @@ async function run(action, secret) {
 }
 
 function draw(action, {isRunning, result, failure, needsToken}) {
+  // A late answer must not replace another action's dialog.
+  if (action !== shown) return;
   show(dialog, element('form', {},
     element('h2', {id: 'action-title'}, action.title),
     element('p', {}, action.text),
-    element('p', {class: 'hint'}, 'The same on the command line:'),
+    action.risk && element('p', {class: 'risk'}, action.risk),
+    element('p', {class: 'hint'}, `The same on the command line${action.commandHost ? ` of ${action.commandHost}` : ''}:`),
     element('p', {}, element('code', {}, action.command)),
     element('p', {role: 'status', class: failure ? 'failure' : 'result'},
       result ?? failure ?? (isRunning ? 'Working…' : '')),
@@ -115,5 +138,6 @@ function draw(action, {isRunning, result, failure, needsToken}) {
         element('code', {}, 'sudo wolfscale token create --role admin --name console'))),
     element('p', {class: 'buttons'},
       element('button', {type: 'button', value: 'cancel', class: 'quiet'}, result ? 'Close' : 'Cancel'),
-      !result && element('button', {value: 'do', disabled: isRunning}, action.button))));
+      !result && element('button', {value: 'do', disabled: isRunning},
+        needsCheck(action) ? action.check : action.button))));
 }

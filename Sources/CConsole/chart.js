@@ -7,39 +7,38 @@ const pointsMax = 360;
 const secondsMin = 600;
 const [width, height] = [300, 56];
 
+// An unknown value is missing, so it leaves a gap instead of a zero.
 const charts = [
-  {title: 'Commits per second', key: 'commits_per_s', text: number, now: rates => rates.commits_per_s},
-  {title: 'Commit latency', key: 'commit_ms', text: value => duration(value / 1000), now: rates => rates.commit_ms},
+  {title: 'Commits per second', key: 'commits_per_s', text: number},
+  // In a bridge, commits wait for nobody.
   {
-    // Below a second, it only shows when the agents last spoke to each other.
-    title: 'Lag', key: 'lag_s', text: duration, scaleMin: 1,
-    now: rates => Math.max(0, ...Object.values(rates.lag_s)),
-    isUnknown: cluster => cluster.members.some(member => member.state === 'offline' && member.role !== 'witness'),
+    title: 'Commit latency', key: 'commit_ms', text: value => duration(value / 1000), missing: '–', only: 'cluster',
   },
   {
-    title: 'Replication traffic', key: 'bytes_per_s', text: byteRate,
-    now: rates => rates.flows.reduce((sum, flow) => sum + flow.bytes_per_s, 0),
+    title: 'Writes at risk', key: 'at_risk_s', text: value => (value < 1 ? 'under 1 s' : duration(value)),
+    scaleMin: 10, only: 'bridge',
   },
+  // Below a second, it only shows when the agents last spoke to each other.
+  {title: 'Lag', key: 'lag_s', text: duration, scaleMin: 1},
+  {title: 'Replication traffic', key: 'bytes_per_s', text: byteRate},
 ];
 
 export function addPoint(points, point) {
   if (!point || points.at(-1)?.time === point.time) return points;
-  return [...points, point].slice(-pointsMax);
+  return [...points, point].filter(({time}) => time > point.time - 3600).slice(-pointsMax);
 }
 
-// In a bridge, commits wait for nobody.
-export function showCharts(place, points, {rates, status, cluster}) {
-  const shown = charts.filter(chart => !status.bridge || chart.key !== 'commit_ms');
+export function showCharts(place, points, {present, cluster}) {
+  const shown = charts.filter(({only}) => !only || only === (cluster.bridge ? 'bridge' : 'cluster'));
   show(place, element('h2', {}, 'The last hour'),
-    element('div', {class: 'charts'}, shown.map(chart => figure(chart, points, rates, cluster))));
+    element('div', {class: 'charts'}, shown.map(chart => figure(chart, points, present[chart.key]))));
 }
 
-function figure({title, key, text, now, isUnknown, scaleMin = 0}, points, rates, cluster) {
-  const present = now(rates);
+function figure({title, key, text, missing = 'unknown', scaleMin = 0}, points, present) {
   const start = startOf(points);
-  const highest = Math.max(0, ...points.map(point => point[key] ?? 0));
-  const shown = isUnknown?.(cluster) ? 'unknown' : present == null ? '–' : text(present);
-  return element('figure', {},
+  const highest = Math.max(present ?? 0, ...points.map(point => point[key] ?? 0));
+  const shown = present == null ? missing : text(present);
+  return element('figure', {id: `chart-${key}`},
     element('figcaption', {}, title, element('strong', {}, shown)),
     element('svg', {
       viewBox: `0 0 ${width} ${height}`, preserveAspectRatio: 'none', role: 'img',
@@ -50,7 +49,7 @@ function figure({title, key, text, now, isUnknown, scaleMin = 0}, points, rates,
       element('span', {}, `highest ${text(highest)}`)));
 }
 
-// The agent has no points from before its own start. The chart grows with them until it shows an hour.
+// The chart grows with its points until it shows an hour.
 const startOf = points => {
   const end = points.at(-1)?.time ?? 0;
   return Math.min(points[0]?.time ?? 0, end - secondsMin);
@@ -65,7 +64,7 @@ function lines(key, points, highest, start) {
   points.forEach((point, index) => {
     if (point[key] == null) return;
     const before = points[index - 1];
-    const isNew = !before || before[key] == null || point.time - before.time > 60;
+    const isNew = !before || before[key] == null || point.time - before.time > 25;
     if (isNew) runs.push([]);
     runs.at(-1).push(point);
   });

@@ -21,6 +21,9 @@ static const unsigned char bridge_js[] = {
 static const unsigned char chart_js[] = {
 #embed "chart.js"
 };
+static const unsigned char jobs_js[] = {
+#embed "jobs.js"
+};
 static const unsigned char actions_js[] = {
 #embed "actions.js"
 };
@@ -45,6 +48,7 @@ static const struct wolfscale_console_file files[] = {
     {"view.js", JS, view_js, sizeof view_js},
     {"bridge.js", JS, bridge_js, sizeof bridge_js},
     {"chart.js", JS, chart_js, sizeof chart_js},
+    {"jobs.js", JS, jobs_js, sizeof jobs_js},
     {"actions.js", JS, actions_js, sizeof actions_js},
     {"dom.js", JS, dom_js, sizeof dom_js},
     {"format.js", JS, format_js, sizeof format_js},

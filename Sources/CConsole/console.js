@@ -2,6 +2,7 @@
 
 import {askForAction} from './actions.js';
 import {addPoint, showCharts} from './chart.js';
+import {showJobs} from './jobs.js';
 import {token} from './token.js';
 import {showCluster, showHistory, showLost} from './view.js';
 
@@ -69,6 +70,7 @@ function receive(snapshot) {
   last = {snapshot, at: new Date()};
   showCluster(snapshot);
   showCharts(find('charts'), points, snapshot);
+  showJobs(find('jobs'), snapshot);
   const newest = JSON.stringify(snapshot.status.events[0]);
   if (newest !== newestEvent) {
     newestEvent = newest;
@@ -78,7 +80,7 @@ function receive(snapshot) {
 
 async function loadHistory() {
   try {
-    const response = await fetch('events?limit=50', {headers: token.headers()});
+    const response = await fetch('events?limit=50&exclude=access', {headers: token.headers()});
     if (response.ok) showHistory(await response.json(), last.snapshot);
   } catch {
     newestEvent = undefined; // The next snapshot asks again.
@@ -104,7 +106,7 @@ function askForToken(problem) {
 
 document.addEventListener('click', event => {
   const button = event.target.closest('[data-action]');
-  if (button) askForAction(button.dataset.action, button.dataset.member);
+  if (button) askForAction(button.dataset.action, button.dataset.member, button.dataset.site);
 });
 
 document.addEventListener('visibilitychange', () => {

@@ -1,7 +1,8 @@
 // Draws what the node says of the cluster.
 
 import {
-  bridgeSummary, galera, lostNodes, siteLag, siteOf, siteState, siteTrouble, withNodeNames,
+  banners, bridgeSummary, canHandOver, galera, lostNodes, nameOf as siteName, primaryOf, siteLag, siteOf, siteState,
+  siteTrouble, withNodeNames,
 } from './bridge.js';
 import {element, show} from './dom.js';
 import {byteRate, bytes, capitalized, clock, count, duration, moment, number, precise} from './format.js';
@@ -37,6 +38,7 @@ function showSummary(snapshot) {
   const {status} = snapshot;
   const {level, first, second} = status.bridge ? bridgeSummary(snapshot) : clusterSummary(snapshot);
   show(find('summary'), element('h1', {class: level}, first), element('p', {}, second));
+  show(find('banners'), status.bridge && banners(snapshot));
   document.title = `${first.split(/[:,]/)[0]} – ${status.cluster.name}`;
 }
 
@@ -57,7 +59,7 @@ function showOverview({cluster, status}) {
   if (checked) answers.push(['Checked', checked]);
   const named = text => withCode(withNodeNames(text, status.bridge?.sites ?? []));
   show(find('overview'),
-    element('dl', {}, answers.map(([label, text]) => [element('dt', {}, label), element('dd', {}, text)])),
+    element('dl', {}, answers.map(([label, text]) => [element('dt', {}, label), element('dd', {}, withCode(text))])),
     cause && element('dl', {class: 'cause'},
       element('dt', {}, 'Cause'), element('dd', {}, element('strong', {}, cause.member), ': ', named(cause.reason)),
       element('dt', {}, 'Next step'), element('dd', {}, withCode(cause.next_step))));
@@ -65,7 +67,11 @@ function showOverview({cluster, status}) {
 
 // MARK: Problems
 
-const troubleOf = (member, status) => siteOf(member, status)?.trouble;
+// A drill has its banner.
+function troubleOf(member, status) {
+  const site = siteOf(member, status);
+  return site?.state !== 'drilling' && site?.trouble;
+}
 
 function showProblems({status, cluster}) {
   const silent = cluster.members.filter(member => member.state === 'offline');
@@ -105,7 +111,7 @@ function offline({id, site, last_contact_ms: contact, condition}) {
   const silence = contact == null ? 'does not answer'
     : `has not answered since ${moment(new Date(Date.now() - contact)).replace('today ', '')}`;
   return element('li', {class: 'bad'},
-    element('p', {}, element('strong', {}, id), site && ` at site ${site}`, ` ${silence}.`),
+    element('p', {}, element('strong', {}, id), site && ` at ${siteName({id, site})}`, ` ${silence}.`),
     condition && element('p', {class: 'hint'}, withCode(capitalized(condition.reason)), '.'),
     problemCode(condition?.code));
 }
@@ -140,7 +146,7 @@ const withCode = text => text.split('`').map((part, index) =>
 // MARK: Members
 
 function showMembers({cluster, status, rates}) {
-  const leader = cluster.members.find(member => member.id === cluster.leader_id);
+  const leader = cluster.bridge ? primaryOf(cluster) : cluster.members.find(member => member.id === cluster.leader_id);
   const others = cluster.members.filter(member => member !== leader);
   others.sort((a, b) => a.site.localeCompare(b.site));
   const context = {
@@ -148,7 +154,7 @@ function showMembers({cluster, status, rates}) {
     isBridge: cluster.bridge,
   };
   show(find('members'),
-    element('h2', {}, 'Members'),
+    element('h2', {}, cluster.bridge ? 'Sites' : 'Members'),
     element('div', {class: `topology ${leader ? '' : 'leaderless'} ${status.bridge ? 'sites' : ''}`},
       leader && element('div', {class: 'leader'}, card(leader, context)),
       element('ul', {}, others.map(member => element('li', {id: `member-${member.id}`},
@@ -166,28 +172,32 @@ function line(leader, member, rates) {
 }
 
 function card(member, {status, rates, leader, committed, areAllWell, isBridge}) {
-  const site = siteOf(member, status);
+  // What an offline agent last reported of its site may no longer be true.
+  const site = member.state === 'offline' ? undefined : siteOf(member, status);
+  const role = !isBridge || member.role === 'witness' ? (member === leader ? 'leader' : member.role)
+    : member === leader ? 'primary' : 'standby';
   const canLead = member.state === 'active' && !member.condition && leader && member !== leader
-    && (status.bridge ? site?.state === 'replica' : member.role === 'voter');
+    && (status.bridge ? site?.state === 'replica' && canHandOver(leader, status) : member.role === 'voter');
   // While one database is not well, the others are needed.
   const canRebuild = !isBridge && member.role !== 'witness' && leader && member !== leader
     && !['offline', 'rebuilding'].includes(member.state) && (areAllWell || !isWell(member));
   const isBad = ['offline', 'diverged', 'stalled'].includes(member.state);
   const level = isFine(member) ? '' : isBad ? 'bad' : 'warn';
   return element('article', {class: `card ${level}`},
-    element('h3', {}, nameOf(member, status),
-      member.site && element('span', {class: 'site'}, ` site ${member.site}`)),
-    element('p', {}, site && member.state !== 'offline' ? siteState(site) : [
-      element('span', {class: `state ${member.state}`}, member.state.replace('_', ' ')),
-      ` ${member === leader ? 'leader' : member.role}`,
+    element('h3', {}, isBridge && member.site
+      ? [member.site, element('span', {class: 'site'}, ' agent ', nameOf(member, status))]
+      : [nameOf(member, status), member.site && element('span', {class: 'site'}, ` site ${member.site}`)]),
+    element('p', {}, site ? siteState(site) : [
+      element('span', {class: `state ${member.state}`}, member.state.replace('_', ' ')), ` ${role}`,
     ]),
     element('p', {class: 'hint'},
-      site && member !== leader ? siteLag(site) : progress(member, rates, leader, committed)),
+      site && member !== leader ? siteLag(site, leader) : progress(member, rates, leader, committed)),
     member.rebuild && copy(member.rebuild),
     site && galera(site),
     (canLead || canRebuild) && element('p', {class: 'do'},
       canLead && (isBridge
-        ? action('moveSite', 'Move the writes here', member.id) : action('switchover', 'Make leader', member.id)),
+        ? action('moveSite', 'Switch over to this site', member.id, member.site || member.id)
+        : action('switchover', 'Make leader', member.id)),
       canRebuild && action('rebuild', 'Replace database', member.id)));
 }
 
@@ -195,8 +205,8 @@ function card(member, {status, rates, leader, committed, areAllWell, isBridge}) 
 const nameOf = ({id, api, state}, {node}) => (id === node.id || !api || state === 'offline'
   ? id : element('a', {href: `${location.protocol}//${api}/`, title: `The console of ${id}`}, id));
 
-const action = (name, text, member) => element('button', {
-  type: 'button', class: 'quiet', 'data-action': name, 'data-member': member,
+const action = (name, text, member, site) => element('button', {
+  type: 'button', class: 'quiet', 'data-action': name, 'data-member': member, 'data-site': site,
   'aria-label': member && `${text}: ${member}`, 'aria-haspopup': 'dialog',
 }, text);
 
@@ -242,6 +252,8 @@ function showSafety({status, cluster}) {
     element('dd'),
   ]);
   const isOnlySite = cluster.bridge && cluster.members.filter(member => member.role !== 'witness').length < 2;
+  const canCompare = !cluster.bridge || cluster.members.every(member => member.role === 'witness'
+    || (member.state !== 'offline' && ['primary', 'replica'].includes(siteOf(member, status)?.state)));
   show(find('safety'), element('h2', {}, 'Backups and checks'),
     element('dl', {},
       orphans,
@@ -249,11 +261,12 @@ function showSafety({status, cluster}) {
       element('dd', {class: 'do'}, status.backup && action('backup', 'Back up now')),
       element('dt', {}, 'Rows compared'),
       element('dd', {}, isOnlySite ? 'There is no second site to compare with.' : verificationText(status.verification)),
-      element('dd', {class: 'do'}, cluster.leader_id != null && !isOnlySite && action('verify', 'Compare now')),
+      element('dd', {class: 'do'}, cluster.leader_id != null && !isOnlySite && canCompare
+        && action('verify', 'Compare now')),
       cluster.bridge && !isOnlySite && [
-        element('dt', {}, 'Replace data'),
-        element('dd', {}, withCode('Galera rebuilds single nodes. To replace all databases of the standby site, run '
-          + '`wolfscale bridge reload` there.')),
+        element('dt', {}, 'Repair'),
+        element('dd', {}, withCode('Galera rebuilds single nodes. To make a standby site right, run '
+          + '`wolfscale repair`.')),
         element('dd'),
       ]));
 }
@@ -299,7 +312,8 @@ export function showCluster(snapshot) {
 // Each node has a history of its own. The steps of an election say less than its result, so they are left out.
 export function showHistory(events, {cluster, status}) {
   const node = status.node.id;
-  const shown = events.filter(event => event.kind !== 'role');
+  // On a bridge, the leader is internal. Other events name the primary site.
+  const shown = events.filter(({kind}) => kind !== 'role' && !(cluster.bridge && kind === 'leader'));
   show(find('history'), element('h2', {}, `History of ${node}`),
     shown.length === 0 && element('p', {}, 'Nothing has happened yet.'),
     element('ol', {}, shown.map(event => element('li', {},
@@ -320,5 +334,6 @@ function withNames(text, cluster, status) {
     const member = cluster.members.find(one => one.number === Number(number));
     return member ? `${member.id} leads` : all;
   });
-  return withNodeNames(named, status.bridge?.sites ?? []);
+  if (!cluster.bridge) return named;
+  return withNodeNames(named.replace(/^Cluster: | in term \d+/g, ''), status.bridge?.sites ?? []);
 }
