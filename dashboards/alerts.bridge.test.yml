@@ -128,20 +128,76 @@ tests:
     interval: 1m
     input_series:
       - {series: 'up{job="wolfscale", instance="a"}', values: '1x9 0x50'}
+      - {series: 'wolfscale_bridge_channel_running{job="wolfscale", instance="a"}', values: '0x9 stale'}
+      - {series: 'wolfscale_database_writable{job="wolfscale", instance="a"}', values: '1x9 stale'}
       - {series: 'wolfscale_bridge_capture_lag_seconds{job="wolfscale", instance="a"}', values: '0x9 stale'}
       - {series: 'wolfscale_galera_binlog_retention_seconds{job="wolfscale", instance="a", endpoint="a1"}', values: '3600x9 stale'}
     promql_expr_test:
       - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
         eval_time: 35m
         exp_samples:
-          - {labels: '{alertname="NobodyTakesWrites"}', value: 1}
+          - {labels: '{alertname="BridgePrimaryUnreachable"}', value: 1}
           - {labels: '{alertname="NodeNotHealthy"}', value: 1}
       - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
         eval_time: 45m
         exp_samples:
-          - {labels: '{alertname="NobodyTakesWrites"}', value: 1}
+          - {labels: '{alertname="BridgePrimaryUnreachable"}', value: 1}
           - {labels: '{alertname="NodeNotHealthy"}', value: 1}
           - {labels: '{alertname="BridgeBinlogsExpiring"}', value: 1}
+
+  - name: the primary site's agent restarts
+    interval: 1m
+    input_series:
+      - {series: 'up{job="wolfscale", instance="a"}', values: '1x4 0 0 1x5'}
+      - {series: 'wolfscale_bridge_channel_running{job="wolfscale", instance="a"}', values: '0x4 stale _ 0x5'}
+      - {series: 'wolfscale_database_writable{job="wolfscale", instance="a"}', values: '1x4 stale _ 1x5'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing", severity="critical"}', eval_time: 6m, exp_samples: []}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 8m, exp_samples: []}
+
+  - name: with a witness, the primary site's lease expires and no site takes over
+    interval: 1m
+    input_series:
+      - {series: 'up{job="wolfscale", instance="a"}', values: '1x4 0x5'}
+      - {series: 'wolfscale_database_writable{job="wolfscale", instance="a"}', values: '1x4 stale'}
+      - {series: 'wolfscale_database_writable{job="wolfscale", instance="b"}', values: '0x10'}
+      - {series: 'wolfscale_bridge_channel_running{job="wolfscale", instance="b"}', values: '1x10'}
+      - {series: 'wolfscale_node_info{job="wolfscale", instance="w", role="witness"}', values: '1x10'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 4m, exp_samples: []}
+      - expr: 'count by (alertname, topology) (ALERTS{alertstate="firing"})'
+        eval_time: 9m
+        exp_samples:
+          - {labels: '{alertname="NobodyTakesWrites", topology="bridge"}', value: 1}
+          - {labels: '{alertname="NodeNotHealthy", topology="bridge"}', value: 1}
+
+  - name: a drill cannot discard its writes
+    interval: 1m
+    input_series:
+      - {series: 'wolfscale_bridge_channel_running{job="wolfscale", instance="b"}', values: '0x20'}
+      - {series: 'wolfscale_healthy{job="wolfscale", instance="b"}', values: '0x20'}
+      - {series: 'wolfscale_bridge_drill{job="wolfscale", instance="b"}', values: '1x20'}
+      - {series: 'wolfscale_bridge_drill_failing{job="wolfscale", instance="b"}', values: '0x9 1x10'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 9m, exp_samples: []}
+      - expr: 'count by (alertname, topology) (ALERTS{alertstate="firing"})'
+        eval_time: 12m
+        exp_samples:
+          - {labels: '{alertname="NodeNotHealthy", topology="bridge"}', value: 1}
+
+  - name: a witness's disk is full, and the agents keep losing contact
+    interval: 1m
+    input_series:
+      - {series: 'wolfscale_bridge_channel_running{job="wolfscale", instance="a"}', values: '0x20'}
+      - {series: 'wolfscale_disk_takes_writes{job="wolfscale", instance="w"}', values: '1x9 0x10'}
+      - {series: 'wolfscale_raft_leader_changes_total{job="wolfscale", instance="a"}', values: '1x9 2+1x10'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 9m, exp_samples: []}
+      - expr: 'count by (alertname, topology) (ALERTS{alertstate="firing"})'
+        eval_time: 16m
+        exp_samples:
+          - {labels: '{alertname="DiskFull", topology="bridge"}', value: 1}
+          - {labels: '{alertname="ManyElections", topology="bridge"}', value: 1}
 
   - name: a forced failover while the old site runs, until its node is stopped
     interval: 1m

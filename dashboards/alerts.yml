@@ -3,6 +3,7 @@
 # severity: critical should wake somebody, warning can wait until the morning.
 # runbook: a page of the manual, where the package installs it on the hosts.
 # Only the agents of Galera sites report wolfscale_bridge_channel_running, so rules recognise a bridge by it.
+# An alert that needs other steps on a bridge has a second rule there, with the same name and the label `topology`.
 groups:
   - name: wolfscale
     rules:
@@ -11,13 +12,16 @@ groups:
         expr: >-
           (max by (job) (wolfscale_database_writable unless wolfscale_database_locked_seconds > 10)
           or 0 * max by (job) (up{job="wolfscale"})) == 0
+          unless on (job) last_over_time(wolfscale_bridge_channel_running[1d])
         for: 30s
         labels: {severity: critical}
         annotations:
           summary: "No database of the cluster takes writes."
           runbook: /usr/share/doc/wolfscale/docs/cluster/runbook.md#the-cluster-takes-no-writes
       - alert: DiskFull
-        expr: 'wolfscale_disk_takes_writes == 0'
+        expr: >-
+          wolfscale_disk_takes_writes == 0
+          unless on (job) last_over_time(wolfscale_bridge_channel_running[1d])
         labels: {severity: critical}
         annotations:
           summary: "The disk of {{ $labels.instance }} is full, so its agent stores no more writes."
@@ -30,14 +34,18 @@ groups:
           summary: "The database of {{ $labels.instance }} has reached max_connections. New clients get error 1040."
           runbook: /usr/share/doc/wolfscale/docs/cluster/runbook.md#new-clients-get-error-1040
       - alert: NodeNotHealthy
-        expr: 'wolfscale_healthy == 0 or up{job="wolfscale"} == 0'
+        expr: >-
+          (wolfscale_healthy == 0 or up{job="wolfscale"} == 0)
+          unless on (job) last_over_time(wolfscale_bridge_channel_running[1d])
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} does not do its job, or does not answer. GET /health says why."
           runbook: /usr/share/doc/wolfscale/docs/cluster/runbook.md#a-member-is-not-active
       - alert: MemberAway
-        expr: 'max by (job, state) (wolfscale_members{state=~"offline|needs_provision"}) > 0'
+        expr: >-
+          max by (job, state) (wolfscale_members{state=~"offline|needs_provision"}) > 0
+          unless on (job) last_over_time(wolfscale_bridge_channel_running[1d])
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -50,14 +58,18 @@ groups:
           summary: "A commit on {{ $labels.instance }} went through without a majority."
           runbook: /usr/share/doc/wolfscale/docs/cluster/runbook.md#commits-without-a-quorum
       - alert: DatabaseDiverged
-        expr: 'wolfscale_orphans > 0 or wolfscale_database_state{state="diverged"} == 1'
+        expr: >-
+          (wolfscale_orphans > 0 or wolfscale_database_state{state="diverged"} == 1)
+          unless on (job, instance) wolfscale_bridge_channel_running
         labels: {severity: warning}
         annotations:
           summary: "The database of {{ $labels.instance }} had writes that the cluster has not."
           runbook: /usr/share/doc/wolfscale/docs/cluster/runbook.md#a-database-has-diverged
       # `increase` estimates: three changes may count as 3.1.
       - alert: ManyElections
-        expr: 'max by (job) (increase(wolfscale_raft_leader_changes_total[15m])) >= 4'
+        expr: >-
+          max by (job) (increase(wolfscale_raft_leader_changes_total[15m])) >= 4
+          unless on (job) last_over_time(wolfscale_bridge_channel_running[1d])
         labels: {severity: warning}
         annotations:
           summary: 'The leader changed {{ $value | printf "%.0f" }} times in 15 minutes.'
@@ -172,8 +184,8 @@ groups:
         expr: 'wolfscale_proxy_clients / wolfscale_proxy_clients_max > 0.9'
         labels: {severity: warning}
         annotations:
-          summary: "The proxy on {{ $labels.instance }} has nearly as many clients as it allows."
-          runbook: /usr/share/doc/wolfscale/docs/cluster/runbook.md#new-clients-get-error-1040
+          summary: "The proxy on {{ $labels.instance }} has nearly as many clients as it allows. Raise proxy.max_connections."
+          runbook: /usr/share/doc/wolfscale/docs/use/proxy.md#limits
       - alert: TokensGuessed
         expr: 'sum by (job) (rate(wolfscale_api_requests_total{status="401"}[5m])) > 1'
         labels: {severity: warning}
@@ -188,6 +200,72 @@ groups:
           runbook: /usr/share/doc/wolfscale/docs/run/security.md#weak-secrets
   - name: wolfscale-bridge
     rules:
+      # Only an agent with a vote can tell: that of the primary site, or any agent of a bridge with a witness.
+      - alert: NobodyTakesWrites
+        expr: >-
+          (max by (job) (wolfscale_database_writable) or 0 * max by (job) (up{job="wolfscale"})) == 0
+          and on (job) last_over_time(wolfscale_bridge_channel_running[1d])
+          and on (job) wolfscale_node_info{role=~"voter|witness"}
+        for: 30s
+        labels: {severity: critical, topology: bridge}
+        annotations:
+          summary: "No site takes writes, as far as the agents can tell. Run `wolfscale status` for the cause."
+          runbook: /usr/share/doc/wolfscale/docs/bridge/runbook.md#a-site-is-down
+      # A lost site and a stopped agent look the same from outside. The wait lets an agent restart.
+      - alert: BridgePrimaryUnreachable
+        expr: >-
+          (max by (job) (wolfscale_database_writable) or 0 * max by (job) (up{job="wolfscale"})) == 0
+          and on (job) last_over_time(wolfscale_bridge_channel_running[1d])
+          unless on (job) wolfscale_node_info{role=~"voter|witness"}
+        for: 2m
+        labels: {severity: critical, topology: bridge}
+        annotations:
+          summary: "The primary site's agent does not answer. Its nodes may still take writes, which no standby receives. Run `wolfscale failover` only if the site is lost."
+          runbook: /usr/share/doc/wolfscale/docs/bridge/runbook.md#a-site-is-down
+      # A site in a drill fails its health check on purpose, so that no load balancer sends clients there.
+      - alert: NodeNotHealthy
+        expr: >-
+          (wolfscale_healthy == 0 or up{job="wolfscale"} == 0)
+          and on (job) last_over_time(wolfscale_bridge_channel_running[1d])
+          unless on (job, instance) (wolfscale_bridge_drill == 1 unless wolfscale_bridge_drill_failing == 1)
+        for: 1m
+        labels: {severity: warning, topology: bridge}
+        annotations:
+          summary: "The agent {{ $labels.instance }} does not answer, or its site does not work. Run `wolfscale status`."
+          runbook: /usr/share/doc/wolfscale/docs/bridge/runbook.md#a-site-is-down
+      - alert: MemberAway
+        expr: >-
+          max by (job, state) (wolfscale_members{state=~"offline|needs_provision"}) > 0
+          and on (job) last_over_time(wolfscale_bridge_channel_running[1d])
+        for: 5m
+        labels: {severity: warning, topology: bridge}
+        annotations:
+          summary: "Sites or witnesses that are {{ $labels.state }}: {{ $value }}. Run `wolfscale status`."
+          runbook: /usr/share/doc/wolfscale/docs/bridge/runbook.md#a-site-is-down
+      - alert: DatabaseDiverged
+        expr: >-
+          (wolfscale_orphans > 0 or wolfscale_database_state{state="diverged"} == 1)
+          and on (job, instance) wolfscale_bridge_channel_running
+        labels: {severity: warning, topology: bridge}
+        annotations:
+          summary: "The site of {{ $labels.instance }} has writes that the primary site lacks. Run `wolfscale repair`."
+          runbook: /usr/share/doc/wolfscale/docs/bridge/runbook.md#a-site-has-diverged
+      - alert: DiskFull
+        expr: >-
+          wolfscale_disk_takes_writes == 0
+          and on (job) last_over_time(wolfscale_bridge_channel_running[1d])
+        labels: {severity: critical, topology: bridge}
+        annotations:
+          summary: "The disk of the agent {{ $labels.instance }} is full, so it stores no more writes. Do not purge the nodes' binlogs."
+          runbook: /usr/share/doc/wolfscale/docs/run/monitor.md#an-agents-disk-is-full
+      - alert: ManyElections
+        expr: >-
+          max by (job) (increase(wolfscale_raft_leader_changes_total[15m])) >= 4
+          and on (job) last_over_time(wolfscale_bridge_channel_running[1d])
+        labels: {severity: warning, topology: bridge}
+        annotations:
+          summary: "The agents have repeatedly lost contact or restarted in the last 15 minutes. Check the links between the sites."
+          runbook: /usr/share/doc/wolfscale/docs/bridge/runbook.md#the-link-is-down
       - alert: BridgeMissesWrites
         expr: 'wolfscale_bridge_misses_writes == 1'
         for: 1m
@@ -222,7 +300,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "The site of {{ $labels.instance }} is {{ $labels.state }}, and applies nothing until you repair it."
+          summary: "The site of {{ $labels.instance }} is {{ $labels.state }}, and applies nothing until you repair it. Run `wolfscale repair`."
           runbook: /usr/share/doc/wolfscale/docs/bridge/runbook.md#the-applier-has-stopped
       - alert: BridgeLag
         expr: >-

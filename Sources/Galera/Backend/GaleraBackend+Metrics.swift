@@ -62,6 +62,9 @@ extension GaleraBackend {
                 "wolfscale_bridge_drill", "1 while this site is in a drill, or catches up after one.",
                 drillStatus.state.isSetAside || drillStatus.state == .catchingUp),
             .gauge(
+                "wolfscale_bridge_drill_failing", "1 while a step of this site's drill fails.",
+                drillStatus.state != .finished && drillStatus.failure != nil),
+            .gauge(
                 "wolfscale_bridge_channel_running", "1 while the replica channel runs.", own.channel?.running ?? false),
             .gauge(
                 "wolfscale_bridge_channel_parallel",
