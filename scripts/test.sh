@@ -166,6 +166,7 @@ slow_tests_beside_build() {
         record skipped actionlint "needs actionlint, which is installed with micromamba"
     fi
     job "alert rules" promtool test rules dashboards/alerts*.test.yml
+    job "the console and the alerts on recorded states" Tests/Monitoring/replay.py
     job "the seeds that once found a bug" "$quick_build/Simulator" --regressions
     job "simulated outages beside a primary site" "$quick_build/Simulator" --only outages --seed 1 --seeds 1
 }
@@ -293,6 +294,7 @@ deployments() {
 }
 
 extended_server_tests() {
+    job "the console and the alerts on a real bridge" Tests/Monitoring/record.py
     faults
     remaining_tests extended
 }

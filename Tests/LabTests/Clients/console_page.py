@@ -135,10 +135,11 @@ def test(page, url, token, old, processes):
     assert not page.faults, page.faults
 
 
-with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as profile:
-    browser = Browser(profile)
-    try:
-        test(browser, *sys.argv[1:4], [int(process) for process in sys.argv[4:]])
-    finally:
-        browser.close()
-print("fine", end="")
+if __name__ == "__main__":
+    with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as profile:
+        browser = Browser(profile)
+        try:
+            test(browser, *sys.argv[1:4], [int(process) for process in sys.argv[4:]])
+        finally:
+            browser.close()
+    print("fine", end="")
