@@ -9,7 +9,7 @@ const nodeName = node => node.name || node.endpoint;
 // The others come back by themselves.
 const needsPerson = node => ['unreachable', 'non-primary', 'rejecting', 'mismatched'].includes(node.verdict);
 // A short sentence that does not change every second, so that a screen reader does not repeat it.
-const behindForLong = site => site.channel?.seconds_behind >= 60;
+const behindForLong = site => site?.channel?.seconds_behind >= 60;
 const hasWitness = cluster => cluster.members.some(member => member.role === 'witness');
 const drillOf = (member, jobs) =>
   jobs.find(job => job.kind === 'drill' && job.state === 'running' && job.member === member.id);
@@ -49,6 +49,11 @@ function failoverBanner({cluster, status}) {
   const standbys = cluster.members.filter(member => member !== primary && siteOf(member, status)
     && member.state !== 'offline');
   if (!(isSilent || hasFailed) || standbys.length === 0) return null;
+  // Forcing a failover that happens anyway would skip the wait for the old site's lease.
+  const hasArbiter = cluster.members.some(({role, state}) => role === 'witness' && state !== 'offline');
+  const takesOver = member => member.condition?.code !== 'failover_loss_limit'
+    && (siteOf(member, status).state === 'promoting' || (hasArbiter && member.role === 'voter' && !member.condition));
+  if (standbys.some(takesOver)) return null;
   // While the primary site's agent is silent, only a site's own agent can make it take over.
   const offer = member => (isSilent && member.id !== status.node.id
     ? member.api && element('a', {href: `${location.protocol}//${member.api}/`},
@@ -76,7 +81,8 @@ export function bridgeSummary(snapshot) {
   const source = nameOf(leader);
   const others = cluster.members.filter(member => member !== leader && member.role !== 'witness');
   const names = others.map(nameOf).join(', ');
-  const nodes = status.bridge.sites.flatMap(site => site.nodes);
+  // A witness has no reports of the sites' nodes.
+  const nodes = status.bridge?.sites.flatMap(site => site.nodes) ?? [];
   const lost = nodes.filter(needsPerson);
   const late = others.filter(member => behindForLong(siteOf(member, status)));
   const drills = drillingMembers(snapshot);

@@ -36,9 +36,9 @@ export function showLost(last, reason) {
 
 function showSummary(snapshot) {
   const {status} = snapshot;
-  const {level, first, second} = status.bridge ? bridgeSummary(snapshot) : clusterSummary(snapshot);
+  const {level, first, second} = snapshot.cluster.bridge ? bridgeSummary(snapshot) : clusterSummary(snapshot);
   show(find('summary'), element('h1', {class: level}, first), element('p', {}, second));
-  show(find('banners'), status.bridge && banners(snapshot));
+  show(find('banners'), snapshot.cluster.bridge && banners(snapshot));
   document.title = `${first.split(/[:,]/)[0]} – ${status.cluster.name}`;
 }
 
@@ -83,7 +83,7 @@ function showProblems({status, cluster}) {
   const others = status.problems.map((found, index) => ({...found, text: status.warnings[index]}))
     .filter(found => !isShown(found));
   const items = [
-    cluster.leader_id == null && !status.bridge && leaderless(status.problems.find(({code}) => code === 'no_leader')),
+    cluster.leader_id == null && !cluster.bridge && leaderless(status.problems.find(({code}) => code === 'no_leader')),
     silent.map(offline),
     ill.map(member => problem(member, siteOf(member, status))),
     (status.bridge?.sites ?? []).filter(site => !site.trouble).map(lostNodes),
@@ -177,7 +177,7 @@ function card(member, {status, rates, leader, committed, areAllWell, isBridge}) 
   const role = !isBridge || member.role === 'witness' ? (member === leader ? 'leader' : member.role)
     : member === leader ? 'primary' : 'standby';
   const canLead = member.state === 'active' && !member.condition && leader && member !== leader
-    && (status.bridge ? site?.state === 'replica' && canHandOver(leader, status) : member.role === 'voter');
+    && (status.bridge ? site?.state === 'replica' : member.role === 'voter') && (!isBridge || canHandOver(leader, status));
   // While one database is not well, the others are needed.
   const canRebuild = !isBridge && member.role !== 'witness' && leader && member !== leader
     && !['offline', 'rebuilding'].includes(member.state) && (areAllWell || !isWell(member));
@@ -253,7 +253,7 @@ function showSafety({status, cluster}) {
   ]);
   const isOnlySite = cluster.bridge && cluster.members.filter(member => member.role !== 'witness').length < 2;
   const canCompare = !cluster.bridge || cluster.members.every(member => member.role === 'witness'
-    || (member.state !== 'offline' && ['primary', 'replica'].includes(siteOf(member, status)?.state)));
+    || (member.state !== 'offline' && ['primary', 'replica', undefined].includes(siteOf(member, status)?.state)));
   show(find('safety'), element('h2', {}, 'Backups and checks'),
     element('dl', {},
       orphans,

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Checks the console's source files and the alerts against what record.py has recorded. Needs chromium and promtool."""
 
+import copy
 import json
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -9,7 +10,7 @@ from pathlib import Path
 import alerts
 from page import ROOT, Browser, check, chromium, wait
 from record import RECORDED
-from states import STATES
+from states import NOTHING, STATES, State
 
 TYPES = {".html": "text/html", ".css": "text/css", ".js": "text/javascript"}
 
@@ -60,6 +61,14 @@ def check_failover_button(page: Browser, agent: RecordedAgent) -> None:
     assert agent.posted[1:] == [failover], agent.posted
 
 
+def check_automatic_failover(page: Browser, agent: RecordedAgent, primary_lost: dict) -> None:
+    agent.console = copy.deepcopy(primary_lost)
+    members = agent.console["snapshot"]["cluster"]["members"]
+    members[1]["role"] = "voter"
+    members.append(members[1] | {"id": "bridge-w", "site": "site-w", "role": "witness"})
+    check(page, agent.url, State("with a witness", "b", {"#members": "witness", "#banners": NOTHING}), seconds=30)
+
+
 def main() -> None:
     recordings = {name: json.loads((RECORDED / f"{name}.json").read_text()) for name in STATES}
     alerts.check(recordings)
@@ -71,6 +80,7 @@ def main() -> None:
             if name == "primary-lost":
                 check_failover_button(page, agent)
             print(f"the console shows {name}")
+        check_automatic_failover(page, agent, recordings["primary-lost"]["console"])
         agent.shutdown()
 
 

@@ -36,7 +36,7 @@ struct WebConsoleChartPoint: Sendable, Equatable, Codable {
         case bytesPerSecond = "bytes_per_s"
     }
 
-    /// - Parameter atRiskSeconds: What the primary site's agent reports.
+    /// - Parameter atRiskSeconds: What the leader reports. It may be another site, which waits to take over.
     init(_ rates: WebConsoleTrafficRates, of cluster: ClusterStatus, atRiskSeconds: Double?, at time: Date) {
         // Without a witness, the primary site's agent is the only voter.
         let voters: [MemberStatus] = cluster.members.filter(\.role.votes)
@@ -54,7 +54,7 @@ struct WebConsoleChartPoint: Sendable, Equatable, Codable {
         commitsPerSecond = silent == nil ? rates.commitsPerSecond : nil
         commitMS = rates.commitMS
         lagSeconds = isLagKnown ? rates.lagSeconds.values.max() ?? 0 : nil
-        self.atRiskSeconds = hasStandby ? (atRiskSeconds ?? silence)?.rounded(.down) : nil
+        self.atRiskSeconds = hasStandby ? (silence ?? atRiskSeconds)?.rounded(.down) : nil
         bytesPerSecond = rates.flows.reduce(0) { $0 + $1.bytesPerSecond }
     }
 }

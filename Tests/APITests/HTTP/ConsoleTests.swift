@@ -138,7 +138,7 @@ import Testing
         let standbyDown: WebConsoleChartPoint = point(offline: "b", atRiskSeconds: 25.7)
         #expect(standbyDown.lagSeconds == nil && standbyDown.atRiskSeconds == 25)
         #expect(standbyDown.commitsPerSecond == 0)
-        let primaryDown: WebConsoleChartPoint = point(offline: "a", atRiskSeconds: nil)
+        let primaryDown: WebConsoleChartPoint = point(offline: "a", atRiskSeconds: 0)
         #expect(primaryDown.commitsPerSecond == nil && primaryDown.atRiskSeconds == 30)
     }
 
