@@ -66,8 +66,10 @@ final class MembershipCommands: NodeComponent {
         if adjustsVotes, member.number != identity.number {
             try await leadership.consensus.members.demoteOfflineVoters(beforeRemoving: member)
         }
+        let logged: GTIDPosition =
+            member.galera == nil ? GTIDPosition() : try await cluster.position(through: cluster.last)
         try checkRemovable(member)
-        try await leadership.consensus.members.apply(cluster.membership.removing(member.number))
+        try await leadership.consensus.members.apply(cluster.membership.retiring(member, logged: logged))
         if adjustsVotes { try await awaitSafeVotes() }
         return MembershipChangeResult(member: member, lsn: cluster.membershipLSN)
     }

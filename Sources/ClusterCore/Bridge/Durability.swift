@@ -37,7 +37,7 @@ public struct ShippedGTIDFilter: Sendable {
 
     /// Returns nil unless the members form a bridge.
     public init?(_ membership: Membership) {
-        domains = Set(membership.members.compactMap(\.galera?.domain))
+        domains = membership.galeraDomains
         if domains.isEmpty { return nil }
         unlogged = membership.galeraKnown.position
     }

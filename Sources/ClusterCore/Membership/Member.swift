@@ -109,17 +109,27 @@ public struct GaleraClusterIdentity: Sendable, Hashable, Codable {
 }
 
 extension Membership {
+    private var galeraClusters: [GaleraClusterIdentity] { members.compactMap(\.galera) + (formerSites ?? []) }
+
+    /// The GTID domains in which the sites of a bridge write, or in which a former site has written.
+    public var galeraDomains: Set<UInt32> { Set(galeraClusters.map(\.domain)) }
+
     /// The combined GTID state of all Galera sites before they joined the bridge. Every site must contain it.
     public var galeraBaseline: GTIDState {
         var state = GTIDState()
-        for member in members { if let galera = member.galera { state.advance(to: galera.baselineState) } }
+        for galera in galeraClusters { state.advance(to: galera.baselineState) }
         return state
     }
 
     /// The GTIDs that a Galera site may have although the log lacks them: baselines and accepted orphans.
     public var galeraKnown: GTIDState {
         var state = galeraBaseline
-        for member in members { if let galera = member.galera { state.advance(to: galera.acceptedState) } }
+        let present: [GaleraClusterIdentity] = members.compactMap(\.galera)
+        // What a former site has accepted would hide the orphans of a site that uses its domain now.
+        let former: [GaleraClusterIdentity] = (formerSites ?? []).filter { site in
+            !present.contains { $0.domain == site.domain }
+        }
+        for galera in present + former { state.advance(to: galera.acceptedState) }
         return state
     }
 }

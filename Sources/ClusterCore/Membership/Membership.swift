@@ -9,6 +9,9 @@ public struct Membership: Sendable, Hashable, Codable {
     public var primarySite: String?
     /// The witness whose vote lets a standby site take over automatically. If nil, site failover is manual.
     public var arbiter: NodeNumber?
+    /// The clusters of removed sites that once took the writes; nil if there are none. The log and every site's data
+    /// still have their transactions.
+    public var formerSites: [GaleraClusterIdentity]?
 
     public init(_ members: [Member] = []) {
         self.members = members.sorted { $0.number < $1.number }
@@ -21,6 +24,7 @@ public struct Membership: Sendable, Hashable, Codable {
         lastNumber = try fields.decodeIfPresent(NodeNumber.self, forKey: .lastNumber)
         primarySite = try fields.decodeIfPresent(String.self, forKey: .primarySite)
         arbiter = try fields.decodeIfPresent(NodeNumber.self, forKey: .arbiter)
+        formerSites = try fields.decodeIfPresent([GaleraClusterIdentity].self, forKey: .formerSites)
         guard Set(members.map(\.number)).count == members.count else {
             throw DecodingError.dataCorruptedError(
                 forKey: .members, in: fields, debugDescription: "two members have the same number")
@@ -54,6 +58,18 @@ public struct Membership: Sendable, Hashable, Codable {
         changed.members.removeAll { $0.number == number }
         if arbiter == number { changed.arbiter = nil }
         changed.lastNumber = lastNumber ?? members.last?.number
+        return changed
+    }
+
+    /// Removes a member for good, and remembers its site if the other sites have data from it.
+    ///
+    /// - Parameter logged: The log's GTID position.
+    public func retiring(_ member: Member, logged: GTIDPosition) -> Membership {
+        var changed: Membership = removing(member.number)
+        guard let galera = member.galera, logged[galera.domain] != nil || !galera.baseline.isEmpty else {
+            return changed
+        }
+        changed.formerSites = (formerSites ?? []) + [galera]
         return changed
     }
 

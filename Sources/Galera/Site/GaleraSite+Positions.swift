@@ -15,9 +15,9 @@ extension GaleraSite {
         return galera
     }
     var ownDomain: UInt32? { galeraIdentity?.domain }
-    /// The GTID domains of all Galera clusters in the bridge.
-    var domains: Set<UInt32> { Set(cluster.membership.members.compactMap(\.galera?.domain)) }
-    var otherDomains: Set<UInt32> { Set(cluster.others.compactMap(\.galera?.domain)) }
+    /// The GTID domains of all Galera clusters in the bridge, and of former primary sites.
+    var domains: Set<UInt32> { cluster.membership.galeraDomains }
+    var otherDomains: Set<UInt32> { domains.filter { $0 != cluster.membership[identity.number]?.galera?.domain } }
 
     func requireDomain() throws -> UInt32 {
         if let ownDomain { return ownDomain }

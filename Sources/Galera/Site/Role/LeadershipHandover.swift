@@ -142,7 +142,7 @@ extension Membership {
     ///
     /// - Parameter primary: The member whose site stays the primary, and only needs a new agent.
     func takenOver(by own: Member, onBehalfOf primary: Member? = nil) -> Membership {
-        Membership(
+        var changed: Membership = Membership(
             members.map { member in
                 var member: Member = member.withoutVote
                 if member.number == own.number { member.role = .voter }
@@ -150,5 +150,7 @@ extension Membership {
                 member.resumesAsPrimary = member.number == primary?.number ? true : nil
                 return member
             })
+        changed.formerSites = formerSites
+        return changed
     }
 }
